@@ -11,8 +11,9 @@ use crate::node::NodeContext;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Resolves `advertise` periodically until `stop`. The leader has the node register again when its heartbeats have another address.
-pub(crate) async fn follow(node: Arc<NodeContext>, stop: CancellationToken) {
+/// Resolves `advertise` periodically until `stop` is cancelled. The leader requests a new registration when the address
+/// in the heartbeats changes.
+pub(crate) async fn refresh_periodically(node: Arc<NodeContext>, stop: CancellationToken) {
     let Some(name @ NodeAddress::Name { .. }) = &node.settings.advertise else { return };
     stop.run_until_cancelled(async {
         loop {

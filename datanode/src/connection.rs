@@ -41,10 +41,10 @@ pub(crate) enum ConnectionError {
     Accept(#[from] AcceptError),
     #[error("the peer closed the connection")]
     Closed,
-    #[error("{what} timed out")]
-    TimedOut { what: &'static str },
-    #[error("the peer sent {what}")]
-    Unexpected { what: &'static str },
+    #[error("{description} timed out")]
+    TimedOut { description: &'static str },
+    #[error("the peer sent {description}")]
+    Unexpected { description: &'static str },
     #[error("received data without a request")]
     DataWithoutRequest,
     #[error("refused: {0}")]
@@ -120,11 +120,11 @@ impl TransferConnection {
             match connection.reader.next().await? {
                 Some(Frame::Control(Control::HelloAck(ack))) if ack.version == VERSION => Ok(connection),
                 Some(Frame::Control(Control::Failed(failed))) => Err(ConnectionError::Refused(failed)),
-                Some(_) => Err(ConnectionError::Unexpected { what: "no reply to the hello" }),
+                Some(_) => Err(ConnectionError::Unexpected { description: "no reply to the hello" }),
                 None => Err(ConnectionError::Closed),
             }
         };
-        timeout(CONNECT_DEADLINE, opening).await.map_err(|_| ConnectionError::TimedOut { what: "connecting" })?
+        timeout(CONNECT_DEADLINE, opening).await.map_err(|_| ConnectionError::TimedOut { description: "connecting" })?
     }
 
     /// Discards incoming bytes until the peer closes the connection or `DRAIN_DEADLINE` expires.
@@ -230,7 +230,7 @@ impl FrameReader {
                 None => self.receive().await?,
                 Some(deadline) => timeout_at(deadline, self.receive())
                     .await
-                    .map_err(|_| ConnectionError::TimedOut { what: "receiving a frame" })??,
+                    .map_err(|_| ConnectionError::TimedOut { description: "receiving a frame" })??,
             };
             if received == 0 {
                 return if self.frame_started.is_none() { Ok(None) } else { Err(ConnectionError::Closed) };
@@ -295,19 +295,19 @@ impl FrameWriter {
     /// Sends the head, the checksums and the data of a frame without copying them.
     pub(crate) async fn send_parts(&mut self, parts: [&[u8]; 3]) -> Result<(), ConnectionError> {
         let mut parts = parts.map(IoSlice::new);
-        let mut left = &mut parts[..];
-        while !left.is_empty() {
-            let sent = with_send_timeout(self.stream.write_vectored(left)).await?;
+        let mut remaining = &mut parts[..];
+        while !remaining.is_empty() {
+            let sent = with_send_timeout(self.stream.write_vectored(remaining)).await?;
             if sent == 0 {
                 return Err(ConnectionError::Closed);
             }
-            IoSlice::advance_slices(&mut left, sent);
+            IoSlice::advance_slices(&mut remaining, sent);
         }
         with_send_timeout(self.stream.flush()).await
     }
 
     /// Returns the socket, or `None` if the connection is encrypted.
-    pub(crate) fn plain(&self) -> Option<&TcpStream> {
+    pub(crate) fn unencrypted_socket(&self) -> Option<&TcpStream> {
         match &self.stream {
             Either::Left(_) => None,
             Either::Right(plain) => Some(plain.as_ref()),
@@ -316,7 +316,8 @@ impl FrameWriter {
 }
 
 async fn with_send_timeout<T>(sending: impl Future<Output = io::Result<T>>) -> Result<T, ConnectionError> {
-    let sent = timeout(SEND_DEADLINE, sending).await.map_err(|_| ConnectionError::TimedOut { what: "sending" })?;
+    let sent =
+        timeout(SEND_DEADLINE, sending).await.map_err(|_| ConnectionError::TimedOut { description: "sending" })?;
     Ok(sent?)
 }
 
@@ -371,8 +372,8 @@ impl PeerPool {
     pub(crate) fn reuse(&self, peer: DatanodePeer) -> Option<TransferConnection> {
         let mut idle = self.lock();
         idle.retain(|idle| idle.since.elapsed() < MAX_IDLE_TIME);
-        let at = idle.iter().rposition(|idle| idle.peer == peer)?;
-        Some(idle.swap_remove(at).connection)
+        let index = idle.iter().rposition(|idle| idle.peer == peer)?;
+        Some(idle.swap_remove(index).connection)
     }
 
     pub(crate) async fn open(&self, peer: DatanodePeer) -> Result<TransferConnection, ConnectionError> {
@@ -383,7 +384,7 @@ impl PeerPool {
         opened
     }
 
-    /// Checks in the background that the machine at `address` answers, and lists it as unreachable until it does.
+    /// Checks in the background whether the host at `address` responds, and lists it as unreachable until it does.
     pub(crate) fn check_reachability(&self, address: SocketAddr) {
         self.unreachable.suspect(address);
     }
@@ -394,7 +395,7 @@ impl PeerPool {
     }
 
     /// Returns a connection to the pool. Its last operation must have finished.
-    pub(crate) fn keep(&self, peer: DatanodePeer, connection: TransferConnection) {
+    pub(crate) fn release(&self, peer: DatanodePeer, connection: TransferConnection) {
         let mut idle = self.lock();
         if idle.len() < MAX_IDLE {
             idle.push(IdleConnection { peer, since: Instant::now(), connection });
@@ -417,7 +418,7 @@ mod tests {
     #[tokio::test]
     async fn data_before_a_request_is_refused_at_its_header() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let mut peer = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
+        let mut peer = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
         peer.write_all(&ReadPiece::head(BlockOffset::new(0), frame::MAX_DATA)).await.expect("sent");
         let (stream, _) = listener.accept().await.expect("accepted");
         let mut connection =
@@ -429,18 +430,24 @@ mod tests {
     #[tokio::test]
     async fn large_packets_are_aligned_for_direct_writes() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let connected = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
+        let connected = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
         let (accepted, _) = listener.accept().await.expect("accepted");
         let buffers = Buffers::new(BUFFER_SIZE, 1);
         let [mut sender, mut receiver] = [connected, accepted]
             .map(|stream| TransferConnection::new(Either::Right(stream), &buffers).expect("a socket"));
         for length in [direct::MIN_LENGTH, frame::MAX_DATA] {
-            let words = vec![1; length / 1024].into();
+            let checksums = vec![1; length / 1024].into();
             let data = vec![2; length].into();
-            let packet = Packet { sequence: 0, offset: BlockOffset::new(0), flags: transfer::Flags::NONE, words, data };
+            let packet = Packet {
+                sequence: 0,
+                offset: BlockOffset::new(0),
+                flags: transfer::Flags::NONE,
+                words: checksums,
+                data,
+            };
             let (sent, received) = tokio::join!(sender.writer.send_packet(&packet), receiver.reader.next());
             sent.expect("sent");
-            let Ok(Some(Frame::Packet(received))) = received else { panic!("a packet arrives") };
+            let Ok(Some(Frame::Packet(received))) = received else { panic!("expected a packet") };
             assert!(received == packet && direct::is_suitable(&received.data));
         }
     }

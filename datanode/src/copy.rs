@@ -14,7 +14,7 @@ pub(crate) struct CopyTask {
     pub(crate) storage: StorageId,
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
-    whole: PullRange,
+    range: PullRange,
     rate: u64,
 }
 
@@ -32,7 +32,7 @@ impl CopyTask {
             storage: proto::storage_id(&task.storage, "CopyReplica.storage")?,
             block,
             generation,
-            whole: PullRange { block, generation, offset: 0, length, sources, token },
+            range: PullRange { block, generation, offset: 0, length, sources, token },
             rate: task.rate,
         })
     }
@@ -40,17 +40,17 @@ impl CopyTask {
 
 /// Copies the replica, unless an intact one exists already. If the sources fail, the partial replica is deleted.
 pub(crate) async fn run(node: &NodeContext, copy: &CopyTask) -> PullOutcome {
-    let CopyTask { storage, block, generation, whole, rate } = copy;
+    let CopyTask { storage, block, generation, range, rate } = copy;
     let without_bad_sources = |result| PullOutcome { result, bad_sources: Vec::new() };
     let Some(volume) = node.volumes.get(storage) else {
         return without_bad_sources(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
     };
-    let mut builder = match ReplicaBuilder::begin(volume, *block, *generation, whole.length).await {
+    let mut builder = match ReplicaBuilder::begin(volume, *block, *generation, range.length).await {
         Ok(BuildStart::Started(builder)) => builder,
         Ok(BuildStart::AlreadyExists) => return without_bad_sources(Ok(())),
         Err(error) => return without_bad_sources(Err(error)),
     };
-    let PullOutcome { result, bad_sources } = pull(node, whole, *rate, &mut builder).await;
+    let PullOutcome { result, bad_sources } = pull(node, range, *rate, &mut builder).await;
     let result = match result {
         Ok(()) => builder.finish().await.map(drop),
         Err(error) => {

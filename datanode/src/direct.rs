@@ -6,9 +6,9 @@ use std::io::{self, IoSlice};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::io::{pwritev, retry_on_intr};
 
-/// Addresses, offsets and lengths are multiples of this, which suits sectors of up to 4 KiB.
+/// The alignment of addresses, offsets and lengths. It supports sectors of up to 4 KiB.
 pub(crate) const ALIGNMENT: usize = 4096;
-/// For less data, waiting for the disk costs more than the copy.
+/// The minimum length of a direct write. Below it, waiting for the disk costs more than the copy.
 pub(crate) const MIN_LENGTH: usize = 256 << 10;
 
 pub(crate) fn is_suitable(data: &[u8]) -> bool {

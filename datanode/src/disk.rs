@@ -119,9 +119,9 @@ impl DiskPool {
         add: impl FnOnce(&mut PendingJobs, QueuedJob),
     ) -> Result<T, DiskStopped> {
         let capacity = Arc::clone(capacity).acquire_owned().await.map_err(|_| DiskStopped)?;
-        let (done, result) = oneshot::channel();
+        let (result_sender, result) = oneshot::channel();
         let job: Job = Box::new(move || {
-            let _ = done.send(job());
+            let _ = result_sender.send(job());
         });
         {
             let mut jobs = self.queue.jobs();
@@ -200,8 +200,8 @@ mod tests {
     #[tokio::test]
     async fn panicking_job_fails_only_its_caller() {
         let disk = DiskPool::new("test", 1, 2).expect("a thread");
-        let here = std::thread::current().id();
-        assert_ne!(disk.run(|| std::thread::current().id()).await, Ok(here));
+        let caller_thread = std::thread::current().id();
+        assert_ne!(disk.run(|| std::thread::current().id()).await, Ok(caller_thread));
         assert_eq!(disk.run(|| panic!("broken")).await, Err::<(), _>(DiskStopped));
         assert_eq!(disk.run(|| 7).await, Ok(7));
         disk.stop();
@@ -213,28 +213,28 @@ mod tests {
     /// submitted after it.
     async fn order(max_delay: Duration) -> String {
         let disk = DiskPool::new("test", 1, 9).expect("a thread");
-        let (done, order) = std::sync::mpsc::channel();
+        let (sender, order) = std::sync::mpsc::channel();
         let (started, wait_started) = oneshot::channel();
         let (resume, wait) = std::sync::mpsc::channel::<()>();
         let record = |text: &'static str| {
-            let done = done.clone();
-            move || done.send(text).expect("the test listens")
+            let sender = sender.clone();
+            move || sender.send(text).expect("the receiver is open")
         };
         let blocker = disk.run(move || {
-            started.send(()).expect("the test listens");
+            started.send(()).expect("the receiver is open");
             wait.recv().expect("the test resumes the job");
         });
         let idle = disk.run_idle(max_delay, record("idle "));
         let first = disk.run(record("a "));
         let second = disk.run(record("b "));
         let release = async {
-            wait_started.await.expect("it begins");
+            wait_started.await.expect("the blocking job starts");
             // The other jobs were polled before this future, so they are queued.
-            resume.send(()).expect("it waits");
+            resume.send(()).expect("the blocking job is waiting");
         };
         let (blocker, idle, first, second, ()) = tokio::join!(biased; blocker, idle, first, second, release);
         assert_eq!([blocker, idle, first, second], [Ok(()); 4]);
-        drop(done);
+        drop(sender);
         disk.stop();
         order.try_iter().collect()
     }
@@ -251,17 +251,17 @@ mod tests {
         let (started, wait_started) = oneshot::channel();
         let (resume, wait) = std::sync::mpsc::channel::<()>();
         let blocker = disk.run(move || {
-            started.send(()).expect("the test listens");
+            started.send(()).expect("the receiver is open");
             wait.recv().expect("the test resumes the job");
         });
         let idle = disk.run_idle(Duration::from_secs(3600), || 7);
         let stop = async {
-            wait_started.await.expect("it begins");
+            wait_started.await.expect("the blocking job starts");
             let stopping = Arc::clone(&disk);
             let stopped = tokio::task::spawn_blocking(move || stopping.stop());
             // The first job holds one of the nine permits, so this returns only when the disk is closed.
             disk.capacity.acquire_many(9).await.expect_err("the disk is closed");
-            resume.send(()).expect("it waits");
+            resume.send(()).expect("the blocking job is waiting");
             stopped.await.expect("no panic");
         };
         let (blocker, idle, ()) = tokio::join!(biased; blocker, idle, stop);

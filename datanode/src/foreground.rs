@@ -29,7 +29,7 @@ impl LatencyCounters {
         self.record(bytes.div_ceil(MAX_DATA as u64).max(1), elapsed);
     }
 
-    pub(crate) fn wire(&self) -> v1::Served {
+    pub(crate) fn to_wire(&self) -> v1::Served {
         v1::Served { pieces: self.pieces.load(Ordering::Relaxed), micros: self.micros.load(Ordering::Relaxed) }
     }
 }
@@ -44,6 +44,6 @@ mod tests {
         served.record_bytes(1, Duration::from_millis(1));
         served.record_bytes(0, Duration::from_millis(1));
         served.record_bytes(3 * MAX_DATA as u64 + 1, Duration::from_millis(8));
-        assert_eq!(served.wire(), v1::Served { pieces: 6, micros: 10_000 });
+        assert_eq!(served.to_wire(), v1::Served { pieces: 6, micros: 10_000 });
     }
 }

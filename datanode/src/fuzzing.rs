@@ -20,7 +20,7 @@ fn with_checksum(input: &[u8], length: usize) -> Option<Vec<u8>> {
 }
 
 pub fn container_index(input: &[u8]) -> bool {
-    let bytes = with_checksum(input, input.len() + 4).expect("there is room");
+    let bytes = with_checksum(input, input.len() + 4).expect("the input fits");
     let Some(entries) = container::decode_index(&bytes, 9) else { return false };
     assert_eq!(container::encode_index(&entries, 9), bytes);
     true
@@ -30,9 +30,14 @@ pub fn replica_header(input: &[u8]) -> bool {
     let Some(bytes) = with_checksum(input, ReplicaHeader::READ) else { return false };
     // The same header in a container, whose id and offset are zeros.
     let in_container = [&bytes[..], &[0; 8192]].concat();
-    assert!(container::scan(&in_container, 0).iter().all(|entry| entry.place.end() <= in_container.len() as u64));
-    let Ok(header) = ReplicaHeader::decode(bytes.first_chunk().expect("as long as a header")) else { return false };
-    assert_eq!(ReplicaHeader::decode(header.encode().first_chunk().expect("a header is longer")), Ok(header));
+    assert!(container::scan(&in_container, 0).iter().all(|entry| entry.location.end() <= in_container.len() as u64));
+    let Ok(header) = ReplicaHeader::decode(bytes.first_chunk().expect("the buffer holds a header")) else {
+        return false;
+    };
+    assert_eq!(
+        ReplicaHeader::decode(header.encode().first_chunk().expect("the header spans a full sector")),
+        Ok(header)
+    );
     true
 }
 

@@ -37,7 +37,7 @@ impl GatherTask {
         if task.pieces.is_empty() || task.pieces.len() > MAX_PARTS {
             return Err(WireError { field: "GatherReplica.pieces", problem: "is empty or has too many items" });
         }
-        let parts = task.pieces.iter().map(part).collect::<Result<Vec<_>, _>>()?;
+        let parts = task.pieces.iter().map(parse_piece).collect::<Result<Vec<_>, _>>()?;
         let length = parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.length.get()));
         let length = length.map(ByteSize::new).filter(|length| *length <= transfer::message::MAX_BLOCK);
         Ok(Self {
@@ -54,7 +54,7 @@ impl GatherTask {
     }
 }
 
-fn part(piece: &v1::GatherPiece) -> Result<PullRange, WireError> {
+fn parse_piece(piece: &v1::GatherPiece) -> Result<PullRange, WireError> {
     let end = piece.offset.checked_add(piece.length);
     if piece.length == 0 || end.is_none_or(|end| end > transfer::message::MAX_BLOCK.get()) {
         return Err(WireError {

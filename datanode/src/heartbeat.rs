@@ -33,7 +33,7 @@ const REGISTER_INTERVAL: Duration = Duration::from_millis(250);
 /// The shortest interval between two heartbeats, so that a burst of events, such as a thousand deletions, is batched.
 const MIN_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of heartbeat intervals without a leader after which the member lists of followers are accepted.
-const LEADER_SILENCE: u32 = 3;
+const LEADER_TIMEOUT_INTERVALS: u32 = 3;
 /// The time that a stopping process waits for each namenode to receive its stop notice.
 const NOTICE_DEADLINE: Duration = Duration::from_secs(1);
 
@@ -45,14 +45,14 @@ pub(crate) async fn probe(node: Arc<NodeContext>, mut monitor: VolumeMonitor, st
         node.set_reports(reports);
         tokio::select! {
             () = stop.cancelled() => return,
-            () = sleep_until(next_beat(started, node.settings.heartbeat)) => {}
+            () = sleep_until(next_tick(started, node.settings.heartbeat)) => {}
         }
     }
 }
 
 /// Returns the first tick after `started`. All probes and heartbeats of the process share these ticks, because one
 /// wakeup costs less CPU than one for each.
-fn next_beat(started: Instant, interval: Duration) -> Instant {
+fn next_tick(started: Instant, interval: Duration) -> Instant {
     static FIRST: OnceLock<Instant> = OnceLock::new();
     let since = started.saturating_duration_since(*FIRST.get_or_init(|| started));
     let passed = since.as_nanos() % interval.as_nanos().max(1);
@@ -106,7 +106,7 @@ async fn report(
     namenodes: Arc<KnownNamenodes>,
     (stop, node_stop): (CancellationToken, CancellationToken),
 ) {
-    let endpoint = Endpoint::from_shared(format!("http://{namenode}")).expect("an address makes a URL");
+    let endpoint = Endpoint::from_shared(format!("http://{namenode}")).expect("the address is a valid URI authority");
     let endpoint = endpoint.connect_timeout(CONNECT_DEADLINE).timeout(CALL_DEADLINE).tcp_nodelay(true);
     let channel = namenodes.channel(&endpoint);
     let mut reporter = HeartbeatSender {
@@ -141,7 +141,7 @@ async fn report(
         };
         tokio::select! {
             () = stop.cancelled() => break,
-            () = sleep_until(next_beat(started, interval)) => {}
+            () = sleep_until(next_tick(started, interval)) => {}
             changed = wakeups.changed() => {
                 changed.expect("the node holds the sender");
                 sleep_until(started + MIN_INTERVAL).await;
@@ -181,7 +181,8 @@ impl HeartbeatSender {
         }
     }
 
-    /// Reports why this process ends. Without that it would count as alive for a while, and then as lost.
+    /// Notifies the namenode that this process is stopping. Otherwise the node would count as alive until its
+    /// heartbeats time out.
     async fn announce_stop(&mut self, node_stops: bool) {
         if self.node.has_failed() {
             self.node.set_reports(self.node.volumes.values().map(|volume| volume.report_failed()).collect());
@@ -213,8 +214,8 @@ impl HeartbeatSender {
             level: ClusterLevel::HIGHEST.get(),
             volumes: self.node.volume_details(),
             unreachable: unreachable(&self.node),
-            reads: Some(self.node.client_reads.wire()),
-            writes: Some(self.node.client_writes.wire()),
+            reads: Some(self.node.client_reads.to_wire()),
+            writes: Some(self.node.client_writes.to_wire()),
             stopping: false,
             suspects: content.suspects.clone(),
             interval_ms: u64::try_from(self.node.settings.heartbeat.as_millis()).unwrap_or(u64::MAX),
@@ -232,12 +233,12 @@ impl HeartbeatSender {
         self.is_leader = false;
         let Some(reply) = self.handle_response(response) else { return };
         if let Some(error) = &reply.error {
-            self.node.metrics.heartbeat(Some(error.typed_code()));
+            self.node.metrics.count_heartbeat(Some(error.typed_code()));
             warn!(namenode = %self.namenode, code = %error.typed_code(), reason = error.message, "heartbeat refused");
             self.node.record_refusal(&error.message);
             return;
         }
-        self.node.metrics.heartbeat(None);
+        self.node.metrics.count_heartbeat(None);
         let term = Term::new(reply.term);
         if !reply.leader {
             return self.handle_follower_members(&reply.namenodes);
@@ -265,7 +266,7 @@ impl HeartbeatSender {
             self.node.acknowledge(&content);
         }
         inventory::acknowledge(&self.node, &reply.heard);
-        self.digests = inventory::wanted_digests(&reply.want_digests);
+        self.digests = inventory::requested_digests(&reply.want_digests);
         inventory::read_pages(&self.node, &reply.want_pages);
         for task in reply.tasks {
             match task.kind {
@@ -285,7 +286,7 @@ impl HeartbeatSender {
 
     /// Accepts a follower's member list only while no leader replies, because the follower may be lagging or removed.
     fn handle_follower_members(&self, namenodes: &[String]) {
-        if self.node.leader_silence() > self.node.settings.heartbeat * LEADER_SILENCE {
+        if self.node.time_since_leader_reply() > self.node.settings.heartbeat * LEADER_TIMEOUT_INTERVALS {
             self.namenodes.learn_from_follower(namenodes);
         }
     }
@@ -317,7 +318,7 @@ impl HeartbeatSender {
         match reply.result {
             Some(v1::register_reply::Result::Node(id)) if id > 0 => {
                 self.namenodes.learn_from_leader(&reply.namenodes);
-                self.node.metrics.heartbeat(None);
+                self.node.metrics.count_heartbeat(None);
                 self.node.record_leader_reply();
                 self.node.mark_registered();
                 self.refused = None;
@@ -368,7 +369,7 @@ impl HeartbeatSender {
         let is_reachable = response.is_ok();
         if let Err(status) = &response {
             self.node.record_call_error(format!("{}: {}", self.namenode, status.message()));
-            self.node.metrics.heartbeat(Some(Code::Io));
+            self.node.metrics.count_heartbeat(Some(Code::Io));
         }
         match (&response, self.reachable) {
             (Err(status), true) => info!(namenode = %self.namenode, reason = %status, "namenode unreachable"),
@@ -425,11 +426,11 @@ mod tests {
     fn heartbeats_are_aligned_to_common_ticks() {
         let started = Instant::now();
         let interval = Duration::from_secs(1);
-        let next = next_beat(started, interval);
+        let next = next_tick(started, interval);
         assert!(next > started && next <= started + interval);
         for millis in [1, 400, 999] {
-            assert_eq!(next_beat(next + Duration::from_millis(millis), interval), next + interval);
+            assert_eq!(next_tick(next + Duration::from_millis(millis), interval), next + interval);
         }
-        assert_eq!(next_beat(next, interval), next + interval);
+        assert_eq!(next_tick(next, interval), next + interval);
     }
 }

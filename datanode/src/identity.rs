@@ -195,7 +195,7 @@ pub(crate) fn make_replica_directories(volume: &Path) -> io::Result<()> {
 
 /// Removes the access of other users to a volume that an older version created with open permissions. Failures are only
 /// logged.
-pub(crate) fn restrict(volume: &Path) {
+pub(crate) fn restrict_permissions(volume: &Path) {
     let directories = [(volume.to_owned(), VOLUME_MODE)];
     let directories = directories.into_iter().chain([WRITING, FINAL].map(|name| (volume.join(name), PRIVATE_MODE)));
     for (path, mode) in directories {
@@ -247,7 +247,7 @@ impl Drop for VolumeIdentity {
 }
 
 /// Checks that the volume is still mounted and still has the id `storage`.
-pub(crate) fn is_present(volume: &Path, storage: StorageId) -> Result<(), IdentityError> {
+pub(crate) fn check_present(volume: &Path, storage: StorageId) -> Result<(), IdentityError> {
     let found = read_volume(volume)?.storage;
     if found == storage {
         Ok(())
@@ -258,7 +258,7 @@ pub(crate) fn is_present(volume: &Path, storage: StorageId) -> Result<(), Identi
 
 /// Raises the format, so that older programs refuse the volume instead of missing replicas. One digit changes in place, because the
 /// file carries the lock of the volume and the time of its formatting.
-pub(crate) fn announce_containers(volume: &Path) -> io::Result<()> {
+pub(crate) fn upgrade_format_for_containers(volume: &Path) -> io::Result<()> {
     #[derive(Deserialize)]
     struct FormatField {
         format: toml::Spanned<u32>,
@@ -391,19 +391,19 @@ mod tests {
     fn other_users_can_reach_socket_but_not_replicas() {
         let directory = tempfile::tempdir().expect("a directory");
         let volume = directory.path().join("volume");
-        let mode = |path: &Path| fs::metadata(path).expect("is there").mode() & 0o7777;
+        let mode = |path: &Path| fs::metadata(path).expect("the path exists").mode() & 0o7777;
         let modes = || [mode(&volume), mode(&volume.join(FINAL)), mode(&volume.join(WRITING))];
         format(&volume, CLUSTER).expect("formats");
         assert_eq!(modes(), [0o711, 0o700, 0o700]);
 
         // The modes that older versions set, except that one directory has been restricted manually.
-        fs::set_permissions(&volume, Permissions::from_mode(0o2755)).expect("changes");
-        fs::set_permissions(volume.join(FINAL), Permissions::from_mode(0o755)).expect("changes");
-        restrict(&volume);
+        fs::set_permissions(&volume, Permissions::from_mode(0o2755)).expect("sets the mode");
+        fs::set_permissions(volume.join(FINAL), Permissions::from_mode(0o755)).expect("sets the mode");
+        restrict_permissions(&volume);
         assert_eq!(modes(), [0o2711, 0o700, 0o700]);
         for chosen in [0o700, 0o750] {
-            fs::set_permissions(&volume, Permissions::from_mode(chosen)).expect("changes");
-            restrict(&volume);
+            fs::set_permissions(&volume, Permissions::from_mode(chosen)).expect("sets the mode");
+            restrict_permissions(&volume);
             assert_eq!(modes(), [chosen, 0o700, 0o700], "the operator's mode is kept");
         }
     }
@@ -412,14 +412,14 @@ mod tests {
     fn corrupt_or_missing_identity_is_refused() {
         let directory = tempfile::tempdir().expect("a directory");
         let storage = format(directory.path(), CLUSTER).expect("formats");
-        assert!(is_present(directory.path(), storage).is_ok());
-        assert!(is_present(directory.path(), StorageId::from_bytes([9; 16])).is_err());
+        assert!(check_present(directory.path(), storage).is_ok());
+        assert!(check_present(directory.path(), StorageId::from_bytes([9; 16])).is_err());
         let file = directory.path().join(VOLUME_FILE);
         for garbage in [&b"\xff\xfe"[..], b"format = 1", b"", b"format = 9\ncluster = 7"] {
             fs::write(&file, garbage).expect("writes");
             assert!(matches!(VolumeIdentity::open(directory.path(), CLUSTER), Err(IdentityError::Unreadable { .. })));
         }
         fs::remove_file(&file).expect("removes");
-        assert!(matches!(is_present(directory.path(), storage), Err(IdentityError::Missing { .. })));
+        assert!(matches!(check_present(directory.path(), storage), Err(IdentityError::Missing { .. })));
     }
 }

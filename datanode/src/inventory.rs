@@ -27,19 +27,19 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Walks a volume repeatedly, until `stop` is cancelled or the volume fails.
 pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: CancellationToken) {
-    let mut first = true;
+    let mut is_first_walk = true;
     let mut pace = interval(node.settings.inventory_interval.div_f64(BUCKETS as f64).max(Duration::from_micros(1)));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_saved = Instant::now();
     let started = Instant::now();
     loop {
         let mut unsettled = 0;
-        for bucket in Bucket::all().filter(|bucket| !(first && volume.is_counted(*bucket))) {
+        for bucket in Bucket::all().filter(|bucket| !(is_first_walk && volume.is_counted(*bucket))) {
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return save_usage(&volume).await,
-                _ = pace.tick(), if !first => {}
-                () = tokio::task::yield_now(), if first => {}
+                _ = pace.tick(), if !is_first_walk => {}
+                () = tokio::task::yield_now(), if is_first_walk => {}
             }
             match count(&node, &volume, bucket).await {
                 Ok(counted) => unsettled += usize::from(counted.unsettled),
@@ -53,12 +53,12 @@ pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: Canc
                 last_saved = Instant::now();
             }
         }
-        if first && volume.digests().is_some() {
-            first = false;
+        if is_first_walk && volume.digests().is_some() {
+            is_first_walk = false;
             save_usage(&volume).await;
             let usage = volume.usage();
             info!(storage = %volume.storage, replicas = usage.replicas, took = ?started.elapsed(), "inventory finished");
-        } else if first {
+        } else if is_first_walk {
             debug!(storage = %volume.storage, unsettled, "volume inventory incomplete");
             pace.reset();
             pace.tick().await;
@@ -71,15 +71,15 @@ pub(crate) async fn count(node: &NodeContext, volume: &Arc<Volume>, bucket: Buck
     let job_volume = Arc::clone(volume);
     let counted = on_disk(volume, move || job_volume.count(bucket)).await?;
     if volume.report_abandoned(bucket) {
-        node.wake();
+        node.trigger_heartbeat();
     }
     for (block, generation, reason) in &counted.bad {
         warn!(%block, %generation, storage = %volume.storage, reason, "replica file does not match its name");
-        node.add_bad(volume.storage, *block, *generation);
+        node.report_damaged_replica(volume.storage, *block, *generation);
     }
     if counted.mismatched {
         warn!(storage = %volume.storage, bucket = bucket.number(), "replicas added or removed externally");
-        node.wake();
+        node.trigger_heartbeat();
     }
     Ok(counted)
 }
@@ -142,14 +142,14 @@ pub(crate) fn acknowledge(node: &NodeContext, ack: &[v1::StorageHeard]) {
     }
 }
 
-pub(crate) fn wanted_digests(wanted: &[Vec<u8>]) -> Vec<StorageId> {
-    wanted.iter().filter_map(|storage| proto::storage_id(storage, "HeartbeatReply.want_digests").ok()).collect()
+pub(crate) fn requested_digests(requested: &[Vec<u8>]) -> Vec<StorageId> {
+    requested.iter().filter_map(|storage| proto::storage_id(storage, "HeartbeatReply.want_digests").ok()).collect()
 }
 
 /// Returns the digests of the requested storages. A volume whose first walk is unfinished is omitted, and the leader
 /// requests it again.
-pub(crate) fn digests(node: &NodeContext, wanted: &[StorageId]) -> Vec<v1::StorageDigests> {
-    let volumes = wanted.iter().filter_map(|storage| node.volumes.get(storage));
+pub(crate) fn digests(node: &NodeContext, requested: &[StorageId]) -> Vec<v1::StorageDigests> {
+    let volumes = requested.iter().filter_map(|storage| node.volumes.get(storage));
     let counted = volumes.filter_map(|volume| Some((volume.storage, volume.digests()?)));
     counted
         .map(|(storage, digests)| v1::StorageDigests {
@@ -160,8 +160,8 @@ pub(crate) fn digests(node: &NodeContext, wanted: &[StorageId]) -> Vec<v1::Stora
 }
 
 /// Reads the requested pages in the background and queues them for a heartbeat.
-pub(crate) fn read_pages(node: &Arc<NodeContext>, wanted: &[v1::PageRequest]) {
-    for request in wanted {
+pub(crate) fn read_pages(node: &Arc<NodeContext>, requested: &[v1::PageRequest]) {
+    for request in requested {
         let Some((key, volume)) = page_key(node, request) else {
             debug!(?request, "invalid inventory page request");
             continue;

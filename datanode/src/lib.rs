@@ -156,7 +156,7 @@ impl Datanode {
         if let Some(local) = local {
             tasks.spawn(server::serve_local(Arc::clone(&node), local, stop.clone()));
         }
-        tasks.spawn(advertise::follow(Arc::clone(&node), stop.clone()));
+        tasks.spawn(advertise::refresh_periodically(Arc::clone(&node), stop.clone()));
         tasks.spawn(heartbeat::probe(Arc::clone(&node), monitor, stop.clone()));
         let (queues, work) = tasks::queues();
         tasks.spawn(tasks::run(Arc::clone(&node), work, stop.clone()));
@@ -173,7 +173,7 @@ impl Datanode {
 
     /// Returns a handle to the metrics and the health of the datanode.
     pub fn probe(&self) -> Probe {
-        Probe::of(&self.node)
+        Probe::new(&self.node)
     }
 
     /// Returns the advertised address of the transfer server.
@@ -197,7 +197,7 @@ impl Datanode {
         async move {
             let found = failure.wait_for(Option::is_some).await.map(|found| found.clone());
             match found {
-                Ok(found) => found.expect("waited for"),
+                Ok(found) => found.expect("wait_for returned a failure"),
                 // An orderly shutdown is not a failure.
                 Err(_) => std::future::pending().await,
             }

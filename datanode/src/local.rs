@@ -79,22 +79,22 @@ async fn bind(path: &Path) -> io::Result<UnixListener> {
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let directory = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    let short = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
-    match UnixStream::connect(&short).await {
+    let short_path = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
+    match UnixStream::connect(&short_path).await {
         Ok(_) => return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process is listening on it")),
         // A process that has exited left the socket behind.
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(&short)?,
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(&short_path)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
-    let listener = UnixListener::bind(&short)?;
+    let listener = UnixListener::bind(&short_path)?;
     // Any user may connect. Block tokens control the access to replicas.
-    fs::set_permissions(&short, fs::Permissions::from_mode(0o666))?;
+    fs::set_permissions(&short_path, fs::Permissions::from_mode(0o666))?;
     Ok(listener)
 }
 
 /// Sends a frame, and passes the descriptor of `file` with its first byte.
-pub(crate) async fn send_with(stream: &UnixStream, frame: &[u8], file: &File) -> io::Result<()> {
+pub(crate) async fn send_with_descriptor(stream: &UnixStream, frame: &[u8], file: &File) -> io::Result<()> {
     let fds = [file.as_fd()];
     let sent = stream
         .async_io(Interest::WRITABLE, || {

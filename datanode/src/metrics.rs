@@ -57,7 +57,7 @@ pub(crate) struct DatanodeMetrics {
     tasks: Family<TaskLabels, Counter>,
     pub(crate) writers: Gauge,
     pub(crate) waiting_results: Gauge,
-    pub(crate) silence: Gauge<f64, AtomicU64>,
+    pub(crate) leader_reply_age: Gauge<f64, AtomicU64>,
     capacity: Family<VolumeLabels, Gauge>,
     used: Family<VolumeLabels, Gauge>,
     free: Family<VolumeLabels, Gauge>,
@@ -107,7 +107,11 @@ impl DatanodeMetrics {
             "Task results not yet reported to a leader",
             metrics.waiting_results.clone(),
         );
-        scoped.register("leader_silence_seconds", "Time since the last reply of a leader", metrics.silence.clone());
+        scoped.register(
+            "leader_silence_seconds",
+            "Time since the last reply of a leader",
+            metrics.leader_reply_age.clone(),
+        );
         scoped.register("volume_capacity_bytes", "Size of the volume's file system", metrics.capacity.clone());
         scoped.register("volume_used_bytes", "Bytes of replicas on the volume", metrics.used.clone());
         scoped.register(
@@ -144,20 +148,20 @@ impl DatanodeMetrics {
         self.writes.get_or_create(&outcome(error_code)).inc();
     }
 
-    pub(crate) fn read(&self, error_code: Option<Code>) {
+    pub(crate) fn count_read(&self, error_code: Option<Code>) {
         self.reads.get_or_create(&outcome(error_code)).inc();
     }
 
-    pub(crate) fn decoded_read(&self, error_code: Option<Code>) {
+    pub(crate) fn count_decoded_read(&self, error_code: Option<Code>) {
         self.decodes.get_or_create(&outcome(error_code)).inc();
     }
 
-    pub(crate) fn opened_locally(&self, error_code: Option<Code>) {
+    pub(crate) fn count_local_open(&self, error_code: Option<Code>) {
         self.local_opens.get_or_create(&outcome(error_code)).inc();
     }
 
     /// Counts a heartbeat or a registration. `Code::Io` stands for an unreachable namenode.
-    pub(crate) fn heartbeat(&self, error_code: Option<Code>) {
+    pub(crate) fn count_heartbeat(&self, error_code: Option<Code>) {
         self.heartbeats.get_or_create(&outcome(error_code)).inc();
     }
 
@@ -208,10 +212,10 @@ mod tests {
         let metrics = DatanodeMetrics::new(&mut registry, std::iter::empty());
         // A family is exported only once it has a member.
         metrics.count_write(None);
-        metrics.read(None);
-        metrics.decoded_read(None);
-        metrics.opened_locally(None);
-        metrics.heartbeat(None);
+        metrics.count_read(None);
+        metrics.count_decoded_read(None);
+        metrics.count_local_open(None);
+        metrics.count_heartbeat(None);
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) });
         metrics.count_task(&v1::TaskResult { task, ..v1::TaskResult::default() });
         let (volume, report) = sample_report(1, false);
@@ -229,7 +233,7 @@ mod tests {
         let metrics = DatanodeMetrics::new(&mut registry, std::iter::empty());
         metrics.scrubbed.inc_by(7);
         metrics.count_write(None);
-        metrics.read(Some(Code::NoSuchBlock));
+        metrics.count_read(Some(Code::NoSuchBlock));
         let task = Some(v1::Task { kind: Some(v1::task::Kind::Delete(v1::DeleteReplica::default())) });
         metrics.count_task(&v1::TaskResult { task, ..v1::TaskResult::default() });
         let text = telemetry::text(&registry);
@@ -239,7 +243,7 @@ mod tests {
             "ashlar_datanode_reads_total{result=\"NoSuchBlock\"} 1",
             "ashlar_datanode_tasks_total{kind=\"delete\",result=\"ok\"} 1",
         ] {
-            assert!(text.lines().any(|found| found == line), "{line} in {text}");
+            assert!(text.lines().any(|found| found == line), "{line} is missing from {text}");
         }
     }
 }

@@ -114,7 +114,7 @@ pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members:
 mod tests {
     use super::*;
 
-    fn texts(ports: &[u16]) -> Vec<String> {
+    fn addresses(ports: &[u16]) -> Vec<String> {
         ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
     }
 
@@ -126,10 +126,10 @@ mod tests {
     fn leader_replaces_members_and_follower_adds_to_them() {
         let namenodes = KnownNamenodes::new(["127.0.0.1:1".parse().expect("an address")], BTreeSet::new(), None);
         let members = namenodes.members();
-        namenodes.learn_from_follower(&texts(&[1, 2]));
-        namenodes.learn_from_follower(&texts(&[3]));
+        namenodes.learn_from_follower(&addresses(&[1, 2]));
+        namenodes.learn_from_follower(&addresses(&[3]));
         assert_eq!(ports(&members.borrow()), [1, 2, 3]);
-        namenodes.learn_from_leader(&texts(&[3, 4]));
+        namenodes.learn_from_leader(&addresses(&[3, 4]));
         assert_eq!(ports(&members.borrow()), [3, 4]);
         assert_eq!(
             ports(&namenodes.contacts(&members.borrow())),
@@ -142,17 +142,17 @@ mod tests {
     fn invalid_addresses_are_ignored_and_list_is_bounded() {
         let namenodes = KnownNamenodes::new([], BTreeSet::new(), None);
         let mut members = namenodes.members();
-        namenodes.learn_from_leader(&texts(&[7]));
+        namenodes.learn_from_leader(&addresses(&[7]));
         members.mark_unchanged();
         for garbage in ["", "nn1", "127.0.0.1", "10.0.0.1:7", "127.0.0.1:99999"] {
             namenodes.learn_from_leader(&[garbage.to_owned()]);
             namenodes.learn_from_follower(&[garbage.to_owned()]);
         }
         namenodes.learn_from_leader(&[]);
-        namenodes.learn_from_leader(&texts(&[7]));
-        assert!(!members.has_changed().expect("the sender lives"));
+        namenodes.learn_from_leader(&addresses(&[7]));
+        assert!(!members.has_changed().expect("the sender is alive"));
         for first in 0..9 {
-            namenodes.learn_from_follower(&texts(&(first * 100..first * 100 + 99).collect::<Vec<_>>()));
+            namenodes.learn_from_follower(&addresses(&(first * 100..first * 100 + 99).collect::<Vec<_>>()));
         }
         assert_eq!(members.borrow().len(), MAX_NAMENODES);
     }

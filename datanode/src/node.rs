@@ -58,7 +58,7 @@ pub(crate) struct NodeContext {
     pub(crate) heartbeat_trigger: watch::Sender<u64>,
     pub(crate) metrics: DatanodeMetrics,
     /// The longest time that client packets took to reach a disk.
-    pub(crate) stores: LongestWait,
+    pub(crate) longest_store_wait: LongestWait,
     /// The latencies of client reads and writes, which are reported to the leader.
     pub(crate) client_reads: LatencyCounters,
     pub(crate) client_writes: LatencyCounters,
@@ -79,7 +79,7 @@ struct LeaderContact {
     refusal: Option<String>,
     /// The error of the last failed call to a namenode, if no leader has replied since.
     call_error: Option<String>,
-    /// Whether a leader has the settings of this process.
+    /// Whether this process has registered its settings with a leader.
     is_registered: bool,
     term: Term,
     reports: Vec<VolumeReport>,
@@ -194,7 +194,7 @@ impl NodeContext {
             tokens: TokenVerifier::new(cluster),
             heartbeat_trigger: watch::Sender::new(0),
             metrics,
-            stores: LongestWait::default(),
+            longest_store_wait: LongestWait::default(),
             client_reads: LatencyCounters::default(),
             client_writes: LatencyCounters::default(),
             started: Instant::now(),
@@ -216,7 +216,7 @@ impl NodeContext {
     pub(crate) async fn throttle(&self, bytes: u64) {
         let longest_wait = || {
             let disks = self.volumes.values().map(|volume| volume.disk.longest_wait.take());
-            disks.max().unwrap_or_default().max(self.stores.take())
+            disks.max().unwrap_or_default().max(self.longest_store_wait.take())
         };
         let rate = {
             let mut throttle = self.throttle.lock();
@@ -236,7 +236,7 @@ impl NodeContext {
 
     pub(crate) fn set_id(&self, id: NodeId) {
         self.contact().id = Some(id);
-        self.wake();
+        self.trigger_heartbeat();
     }
 
     /// Returns the last reports of the volumes, with the replicas that were stored or deleted since.
@@ -333,7 +333,7 @@ impl NodeContext {
         self.contact().is_registered = true;
     }
 
-    pub(crate) fn leader_silence(&self) -> Duration {
+    pub(crate) fn time_since_leader_reply(&self) -> Duration {
         self.contact().last_leader_reply.elapsed()
     }
 
@@ -351,14 +351,14 @@ impl NodeContext {
         if self.contact().results.push(result) {
             self.metrics.dropped_results.inc();
         }
-        self.wake();
+        self.trigger_heartbeat();
     }
 
     /// Reports a damaged replica to the leader.
-    pub(crate) fn add_bad(&self, storage: StorageId, block: BlockId, generation: GenStamp) {
+    pub(crate) fn report_damaged_replica(&self, storage: StorageId, block: BlockId, generation: GenStamp) {
         if let Some(volume) = self.volumes.get(&storage) {
             volume.report_bad(block, generation);
-            self.wake();
+            self.trigger_heartbeat();
         }
     }
 
@@ -378,7 +378,7 @@ impl NodeContext {
         }
         drop(contact);
         if read {
-            self.wake();
+            self.trigger_heartbeat();
         }
     }
 
@@ -398,7 +398,7 @@ impl NodeContext {
     }
 
     /// Triggers an early heartbeat to all namenodes.
-    pub(crate) fn wake(&self) {
+    pub(crate) fn trigger_heartbeat(&self) {
         self.heartbeat_trigger.send_modify(|count| *count += 1);
     }
 

@@ -12,12 +12,12 @@ const MAX_LEAD: Duration = Duration::from_millis(5);
 /// Delays each transfer until the earlier ones have used their share of time.
 #[derive(Debug)]
 pub(crate) struct ByteRateLimiter {
-    until: Mutex<Instant>,
+    reserved_until: Mutex<Instant>,
 }
 
 impl ByteRateLimiter {
     pub(crate) fn new() -> Self {
-        Self { until: Mutex::new(Instant::now()) }
+        Self { reserved_until: Mutex::new(Instant::now()) }
     }
 
     /// Reserves time for `bytes` at `rate` bytes per second, and returns when the transfer may start. Unused time does
@@ -25,9 +25,9 @@ impl ByteRateLimiter {
     fn reserve(&self, now: Instant, bytes: u64, rate: u64) -> Instant {
         let nanos = u128::from(bytes) * 1_000_000_000 / u128::from(rate.max(1));
         let duration = Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX));
-        let mut until = self.until.lock();
-        let start = (*until).max(now);
-        *until = start + duration;
+        let mut reserved_until = self.reserved_until.lock();
+        let start = (*reserved_until).max(now);
+        *reserved_until = start + duration;
         start
     }
 
@@ -52,7 +52,7 @@ mod tests {
         let pace = ByteRateLimiter::new();
         let start = Instant::now() + Duration::from_secs(1);
         let after = |millis| start + Duration::from_millis(millis);
-        let starts = [(0, 1000), (0, 500), (100, 500)].map(|(at, bytes)| pace.reserve(after(at), bytes, 1000));
+        let starts = [(0, 1000), (0, 500), (100, 500)].map(|(millis, bytes)| pace.reserve(after(millis), bytes, 1000));
         assert_eq!(starts, [after(0), after(1000), after(1500)]);
         assert_eq!(pace.reserve(after(9000), 1, 1000), after(9000));
         assert_eq!(pace.reserve(after(9000), 1, 1000), after(9001));

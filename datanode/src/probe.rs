@@ -20,7 +20,7 @@ impl fmt::Debug for Probe {
 }
 
 impl Probe {
-    pub(crate) fn of(node: &Arc<NodeContext>) -> Self {
+    pub(crate) fn new(node: &Arc<NodeContext>) -> Self {
         Self(Arc::downgrade(node))
     }
 
@@ -30,7 +30,7 @@ impl Probe {
         let metrics = &node.metrics;
         metrics.writers.set(i64::from(node.writers()));
         metrics.waiting_results.set(node.waiting_results() as i64);
-        metrics.silence.set(node.leader_silence().as_secs_f64());
+        metrics.leader_reply_age.set(node.time_since_leader_reply().as_secs_f64());
         for (volume, report) in volumes(&node) {
             metrics.set_volume(volume, &report);
         }
@@ -41,7 +41,7 @@ impl Probe {
         match self.0.upgrade() {
             Some(node) => assess_health(
                 node.id().is_some(),
-                (node.leader_silence(), node.call_error()),
+                (node.time_since_leader_reply(), node.call_error()),
                 node.refusal(),
                 &volumes(&node),
             ),
@@ -59,13 +59,13 @@ fn volumes(node: &NodeContext) -> Vec<(String, VolumeReport)> {
 /// Returns whether a datanode in the given state can serve requests, and its problems.
 fn assess_health(
     registered: bool,
-    (silence, call_error): (Duration, Option<String>),
+    (leader_reply_age, call_error): (Duration, Option<String>),
     refusal: Option<String>,
     volumes: &[(String, VolumeReport)],
 ) -> (bool, Vec<String>) {
     let mut reasons = Vec::new();
-    let serves = volumes.iter().any(|(_, report)| !report.failed);
-    if !serves {
+    let can_serve = volumes.iter().any(|(_, report)| !report.failed);
+    if !can_serve {
         reasons.push("no working volume".to_owned());
     }
     let cause = call_error.map_or_else(String::new, |error| format!(": {error}"));
@@ -73,8 +73,8 @@ fn assess_health(
         reasons.push(format!("the leader refuses this datanode: {refusal}"));
     } else if !registered {
         reasons.push(format!("no leader has registered this datanode yet{cause}"));
-    } else if silence > MAX_LEADER_SILENCE {
-        reasons.push(format!("no leader has answered for {} s{cause}", silence.as_secs()));
+    } else if leader_reply_age > LEADER_REPLY_TIMEOUT {
+        reasons.push(format!("no leader has answered for {} s{cause}", leader_reply_age.as_secs()));
     }
     for (volume, report) in volumes {
         if report.failed {
@@ -88,11 +88,11 @@ fn assess_health(
             reasons.push(format!("volume {volume} has only {free} left"));
         }
     }
-    (serves, reasons)
+    (can_serve, reasons)
 }
 
 /// The time without a reply from a leader that counts as a problem.
-const MAX_LEADER_SILENCE: Duration = Duration::from_secs(10);
+const LEADER_REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The percentage of free space below which a volume is reported as nearly full.
 const LOW_PERCENT: u64 = 5;
@@ -106,18 +106,18 @@ mod tests {
     fn health_lists_leader_and_volume_problems() {
         let recent = Duration::from_secs(1);
         assert_eq!(assess_health(true, (recent, None), None, &[sample_report(500, false)]), (true, vec![]));
-        let (serves, reasons) = assess_health(
+        let (can_serve, reasons) = assess_health(
             true,
             (Duration::from_secs(60), None),
             None,
             &[sample_report(5, false), sample_report(500, true)],
         );
-        assert!(serves, "one volume works");
+        assert!(can_serve, "one volume works");
         assert_eq!(reasons, ["no leader has answered for 60 s", "volume /d has only 5B left", "volume /d has failed"]);
         let refused = assess_health(true, (recent, None), Some("a copy".to_owned()), &[sample_report(500, false)]);
         assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
-        let (serves, reasons) = assess_health(false, (recent, None), None, &[sample_report(500, true)]);
-        assert!(!serves);
+        let (can_serve, reasons) = assess_health(false, (recent, None), None, &[sample_report(500, true)]);
+        assert!(!can_serve);
         assert_eq!(reasons[..2], ["no working volume", "no leader has registered this datanode yet"]);
     }
 }

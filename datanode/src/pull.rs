@@ -70,8 +70,9 @@ impl From<ReadError> for PullError {
     }
 }
 
-/// Appends a part from the first source that has it; the next one continues where one has failed. If all have damaged chunks, each supplies
-/// those that it has intact. All pulls with a `rate` together receive no more in a second; 0 is unlimited.
+/// Appends a range from the first source that has it; the next source resumes where one fails. If all are damaged,
+/// their intact chunks are combined. `rate` limits all rate-limited pulls together, in bytes per second; 0 is
+/// unlimited.
 pub(crate) async fn pull(node: &NodeContext, part: &PullRange, rate: u64, builder: &mut ReplicaBuilder) -> PullOutcome {
     let mut bad_sources = Vec::new();
     let mut damaged = DamagedChunks::default();
@@ -136,7 +137,7 @@ async fn pull_from(
         let frame = next(&mut connection).await?;
         *pulled += append(node, part, rate, &mut reader, frame, builder).await?;
     }
-    node.peers.keep(source.peer, connection);
+    node.peers.release(source.peer, connection);
     Ok(())
 }
 
@@ -156,7 +157,7 @@ async fn append(
     node.throttle(length).await;
     // Checksums depend on the block, so compaction cannot keep them.
     let appended = match piece.filter(|(_, length)| builder.block() == part.block && *length == bytes.len()) {
-        Some((words, _)) => builder.append_with_checksums(bytes, words).await,
+        Some((checksums, _)) => builder.append_with_checksums(bytes, checksums).await,
         None => builder.append(bytes).await,
     };
     appended.map_err(|(code, reason)| PullError::Local(code, reason))?;
@@ -170,21 +171,24 @@ fn local_volume<'a>(node: &'a NodeContext, part: &PullRange, source: &ReplicaSou
 
 /// Returns the frames that this node would send for a request.
 async fn read_local(volume: &Arc<Volume>, request: Read) -> Result<[Frame; 2], PullError> {
-    let on_disk = Arc::clone(volume);
+    let job_volume = Arc::clone(volume);
     let storage = request.storage;
     let read = volume.disk.run(move || {
-        let replica = on_disk.open_replica(request.block, request.generation)?;
+        let replica = job_volume.open_replica(request.block, request.generation)?;
         let reply = reply_to(&request, replica.extent.length, replica.complete);
         let piece = replica.piece(reply.offset, reply.length.get())?;
         Ok::<_, StoreError>([Frame::Control(Control::ReadReply(reply)), Frame::Piece(piece)])
     });
-    let read =
-        timeout(SOURCE_DEADLINE, read).await.map_err(|_| ConnectionError::TimedOut { what: "reading a replica" })?;
+    let read = timeout(SOURCE_DEADLINE, read)
+        .await
+        .map_err(|_| ConnectionError::TimedOut { description: "reading a replica" })?;
     let frames = read.map_err(|stopped| ReadError::Failed(Failed::new(storage, Code::Io, stopped)))?;
     Ok(frames.map_err(|error| error.into_read_error(storage))?)
 }
 
 async fn next(connection: &mut TransferConnection) -> Result<Frame, ConnectionError> {
     let frame = timeout(SOURCE_DEADLINE, connection.reader.next()).await;
-    frame.map_err(|_| ConnectionError::TimedOut { what: "reading from a source" })??.ok_or(ConnectionError::Closed)
+    frame
+        .map_err(|_| ConnectionError::TimedOut { description: "reading from a source" })??
+        .ok_or(ConnectionError::Closed)
 }

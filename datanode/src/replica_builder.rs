@@ -45,7 +45,7 @@ impl ReplicaBuilder {
             let begin = BeginWrite { block, generation, level: DurabilityLevel::Close, max_length, resume: None };
             volume.forget_deleted(block);
             match volume.begin(&begin) {
-                Err(StoreError::Stale { have }) if have == generation => {
+                Err(StoreError::Stale { current }) if current == generation => {
                     if volume.verify(block, generation, length).is_ok() {
                         // An interrupted attempt may have renamed the file without syncing the directory.
                         volume.sync_final(block, generation)?;
@@ -87,10 +87,10 @@ impl ReplicaBuilder {
 
     /// Appends a verified piece of another replica of the same block, with the writer's checksums. New ones would hide damage that happens in the
     /// memory of this machine.
-    pub(crate) async fn append_with_checksums(&mut self, data: Bytes, words: Bytes) -> Result<(), (Code, String)> {
+    pub(crate) async fn append_with_checksums(&mut self, data: Bytes, checksums: Bytes) -> Result<(), (Code, String)> {
         assert!(self.buffered.is_empty(), "a replica is either copied or gathered");
         let offset = BlockOffset::new(self.written);
-        self.store(Packet { sequence: 0, offset, flags: Flags::NONE, words, data }).await
+        self.store(Packet { sequence: 0, offset, flags: Flags::NONE, words: checksums, data }).await
     }
 
     /// Finalizes and syncs the replica, and verifies it by reading it back. Returns the CRC-32 of its chunk checksums.
@@ -136,9 +136,9 @@ impl ReplicaBuilder {
 
 /// Builds a packet with new checksums, because its chunk boundaries may differ from those of the source.
 fn packet(block: BlockId, offset: u64, data: Bytes) -> Packet {
-    let mut words = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
-    append_words(block, offset / CHUNK as u64, &data, &mut words);
-    Packet { sequence: 0, offset: BlockOffset::new(offset), flags: Flags::NONE, words: words.into(), data }
+    let mut checksums = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
+    append_words(block, offset / CHUNK as u64, &data, &mut checksums);
+    Packet { sequence: 0, offset: BlockOffset::new(offset), flags: Flags::NONE, words: checksums.into(), data }
 }
 
 async fn on_disk<T: Send + 'static>(

@@ -75,7 +75,7 @@ impl Scrubber {
     /// Verifies the remaining replicas of the current bucket.
     async fn scrub_bucket(&mut self) -> Result<(), ScrubExit> {
         self.check_suspects().await?;
-        let ScrubCursor { bucket, started, after } = self.volume.scrub_next();
+        let ScrubCursor { bucket, started, after } = self.volume.scrub_cursor();
         let names = match self.run_idle(Duration::ZERO, move |volume| volume.names(bucket)).await? {
             Ok(names) => names,
             Err(error) => {
@@ -89,9 +89,9 @@ impl Scrubber {
                 continue;
             }
             self.check(block, generation).await?;
-            self.volume.scrub_passed(bucket, block);
+            self.volume.advance_scrub(bucket, block);
             self.check_suspects().await?;
-            if self.volume.scrub_next().started != started {
+            if self.volume.scrub_cursor().started != started {
                 // A requested pass has restarted the round.
                 return Ok(());
             }
@@ -100,11 +100,11 @@ impl Scrubber {
         // A requested pass also reports missing replicas.
         if was_requested {
             match inventory::count(&self.node, &self.volume, bucket).await {
-                Ok(counted) => (0..counted.lost).for_each(|_| self.volume.scrub_found_bad()),
+                Ok(counted) => (0..counted.lost).for_each(|_| self.volume.record_scrub_damage()),
                 Err(error) => warn!(storage = %self.volume.storage, %error, "cannot count a part of the volume"),
             }
         }
-        self.volume.scrub_ended(bucket);
+        self.volume.finish_scrub_bucket(bucket);
         if was_requested && !self.volume.has_requested_pass() {
             info!(storage = %self.volume.storage, "scrub pass finished");
             self.save_progress().await;
@@ -171,8 +171,8 @@ impl Scrubber {
             Ok(true) => {
                 warn!(%block, %generation, %storage, offset, %error, "scrubber found a damaged replica");
                 self.node.metrics.scrub_damaged.inc();
-                self.volume.scrub_found_bad();
-                self.node.add_bad(storage, block, generation);
+                self.volume.record_scrub_damage();
+                self.node.report_damaged_replica(storage, block, generation);
             }
             Ok(false) => debug!(%block, %generation, %error, "replica changed during verification"),
             Err(second) => warn!(%block, %generation, %storage, %error, %second, "cannot verify a replica"),
@@ -228,7 +228,7 @@ impl Scrubber {
         let job = self.volume.disk.run_idle(max_delay.clamp(DELAY_BOUNDS.0, DELAY_BOUNDS.1), move || work(&job_volume));
         tokio::select! {
             () = self.stop.cancelled() => Err(ScrubExit::Stopped),
-            done = job => Ok(done?),
+            result = job => Ok(result?),
         }
     }
 

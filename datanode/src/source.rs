@@ -21,8 +21,8 @@ impl ReplicaSource {
     pub(crate) fn read(location: &v1::Location) -> Result<Self, WireError> {
         let key = proto::location_key(location)?.map(PublicKey::from_bytes);
         let address = location.transfer.parse::<SocketAddr>().ok();
-        let wrong = WireError { field: "Location.transfer", problem: "is not ip:port" };
-        let peer = DatanodePeer { address: address.ok_or(wrong)?, key };
+        let invalid_address = WireError { field: "Location.transfer", problem: "is not ip:port" };
+        let peer = DatanodePeer { address: address.ok_or(invalid_address)?, key };
         Ok(Self { storage: proto::location_storage(location)?, peer, silent: location.silent })
     }
 }

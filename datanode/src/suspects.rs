@@ -6,10 +6,10 @@ use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::{BlockId, GenStamp, StorageId};
 
-/// Further suspects are dropped; the next read or scrub finds them again.
+/// The capacity of the set. Further suspects are dropped; the next read or scrub finds them again.
 const MAX_SUSPECTS: usize = 512;
 
-/// A bounded set of replicas that the leader should have verified.
+/// A bounded set of replicas to report to the leader for verification.
 #[derive(Debug, Default)]
 pub(crate) struct Suspects(Mutex<BTreeSet<(StorageId, BlockId, GenStamp)>>);
 

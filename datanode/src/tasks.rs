@@ -96,7 +96,7 @@ impl TaskSenders {
             warn!("ignoring a task that requires a later version; upgrade this datanode");
             return false;
         }
-        let key = match key(&task) {
+        let key = match task_key(&task) {
             Ok(key) => key,
             Err(reason) => {
                 warn!(reason, "invalid task");
@@ -118,18 +118,18 @@ impl TaskSenders {
             return true;
         }
         if let Err(refused) = queue.try_send(QueuedTask { term, key, task }) {
-            forget(&self.active, &refused.into_inner().key);
+            release_key(&self.active, &refused.into_inner().key);
             return false;
         }
         true
     }
 }
 
-fn forget(active: &RunningTasks, key: &TaskKey) {
+fn release_key(active: &RunningTasks, key: &TaskKey) {
     active.lock().remove(key);
 }
 
-fn key(task: &v1::Task) -> Result<TaskKey, String> {
+fn task_key(task: &v1::Task) -> Result<TaskKey, String> {
     let (storage, block, generation) = match &task.kind {
         Some(v1::task::Kind::Delete(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::Copy(task)) => (&task.storage, task.block, task.generation),
@@ -176,11 +176,11 @@ pub(crate) async fn run(node: Arc<NodeContext>, work: TaskReceivers, stop: Cance
                     let error = delete(&node, &queued.key).await.err();
                     node.add_result(v1::TaskResult { task: Some(queued.task), error, ..v1::TaskResult::default() });
                 }
-                forget(&active, &queued.key);
+                release_key(&active, &queued.key);
             }
             Some(_) = running.join_next() => {}
             Some((queued, permit)) = async {
-                let permit = Arc::clone(&copy_permits).acquire_owned().await.expect("never closed");
+                let permit = Arc::clone(&copy_permits).acquire_owned().await.expect("the semaphore is never closed");
                 Some((copies.recv().await?, permit))
             } => {
                 let node = Arc::clone(&node);
@@ -206,12 +206,12 @@ pub(crate) async fn run(node: Arc<NodeContext>, work: TaskReceivers, stop: Cance
                         )
                         | None => copy_task(&node, &queued).await,
                     }
-                    forget(&active, &queued.key);
+                    release_key(&active, &queued.key);
                     drop(permit);
                 });
             }
             Some((queued, permit)) = async {
-                let permit = Arc::clone(&short_permits).acquire_owned().await.expect("never closed");
+                let permit = Arc::clone(&short_permits).acquire_owned().await.expect("the semaphore is never closed");
                 Some((short_tasks.recv().await?, permit))
             } => {
                 let node = Arc::clone(&node);
@@ -228,7 +228,7 @@ pub(crate) async fn run(node: Arc<NodeContext>, work: TaskReceivers, stop: Cance
 
 async fn delete(node: &NodeContext, key: &TaskKey) -> Result<(), v1::Error> {
     let TaskKey::Delete(storage, block, generation, _) = *key else {
-        unreachable!("only deletions are in the queue of deletions");
+        unreachable!("the deletion queue holds only deletions");
     };
     let Some(volume) = node.volumes.get(&storage) else {
         return Err(proto::error(Code::NotFound, format!("storage {storage} is not on this node")));
@@ -247,7 +247,7 @@ async fn delete(node: &NodeContext, key: &TaskKey) -> Result<(), v1::Error> {
 /// Verifies a whole replica and reports the result. The leader decides how to handle a failure.
 async fn check_task(node: &NodeContext, queued: &QueuedTask, check: &v1::CheckReplica) {
     let TaskKey::Check(storage, block, generation) = queued.key else {
-        unreachable!("the key was made of a check");
+        unreachable!("a check task has a check key");
     };
     if !node.is_current(queued.term) {
         return;
@@ -279,15 +279,15 @@ async fn check_task(node: &NodeContext, queued: &QueuedTask, check: &v1::CheckRe
 
 async fn copy_task(node: &NodeContext, queued: &QueuedTask) {
     let Some(v1::task::Kind::Copy(task)) = &queued.task.kind else {
-        unreachable!("only copies are in the queue of copies");
+        unreachable!("expected a copy task");
     };
     if !node.is_current(queued.term) {
         return;
     }
     let (error, bad_sources) = match CopyTask::read(task) {
         Ok(copy) => {
-            let done = copy::run(node, &copy).await;
-            match &done.result {
+            let outcome = copy::run(node, &copy).await;
+            match &outcome.result {
                 Ok(()) => {
                     info!(block = %copy.block, generation = %copy.generation, storage = %copy.storage, "replica copied")
                 }
@@ -295,8 +295,8 @@ async fn copy_task(node: &NodeContext, queued: &QueuedTask) {
                     warn!(block = %copy.block, generation = %copy.generation, %code, reason, "replica copy failed");
                 }
             }
-            let error = done.result.err().map(|(code, reason)| proto::error(code, reason));
-            (error, done.bad_sources)
+            let error = outcome.result.err().map(|(code, reason)| proto::error(code, reason));
+            (error, outcome.bad_sources)
         }
         Err(invalid) => (Some(proto::error(Code::InvalidArgument, invalid)), Vec::new()),
     };
@@ -342,7 +342,7 @@ async fn stripe_task(node: &NodeContext, term: Term, work: impl Future<Output = 
 async fn short_task(node: &NodeContext, queued: QueuedTask, active: &RunningTasks) {
     let QueuedTask { term, key, mut task } = queued;
     if !node.is_current(term) {
-        return forget(active, &key);
+        return release_key(active, &key);
     }
     let mut result = v1::TaskResult::default();
     let outcome = match (&key, &mut task.kind) {
@@ -382,7 +382,7 @@ async fn short_task(node: &NodeContext, queued: QueuedTask, active: &RunningTask
         }
     }
     // Release the key first, because the leader may order the next step as soon as it has the result.
-    forget(active, &key);
+    release_key(active, &key);
     node.add_result(v1::TaskResult { task: Some(task), ..result });
 }
 

@@ -69,16 +69,20 @@ mod tests {
     #[test]
     fn rate_drops_under_load_and_recovers() {
         let mut throttle = Throttle::new(64 * MIB, THRESHOLD);
-        let mut at = Duration::ZERO;
+        let mut now = Duration::ZERO;
         let mut after = |waited: Duration| {
-            at += ADJUST_INTERVAL;
-            throttle.rate(at, || waited) / MIB
+            now += ADJUST_INTERVAL;
+            throttle.rate(now, || waited) / MIB
         };
         assert_eq!(after(THRESHOLD), 64, "the threshold is not exceeded");
         let slower = [THRESHOLD * 2; 5].map(&mut after);
-        assert_eq!(slower, [32, 16, 8, 8, 8], "invariant 1");
+        assert_eq!(slower, [32, 16, 8, 8, 8], "the rate must halve down to the minimum (invariant 1)");
         let faster = [Duration::ZERO; 12].map(&mut after);
-        assert_eq!(faster, [10, 12, 15, 19, 24, 30, 38, 47, 59, 64, 64, 64], "invariant 2");
+        assert_eq!(
+            faster,
+            [10, 12, 15, 19, 24, 30, 38, 47, 59, 64, 64, 64],
+            "the rate must grow by a quarter up to the maximum (invariant 2)"
+        );
     }
 
     #[test]
@@ -86,7 +90,7 @@ mod tests {
         let mut throttle = Throttle::new(64 * MIB, THRESHOLD);
         throttle.rate(ADJUST_INTERVAL, || THRESHOLD * 2);
         assert_eq!(
-            throttle.rate(ADJUST_INTERVAL * 2 - Duration::from_nanos(1), || unreachable!("too early")),
+            throttle.rate(ADJUST_INTERVAL * 2 - Duration::from_nanos(1), || unreachable!("no adjustment is due")),
             32 * MIB
         );
     }

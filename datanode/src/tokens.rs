@@ -24,7 +24,7 @@ pub(crate) struct TokenVerifier {
 struct ReceivedKeys {
     keys: DatanodeKeys,
     now: Timestamp,
-    at: Instant,
+    received_at: Instant,
 }
 
 impl TokenVerifier {
@@ -42,7 +42,7 @@ impl TokenVerifier {
             (Ok(_), Ok(_)) => return,
             (Err(error), _) | (_, Err(error)) => return warn!(%error, "cannot read the block token keys"),
         };
-        let received = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), at: Instant::now() };
+        let received = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), received_at: Instant::now() };
         *self.received.write() = Some(received);
     }
 
@@ -76,8 +76,8 @@ impl TokenVerifier {
 
     fn check_subject(&self, token: &Token, subject: &impl TokenSubject, rights: &[Right]) -> Result<(), TokenRefusal> {
         let received = self.received.read();
-        let Some(ReceivedKeys { keys, now, at }) = &*received else { return Err(TokenError::NoKeys.into()) };
-        keys.check(token, subject, rights, now.saturating_add(at.elapsed()))
+        let Some(ReceivedKeys { keys, now, received_at }) = &*received else { return Err(TokenError::NoKeys.into()) };
+        keys.check(token, subject, rights, now.saturating_add(received_at.elapsed()))
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
         Key::new(id, &Secret::from_bytes([id as u8; 32]))
     }
 
-    fn later() -> Timestamp {
+    fn expiry() -> Timestamp {
         LEADER_TIME.saturating_add(Duration::from_secs(3600))
     }
 
@@ -125,7 +125,7 @@ mod tests {
     fn keys_and_time_come_from_leader() {
         let tokens = TokenVerifier::new(CLUSTER);
         let check = |token: &Token| tokens.check(token, BLOCK, GenStamp::FIRST, &[Right::Read]);
-        let good = token(1, later());
+        let good = token(1, expiry());
         assert_eq!(check(&good), Err(TokenError::NoKeys.into()));
         update_keys(&tokens, &[], &[]);
         assert_eq!(check(&good), Err(TokenError::NoKeys.into()));
@@ -138,20 +138,20 @@ mod tests {
         assert_eq!(check(&good), Ok(()), "invalid keys are ignored");
         update_keys(&tokens, &[key(2)], &[]);
         assert_eq!(check(&good), Err(TokenError::UnknownKey { key: 1 }.into()));
-        assert_eq!(check(&token(2, later())), Ok(()));
+        assert_eq!(check(&token(2, expiry())), Ok(()));
     }
 
     #[test]
     fn datanode_with_own_keys_accepts_only_its_tokens() {
         let tokens = TokenVerifier::new(CLUSTER);
         let subject = Subject { cluster: CLUSTER, block: BLOCK, generation: GenStamp::FIRST };
-        let own = |node, id| signer(1).sign_for(&subject, Right::Read, later(), [(node, &signer(id))]);
+        let own = |node, id| signer(1).sign_for(&subject, Right::Read, expiry(), [(node, &signer(id))]);
         update_keys(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
         let check = |token: &Token| tokens.check(token, BLOCK, GenStamp::FIRST, &[Right::Read]);
         assert_eq!(check(&own(NODE, 5)), Ok(()));
         assert_eq!(check(&own(NODE, 6)), Err(TokenError::Forged.into()));
         assert_eq!(check(&own(NodeId::new(5), 5)), Err(TokenRefusal::ForOthers));
-        assert_eq!(check(&token(1, later())), Err(TokenRefusal::ForOthers));
+        assert_eq!(check(&token(1, expiry())), Err(TokenRefusal::ForOthers));
     }
 
     #[test]
@@ -160,18 +160,18 @@ mod tests {
         update_keys(&tokens, &[key(1)], &[]);
         let address = "10.0.0.7:9866".parse().expect("an address");
         let peer = Peer { cluster: CLUSTER, address, key: [7; 32] };
-        let peer_token = signer(1).sign(&peer, Right::Write, later());
+        let peer_token = signer(1).sign(&peer, Right::Write, expiry());
         let node = NodeId::new(1);
         let storage = types::StorageId::from_bytes([1; 16]);
         let hop = Hop { node, storage, address, key: Some([7; 32].into()), peer_token: Some(peer_token) };
         assert_eq!(tokens.check_peer(&hop), Ok(()));
-        let elsewhere = "10.0.0.7:22".parse().expect("an address");
-        assert_eq!(tokens.check_peer(&Hop { address: elsewhere, ..hop.clone() }), Err(TokenError::Forged.into()));
+        let other_address = "10.0.0.7:22".parse().expect("an address");
+        assert_eq!(tokens.check_peer(&Hop { address: other_address, ..hop.clone() }), Err(TokenError::Forged.into()));
         assert_eq!(tokens.check_peer(&Hop { key: None, ..hop.clone() }), Err(TokenError::Missing.into()));
         assert_eq!(tokens.check_peer(&Hop { peer_token: None, ..hop.clone() }), Err(TokenError::Missing.into()));
         // A datanode with its own keys requires a token that was issued for it.
         update_keys(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
-        let own = |node| signer(1).sign_for(&peer, Right::Write, later(), [(node, &signer(5))]);
+        let own = |node| signer(1).sign_for(&peer, Right::Write, expiry(), [(node, &signer(5))]);
         assert_eq!(tokens.check_peer(&hop), Err(TokenRefusal::ForOthers));
         assert_eq!(tokens.check_peer(&Hop { peer_token: Some(own(NODE)), ..hop.clone() }), Ok(()));
         let for_next = Some(own(NodeId::new(5)));

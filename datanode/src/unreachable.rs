@@ -77,23 +77,23 @@ mod tests {
     async fn address_is_listed_until_it_responds() {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
-        let listener = socket.listen(0).expect("it listens");
-        let address = listener.local_addr().expect("it has an address");
+        let listener = socket.listen(0).expect("listens");
+        let address = listener.local_addr().expect("the listener is bound");
         let mut backlog = Vec::new();
         while let Ok(Ok(stream)) = timeout(Duration::from_millis(200), TcpStream::connect(address)).await {
             backlog.push(stream);
         }
         let unreachable = UnreachablePeers::default();
-        let until = async |count: usize| {
+        let wait_for_count = async |count: usize| {
             while unreachable.list().len() != count {
                 sleep(Duration::from_millis(50)).await;
             }
         };
         unreachable.suspect(address);
         unreachable.suspect(address);
-        timeout(Duration::from_secs(30), until(1)).await.expect("it is silent");
+        timeout(Duration::from_secs(30), wait_for_count(1)).await.expect("the address is listed as unreachable");
         assert_eq!(unreachable.list()[0].0, address);
         drop(listener);
-        timeout(Duration::from_secs(30), until(0)).await.expect("a refused connection counts as a response");
+        timeout(Duration::from_secs(30), wait_for_count(0)).await.expect("a refused connection counts as a response");
     }
 }

@@ -10,14 +10,14 @@ use types::StorageId;
 use crate::node::NodeContext;
 use crate::store::{Volume, VolumeReport};
 
-/// A volume that takes longer to answer is stalled. It recovers with its next answer.
+/// The probe duration after which a volume counts as stalled. The next successful probe clears the state.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
-/// One that has not answered for this long has failed, so that its replicas are copied from others.
+/// The time without a successful probe after which a volume fails, so that its replicas are re-replicated.
 const FAILED_AFTER: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Default)]
 pub(crate) struct VolumeMonitor {
-    last_answers: BTreeMap<StorageId, (Instant, VolumeReport)>,
+    last_reports: BTreeMap<StorageId, (Instant, VolumeReport)>,
 }
 
 impl VolumeMonitor {
@@ -29,7 +29,7 @@ impl VolumeMonitor {
         reports
     }
 
-    /// The probe waits in the queue of the disk, so it also notices a disk whose threads are all blocked.
+    /// Probes one volume. The probe uses the disk queue, so it also detects a disk whose threads are all blocked.
     async fn report(&mut self, volume: &Arc<Volume>) -> VolumeReport {
         if volume.has_failed() {
             return volume.report_failed();
@@ -38,12 +38,14 @@ impl VolumeMonitor {
         let probed = Arc::clone(volume);
         match timeout(STALLED_AFTER, volume.disk.run(move || probed.probe())).await {
             Ok(Ok(report)) => {
-                self.last_answers.insert(volume.storage, (Instant::now(), report.clone()));
+                self.last_reports.insert(volume.storage, (Instant::now(), report.clone()));
                 report
             }
             Ok(Err(_)) => volume.report_failed(),
-            Err(_) => match self.last_answers.get(&volume.storage) {
-                Some((at, report)) if at.elapsed() < FAILED_AFTER => VolumeReport { stalled: true, ..report.clone() },
+            Err(_) => match self.last_reports.get(&volume.storage) {
+                Some((reported_at, report)) if reported_at.elapsed() < FAILED_AFTER => {
+                    VolumeReport { stalled: true, ..report.clone() }
+                }
                 _ => {
                     volume.fail("it does not respond");
                     volume.report_failed()

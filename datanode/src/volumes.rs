@@ -48,7 +48,7 @@ impl Volumes {
         if config.settings.direct_writes {
             result.opened.values().for_each(|volume| volume.allow_direct_writes());
         }
-        // Without a recorded id it would register as another datanode, which the missing volumes could not join.
+        // Without a recorded id the node would register as a new datanode, which the missing volumes could not join.
         let Some(node) = result.node else { return first_error.map_or(Ok(result), Err) };
         for volume in result.opened.values().filter(|volume| volume.node().is_none()) {
             if let Err(error) = identity::record_node(&volume.root, node) {
@@ -105,18 +105,18 @@ mod tests {
     fn missing_disk_leaves_other_volumes_in_service() {
         let directory = tempfile::tempdir().expect("a directory");
         let [good, empty, absent] = ["good", "empty", "absent"].map(|name| directory.path().join(name));
-        std::fs::create_dir(&empty).expect("makes it");
+        std::fs::create_dir(&empty).expect("creates the directory");
         let storage = format(&good, CLUSTER).expect("formats");
         assert!(
             matches!(open(&[good.clone(), absent.clone()]), Err(IdentityError::Missing { .. })),
-            "not registered yet"
+            "an unregistered datanode requires all volumes"
         );
         record_node(&good, NodeId::new(5)).expect("writes");
         let found = open(&[empty.clone(), good, absent.clone()]).expect("one volume is enough");
         assert_eq!(found.opened.keys().collect::<Vec<_>>(), [&storage]);
         assert_eq!(found.unavailable.iter().map(|volume| &volume.path).collect::<Vec<_>>(), [&empty, &absent]);
         assert!(found.unavailable[0].reason.contains("format "), "{:?}", found.unavailable);
-        assert_eq!(std::fs::read_dir(&empty).expect("reads").count(), 0, "nothing is written there");
+        assert_eq!(std::fs::read_dir(&empty).expect("reads").count(), 0, "an unformatted directory must stay empty");
         assert!(matches!(open(&[empty, absent]), Err(IdentityError::Missing { .. })));
     }
 

@@ -23,8 +23,8 @@ pub(super) async fn check(reader: &ColumnReader, rate: u64) -> Result<(), Stripe
     let mut parity = ParityCheck { reader, table: &tables.table, hashers };
     reader.scan(&columns, body, rate, &mut parity).await?;
 
-    for (index, (mut hasher, of_table)) in parity.hashers.into_iter().zip(&tables.hashers).enumerate() {
-        hasher.combine(of_table);
+    for (index, (mut hasher, table_hasher)) in parity.hashers.into_iter().zip(&tables.hashers).enumerate() {
+        hasher.combine(table_hasher);
         let found = hasher.finalize();
         let recorded = layout.parity_checksums[index];
         if found != recorded {
@@ -59,7 +59,7 @@ impl StepConsumer for TableCheck<'_> {
             if slice.data != slices[0].data {
                 return Err(ParityMismatch::TablesDiffer(self.layout.parity(index).id).into());
             }
-            hasher.update(&slice.words);
+            hasher.update(&slice.checksums);
         }
         self.table.extend_from_slice(&slices[0].data);
         Ok(())
@@ -78,7 +78,7 @@ impl StepConsumer for ParityCheck<'_> {
         let layout = &self.reader.layout;
         let rows = &self.table[(layout.table_offset(offset) - layout.column_length) as usize..];
         check_slices(layout, offset, &slices, rows)?;
-        self.hashers.iter_mut().zip(&slices).for_each(|(hasher, slice)| hasher.update(&slice.words));
+        self.hashers.iter_mut().zip(&slices).for_each(|(hasher, slice)| hasher.update(&slice.checksums));
         let range = offset..offset + slices[0].data.len() as u64;
         let bytes = (0..layout.code.data()).map(|column| layout.stored_bytes(column, &range)).sum();
         self.reader.node.metrics.stripe_checked.inc_by(bytes);

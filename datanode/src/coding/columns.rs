@@ -43,14 +43,15 @@ impl ColumnReader {
         let length = (range.end - range.start) as usize;
         let mut slice = ColumnSlice::with_capacity(column, length);
         for (block, part) in self.layout.blocks_in(column, range) {
-            let at = (block.start + part.start - range.start) as usize;
-            self.read_block(block, &part, at, &mut slice).await?;
+            let slice_offset = (block.start + part.start - range.start) as usize;
+            self.read_block(block, &part, slice_offset, &mut slice).await?;
         }
         slice.resize(length);
         Ok(slice)
     }
 
-    /// Passes a range of several columns to `consume` in steps, and reads the next step meanwhile. `rate` is that of a copy.
+    /// Passes a range of several columns to `consumer` in steps, prefetching the next step. `rate` is in bytes per
+    /// second; 0 is unlimited.
     pub(super) async fn scan<C: StepConsumer>(
         &self,
         columns: &[usize],
@@ -61,7 +62,7 @@ impl ColumnReader {
         let read = |start: u64| self.read_step(columns, start..range.end.min(start + STEP as u64), rate);
         let mut slices = read(range.start).await?;
         for start in (range.start..range.end).step_by(STEP) {
-            // Both run to their end: a write that is dropped could overtake the removal of its replica.
+            // Neither future is cancelled, because a dropped write could race with the removal of its replica.
             let (consumed, next) = tokio::join!(consumer.consume(start, slices), read(start + STEP as u64));
             consumed?;
             slices = next?;
@@ -84,17 +85,17 @@ impl ColumnReader {
         try_join_all(columns.iter().map(|&column| self.read(column, &range))).await
     }
 
-    /// Puts a part of a block at offset `at` of the slice. A source continues where the previous one has failed, and if all have damaged
-    /// chunks, each supplies those that it has intact.
+    /// Reads a part of a block into the slice at `slice_offset`. Each source resumes where the previous one failed. If
+    /// all sources are damaged, their intact chunks are combined.
     async fn read_block(
         &self,
         block: &StripeBlock,
         part: &Range<u64>,
-        at: usize,
+        slice_offset: usize,
         slice: &mut ColumnSlice,
     ) -> Result<(), ColumnError> {
-        slice.resize(at);
-        let position = |slice: &ColumnSlice| part.start + (slice.data.len() - at) as u64;
+        slice.resize(slice_offset);
+        let position = |slice: &ColumnSlice| part.start + (slice.data.len() - slice_offset) as u64;
         let sources = self.sources(block);
         let mut untried = sources.iter().map(|source| (source.storage, u64::MAX));
         let mut damaged = DamagedChunks::default();
@@ -109,7 +110,7 @@ impl ColumnReader {
                 Ok(()) => continue,
                 Err(error) => error,
             };
-            self.note_failure(block, source, &error);
+            self.record_failure(block, source, &error);
             damaged.record(storage, error.read_error());
             has_damaged_chunks |= matches!(error, SourceError::Read(ReadError::Corrupt(_)));
             (failure.code, failure.reason) = (error.code(), format!("datanode {}: {error}", source.peer.address));
@@ -131,7 +132,7 @@ impl ColumnReader {
         sources
     }
 
-    pub(super) fn note_failure(&self, block: &StripeBlock, source: &ReplicaSource, error: &SourceError) {
+    pub(super) fn record_failure(&self, block: &StripeBlock, source: &ReplicaSource, error: &SourceError) {
         debug!(block = %block.id, storage = %source.storage, %error, "cannot read a source of a stripe");
         self.failed().insert(source.storage);
         if error.is_damage() && !source.storage.is_decoder() {
@@ -147,7 +148,7 @@ impl ColumnReader {
 async fn append_all(mut stream: ReplicaStream, slice: &mut ColumnSlice) -> Result<(), SourceError> {
     while let Some(piece) = stream.next().await? {
         slice.data.extend_from_slice(&piece.data);
-        slice.words.extend_from_slice(&piece.words);
+        slice.checksums.extend_from_slice(&piece.words);
     }
     Ok(())
 }

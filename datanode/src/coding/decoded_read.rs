@@ -35,7 +35,7 @@ pub(crate) struct DecodedRead {
     remaining: Range<u64>,
     /// Set while the rest is streamed. No pieces are running then.
     stream: Option<StreamedDecode>,
-    /// A stream is tried once.
+    /// Whether streaming has not been attempted yet. It is attempted at most once.
     may_stream: bool,
     /// The pieces at the beginning of `remaining`.
     running: VecDeque<AbortOnDropHandle<Result<Vec<ReadPiece>, DecodeError>>>,
@@ -168,7 +168,7 @@ async fn locate(
     let id = node.id().ok_or(DecodeError::OtherNode)?;
     let stripe = match node.stripes.cached(block) {
         Some((stripe, age)) if age < max_age => stripe,
-        // An old layout is worth a try while no namenode answers, since all decoded bytes are verified.
+        // Fall back to the stale layout if no namenode responds. This is safe because all decoded bytes are verified.
         Some((stripe, _)) => node.stripes.locate(id, block).await.unwrap_or(stripe),
         None => node.stripes.locate(id, block).await?,
     };

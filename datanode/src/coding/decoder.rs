@@ -83,7 +83,7 @@ impl MemberDecoder {
                     is_searching = true;
                     continue;
                 }
-                Err(error) => self.read_own(start..end).await.ok_or(error)?,
+                Err(error) => self.read_member_replica(start..end).await.ok_or(error)?,
             };
             start += (piece.data.len() as u64).next_multiple_of(CHUNK_BYTES);
             pieces.push(piece);
@@ -92,19 +92,19 @@ impl MemberDecoder {
     }
 
     /// Reads the beginning of a range from a replica of the member itself. A damaged one has intact chunks that the other columns may lack.
-    async fn read_own(&self, range: Range<u64>) -> Option<ReadPiece> {
+    async fn read_member_replica(&self, range: Range<u64>) -> Option<ReadPiece> {
         let read = async |range: Range<u64>| self.reader.read(self.member.column, &range).await;
-        let ColumnSlice { mut data, words, .. } = match read(range.clone()).await {
+        let ColumnSlice { mut data, checksums, .. } = match read(range.clone()).await {
             Ok(slice) => slice,
             Err(error) if error.range.start > range.start => read(range.start..error.range.start).await.ok()?,
             Err(_) => return None,
         };
         data.truncate((self.member.extent().end - range.start) as usize);
         let offset = BlockOffset::new(range.start - self.member.start);
-        Some(ReadPiece { offset, words: words.into(), data: data.into() })
+        Some(ReadPiece { offset, words: checksums.into(), data: data.into() })
     }
 
-    /// Returns K other columns of which nothing suggests that they fail or are slow in a range, if there are as many.
+    /// Returns k other columns that are expected to be readable in `range`, or `None` if there are fewer.
     pub(super) fn healthy_columns(&self, range: &Range<u64>) -> Option<Vec<usize>> {
         let layout = self.layout();
         let mut columns = self.candidates(0..layout.code.width(), range);
@@ -139,7 +139,7 @@ impl MemberDecoder {
     async fn gather(&self, mut range: Range<u64>, all: bool) -> Result<DecodeInputs, DecodeError> {
         let layout = self.layout();
         let k = self.layout().code.data();
-        // Each turn shortens the range or finds another unreadable part of it.
+        // Each iteration shortens the range or finds another unreadable part of it.
         loop {
             let table_range = layout.table_chunks(&range);
             let columns = self.candidates(0..layout.code.width(), &range);
@@ -152,9 +152,9 @@ impl MemberDecoder {
                 range.end = range.start + chunks / 2 * CHUNK_BYTES;
                 continue;
             }
-            let (wanted, wanted_tables) = if all { (columns.len(), parity.len()) } else { (k, 1) };
+            let (required, required_tables) = if all { (columns.len(), parity.len()) } else { (k, 1) };
             let (slices, tables) =
-                tokio::join!(self.race(columns, &range, wanted), self.race(parity, &table_range, wanted_tables));
+                tokio::join!(self.race(columns, &range, required), self.race(parity, &table_range, required_tables));
             if slices.len() >= k && !tables.is_empty() {
                 return Ok(DecodeInputs { range, slices, tables });
             }
@@ -183,14 +183,15 @@ impl MemberDecoder {
         columns
     }
 
-    /// Reads the first `wanted` candidates, and a further one for each failure or delay. Returns fewer only if the others have failed.
-    async fn race(&self, candidates: Vec<usize>, range: &Range<u64>, wanted: usize) -> Vec<ColumnSlice> {
+    /// Reads the first `required` candidates, and one more for each failure or delay. Returns fewer only if the others
+    /// have failed.
+    async fn race(&self, candidates: Vec<usize>, range: &Range<u64>, required: usize) -> Vec<ColumnSlice> {
         let mut candidates = candidates.into_iter();
         let mut running = FuturesUnordered::new();
         let mut pending = BTreeSet::new();
-        let mut slices = Vec::with_capacity(wanted);
-        let mut to_start = wanted;
-        while slices.len() < wanted {
+        let mut slices = Vec::with_capacity(required);
+        let mut to_start = required;
+        while slices.len() < required {
             for column in candidates.by_ref().take(std::mem::take(&mut to_start)) {
                 pending.insert(column);
                 running.push(async move { (column, self.reader.read(column, range).await) });

@@ -26,7 +26,7 @@ pub(super) async fn encode(
     result
 }
 
-/// Leaves the replicas that it has not finished in `sinks`.
+/// Computes and stores the parity. Unfinished replicas are left in `sinks` for the caller to remove.
 async fn store(
     reader: &ColumnReader,
     targets: &[ParityTarget],

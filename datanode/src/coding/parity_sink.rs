@@ -53,7 +53,7 @@ impl ParitySink {
                 .await
                 .map(|writer| ParityDestination::Remote(Box::new(writer))),
         };
-        let destination = destination.map_err(failed(block.id))?;
+        let destination = destination.map_err(target_error(block.id))?;
         Ok(Self { block: block.id, destination, written: 0, checksum: crc32fast::Hasher::new() })
     }
 
@@ -68,16 +68,16 @@ impl ParitySink {
 
     /// Appends at most one packet of data. Only the last call may end within a chunk.
     pub(super) async fn append(&mut self, data: Bytes) -> Result<(), StripeTaskError> {
-        let mut words = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
-        append_words(self.block, self.written / CHUNK as u64, &data, &mut words);
-        self.checksum.update(&words);
+        let mut checksums = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
+        append_words(self.block, self.written / CHUNK as u64, &data, &mut checksums);
+        self.checksum.update(&checksums);
         self.written += data.len() as u64;
         let appended = match &mut self.destination {
-            ParityDestination::Local(replica) => replica.append_with_checksums(data, words.into()).await,
+            ParityDestination::Local(replica) => replica.append_with_checksums(data, checksums.into()).await,
             ParityDestination::Remote(writer) => writer.write(data).await,
             ParityDestination::Stored(_) => Ok(()),
         };
-        appended.map_err(failed(self.block))
+        appended.map_err(target_error(self.block))
     }
 
     /// Makes the replica final and durable.
@@ -90,7 +90,7 @@ impl ParitySink {
             }
             ParityDestination::Stored(_) => Ok(()),
         };
-        finished.map_err(failed(self.block))
+        finished.map_err(target_error(self.block))
     }
 
     /// Removes an unfinished local replica. One on another datanode is removed when its block expires.
@@ -106,17 +106,17 @@ async fn open_local(volume: &Arc<Volume>, block: &StripeBlock) -> Result<ParityD
     if let BuildStart::Started(replica) = ReplicaBuilder::begin(volume, id, generation, ByteSize::new(length)).await? {
         return Ok(ParityDestination::Local(replica));
     }
-    let on_disk = Arc::clone(volume);
+    let job_volume = Arc::clone(volume);
     let stored = volume.disk.run(move || {
-        let mut words = Vec::new();
-        let read = on_disk.open_replica(id, generation)?.words(0, length, &mut words);
+        let mut checksums = Vec::new();
+        let read = job_volume.open_replica(id, generation)?.read_checksums(0, length, &mut checksums);
         read.map_err(|source| StoreError::Io { action: "reading the checksums", source })?;
-        Ok(ParityDestination::Stored(Some(crc32fast::hash(&words))))
+        Ok(ParityDestination::Stored(Some(crc32fast::hash(&checksums))))
     });
     let stored = stored.await.map_err(|stopped| (Code::Io, stopped.to_string()))?;
     stored.map_err(|error: StoreError| (error.code(), error.to_string()))
 }
 
-fn failed(block: BlockId) -> impl Fn((Code, String)) -> StripeTaskError {
+fn target_error(block: BlockId) -> impl Fn((Code, String)) -> StripeTaskError {
     move |(code, reason)| StripeTaskError::Target { block, code, reason }
 }

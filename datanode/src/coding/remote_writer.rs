@@ -58,7 +58,7 @@ impl RemoteWriter {
         while !self.is_finished {
             self.receive().await?;
         }
-        node.peers.keep(self.peer, self.connection);
+        node.peers.release(self.peer, self.connection);
         Ok(())
     }
 
@@ -70,7 +70,7 @@ impl RemoteWriter {
             Ok(Ok(Some(Frame::Packet(_) | Frame::Piece(_)))) => ConnectionError::DataWithoutRequest,
             Ok(Ok(None)) => ConnectionError::Closed,
             Ok(Err(error)) => error,
-            Err(_) => ConnectionError::TimedOut { what: "waiting for an acknowledgement" },
+            Err(_) => ConnectionError::TimedOut { description: "waiting for an acknowledgement" },
         };
         Err(describe(self.peer, &error))
     }

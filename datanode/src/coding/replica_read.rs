@@ -118,7 +118,7 @@ impl ReplicaStream {
             }
             match result.is_ok() && !reader.is_done() {
                 true => self.remote = Some((connection, reader)),
-                false => peers.keep(peer, connection),
+                false => peers.release(peer, connection),
             }
             return result;
         }
@@ -135,7 +135,7 @@ async fn receive(
         connection.writer.send(&reader.request()).await?;
     }
     loop {
-        let frame = in_time(connection.reader.next()).await??.ok_or(ConnectionError::Closed)?;
+        let frame = with_source_timeout(connection.reader.next()).await??.ok_or(ConnectionError::Closed)?;
         let piece = if let Frame::Piece(piece) = &frame { Some(piece.clone()) } else { None };
         reader.handle(frame)?;
         if let Some(piece) = piece {
@@ -147,19 +147,19 @@ async fn receive(
 async fn read_local(volume: &Arc<Volume>, request: Read, expected: u64) -> Result<ReadPiece, SourceError> {
     let Read { block, generation, storage, offset, length, .. } = request;
     let failed = move |error: StoreError| error.into_read_error(storage);
-    let on_disk = Arc::clone(volume);
+    let job_volume = Arc::clone(volume);
     let read = volume.disk.run(move || {
-        let replica = on_disk.open_replica(block, generation).map_err(failed)?;
+        let replica = job_volume.open_replica(block, generation).map_err(failed)?;
         check_length(replica.extent.length, expected)?;
         let piece = replica.piece(offset, length.get()).map_err(failed)?;
         piece.verify(block).map_err(ReadError::Corrupt)?;
         Ok(piece)
     });
-    in_time(read).await?.map_err(|stopped| ReadError::Failed(Failed::new(storage, Code::Io, stopped)))?
+    with_source_timeout(read).await?.map_err(|stopped| ReadError::Failed(Failed::new(storage, Code::Io, stopped)))?
 }
 
-async fn in_time<T>(read: impl Future<Output = T>) -> Result<T, ConnectionError> {
-    timeout(SOURCE_DEADLINE, read).await.map_err(|_| ConnectionError::TimedOut { what: "reading from a source" })
+async fn with_source_timeout<T>(read: impl Future<Output = T>) -> Result<T, ConnectionError> {
+    timeout(SOURCE_DEADLINE, read).await.map_err(|_| ConnectionError::TimedOut { description: "reading from a source" })
 }
 
 fn check_length(found: u64, expected: u64) -> Result<(), SourceError> {

@@ -89,7 +89,7 @@ struct ColumnStream {
     column: usize,
     /// The part of the range that has not reached `buffer`.
     unread: Range<u64>,
-    /// Whole chunks.
+    /// The buffered data, always a whole number of chunks.
     buffer: Bytes,
     /// The short last chunk of a block, padded, which follows `buffer`.
     last_chunk: Option<Bytes>,
@@ -120,7 +120,7 @@ impl ColumnStream {
             self.replica = Some((block.id, source, ReplicaStream::new(&reader.node, block, &source, &part)));
         }
         let (_, source, stream) = self.replica.as_mut()?;
-        let piece = stream.next().await.inspect_err(|error| reader.note_failure(block, source, error));
+        let piece = stream.next().await.inspect_err(|error| reader.record_failure(block, source, error));
         let mut whole = piece.ok()??.data;
         let short = whole.split_off(whole.len() - whole.len() % CHUNK);
         if !short.is_empty() {

@@ -63,7 +63,7 @@ impl TestBlock {
 
     /// Returns the bytes of a member, which differ from those of the others.
     fn content(self) -> Vec<u8> {
-        (0..self.length).map(|at| (at % 251) as u8 ^ self.id.number() as u8).collect()
+        (0..self.length).map(|offset| (offset % 251) as u8 ^ self.id.number() as u8).collect()
     }
 
     /// Returns the position of the byte at `offset` in the file of a replica.

@@ -38,16 +38,16 @@ pub(crate) fn self_test() -> Result<(), ErasureCode> {
 
 fn check(k: usize, parity: &[[u8; PERIOD]]) -> Result<(), ErasureCode> {
     let code = ErasureCode::new(k, parity.len()).expect("the golden codes are allowed");
-    let data = (0..k).map(|column| std::array::from_fn(|at| (37 * (PERIOD * column + at) + 1) as u8));
+    let data = (0..k).map(|column| std::array::from_fn(|index| (37 * (PERIOD * column + index) + 1) as u8));
     let periods = data.chain(parity.iter().copied());
     let columns: Vec<Vec<u8>> = periods.map(|period| period.into_iter().cycle().take(LENGTH).collect()).collect();
     let numbers: Vec<usize> = (0..code.width()).collect();
-    let holds = |inputs: &[usize], outputs: &[usize]| {
+    let is_correct = |inputs: &[usize], outputs: &[usize]| {
         let buffers: Vec<_> = inputs.iter().map(|&column| columns[column].as_slice()).collect();
         Transform::new(code, inputs, outputs).apply(&buffers).iter().eq(outputs.iter().map(|&column| &columns[column]))
     };
-    let encodes = holds(&numbers[..k], &numbers[k..]);
-    let decodes = (1..=code.parity()).all(|lost| holds(&numbers[lost..lost + k], &numbers[..lost]));
+    let encodes = is_correct(&numbers[..k], &numbers[k..]);
+    let decodes = (1..=code.parity()).all(|lost| is_correct(&numbers[lost..lost + k], &numbers[..lost]));
     if encodes && decodes { Ok(()) } else { Err(code) }
 }
 

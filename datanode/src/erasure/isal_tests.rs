@@ -68,8 +68,11 @@ fn speed(code: ErasureCode, data: &[Vec<u8>], encode: impl Fn(&[&[u8]], &mut [&m
     let mut parity = vec![vec![0; STEP]; code.parity()];
     let mut pass = || {
         let started = Instant::now();
-        for at in (0..data[0].len()).step_by(STEP) {
-            encode(&data.iter().map(|column| &column[at..at + STEP]).collect::<Vec<_>>(), &mut slices_mut(&mut parity));
+        for offset in (0..data[0].len()).step_by(STEP) {
+            encode(
+                &data.iter().map(|column| &column[offset..offset + STEP]).collect::<Vec<_>>(),
+                &mut slices_mut(&mut parity),
+            );
         }
         started.elapsed()
     };

@@ -68,7 +68,7 @@ fn rows(code: ErasureCode, columns: &[usize]) -> Matrix {
 /// Returns every choice of `count` of the numbers below `total`, each in ascending order.
 pub(crate) fn combinations(total: usize, count: usize) -> impl Iterator<Item = Vec<usize>> {
     std::iter::successors((count <= total).then(|| (0..count).collect()), move |last: &Vec<usize>| {
-        let moved = (0..count).rfind(|&at| last[at] < total - count + at)?;
+        let moved = (0..count).rfind(|&index| last[index] < total - count + index)?;
         Some(last[..moved].iter().copied().chain(last[moved] + 1..).take(count).collect())
     })
 }

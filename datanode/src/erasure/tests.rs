@@ -43,11 +43,13 @@ fn multiply(mut left: u8, mut right: u8) -> u8 {
 }
 
 /// Computes parity by the definition, without the library.
-fn plain_parity(code: ErasureCode, data: &[Vec<u8>]) -> Vec<Vec<u8>> {
+fn reference_parity(code: ErasureCode, data: &[Vec<u8>]) -> Vec<Vec<u8>> {
     let parity = |row: usize| {
         let mut sum = vec![0; data[0].len()];
         for (column, bytes) in data.iter().enumerate() {
-            let inverse = (1..=255).find(|&value| multiply(value, (row ^ column) as u8) == 1).expect("a field");
+            let inverse = (1..=255)
+                .find(|&value| multiply(value, (row ^ column) as u8) == 1)
+                .expect("every nonzero element has an inverse");
             sum.iter_mut().zip(bytes).for_each(|(sum, &byte)| *sum ^= multiply(inverse, byte));
         }
         sum
@@ -62,11 +64,11 @@ fn first_parity_row_matches_the_format() {
 }
 
 #[test]
-fn every_kernel_matches_a_plain_loop() {
+fn every_kernel_matches_reference_implementation() {
     for code in allowed_codes() {
         for length in [1, 16, 33, 128 + 64 + 32 + 16 + 15] {
             let data = random_columns(code.data(), length);
-            let expected = plain_parity(code, &data);
+            let expected = reference_parity(code, &data);
             for kernels in all_kernels() {
                 assert_eq!(encoder(kernels, code).apply(&slices(&data)), expected, "{code} with {}", kernels.name);
             }
@@ -79,11 +81,11 @@ fn every_pattern_of_m_losses_is_restored() {
     let mut patterns = 0;
     for code in allowed_codes() {
         let mut columns = random_columns(code.data(), 32);
-        columns.extend(plain_parity(code, &columns));
+        columns.extend(reference_parity(code, &columns));
         for lost in combinations(code.width(), code.parity()) {
-            let left: Vec<_> = (0..code.width()).filter(|column| !lost.contains(column)).collect();
-            let inputs: Vec<_> = left.iter().map(|&column| columns[column].as_slice()).collect();
-            let restored = Transform::new(code, &left, &lost).apply(&inputs);
+            let surviving: Vec<_> = (0..code.width()).filter(|column| !lost.contains(column)).collect();
+            let inputs: Vec<_> = surviving.iter().map(|&column| columns[column].as_slice()).collect();
+            let restored = Transform::new(code, &surviving, &lost).apply(&inputs);
             assert!(restored.iter().eq(lost.iter().map(|&column| &columns[column])), "{code} without {lost:?}");
             patterns += 1;
         }

@@ -23,14 +23,14 @@ const INDEX_ENTRY: usize = 28;
 
 /// The location of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct RecordPlace {
+pub(crate) struct RecordLocation {
     pub(crate) container: u64,
     pub(crate) offset: u32,
     /// The length of the replica in bytes.
     pub(crate) length: u32,
 }
 
-impl RecordPlace {
+impl RecordLocation {
     /// Returns the size of the record in bytes, including its header and padding.
     pub(crate) fn size(self) -> u64 {
         ReplicaLayout::RECORD.data(self.length.into()).next_multiple_of(PAGE)
@@ -46,9 +46,9 @@ impl RecordPlace {
 
     /// Returns the byte ranges of the checksums and of the data within the record.
     pub(crate) fn parts(self) -> [Range<usize>; 2] {
-        let words = ReplicaLayout::RECORD.word(0) as usize;
+        let checksums = ReplicaLayout::RECORD.checksum_offset(0) as usize;
         let data = ReplicaLayout::RECORD.data(0) as usize;
-        [words..words + 4 * chunks_in(self.length.into()) as usize, data..data + self.length as usize]
+        [checksums..checksums + 4 * chunks_in(self.length.into()) as usize, data..data + self.length as usize]
     }
 }
 
@@ -57,21 +57,26 @@ impl RecordPlace {
 pub(crate) struct IndexEntry {
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
-    pub(crate) place: RecordPlace,
+    pub(crate) location: RecordLocation,
 }
 
 impl IndexEntry {
     pub(crate) fn stored(&self) -> Stored {
-        Stored { block: self.block, generation: self.generation, length: ByteSize::new(self.place.length.into()) }
+        Stored { block: self.block, generation: self.generation, length: ByteSize::new(self.location.length.into()) }
     }
 }
 
-pub(crate) fn encode_record(header: &ReplicaHeader, place: RecordPlace, words: &[u8], data: &[u8]) -> Vec<u8> {
-    let mut record = vec![0; place.size() as usize];
-    let [words_range, data_range] = place.parts();
+pub(crate) fn encode_record(
+    header: &ReplicaHeader,
+    location: RecordLocation,
+    checksums: &[u8],
+    data: &[u8],
+) -> Vec<u8> {
+    let mut record = vec![0; location.size() as usize];
+    let [checksums_range, data_range] = location.parts();
     record[..PAGE as usize].copy_from_slice(&header.encode());
-    record[SEAL].copy_from_slice(&place.seal());
-    record[words_range].copy_from_slice(words);
+    record[SEAL].copy_from_slice(&location.seal());
+    record[checksums_range].copy_from_slice(checksums);
     record[data_range].copy_from_slice(data);
     record
 }
@@ -89,11 +94,11 @@ pub(crate) fn decode_header(
             return Err(HeaderError::Range { field: "length" });
         }
     };
-    let place = RecordPlace { container, offset, length };
-    if bytes.get(SEAL) != Some(&place.seal()) {
+    let location = RecordLocation { container, offset, length };
+    if bytes.get(SEAL) != Some(&location.seal()) {
         return Err(HeaderError::Range { field: "container" });
     }
-    Ok((header, IndexEntry { block: header.block, generation: header.generation, place }))
+    Ok((header, IndexEntry { block: header.block, generation: header.generation, location }))
 }
 
 /// Returns the records that have a valid header. The scan continues after a torn record, because later ones may have
@@ -101,7 +106,7 @@ pub(crate) fn decode_header(
 pub(crate) fn scan(bytes: &[u8], container: u64) -> Vec<IndexEntry> {
     let record_at = |offset: usize| {
         let (_, entry) = decode_header(&bytes[offset..], container, offset.try_into().ok()?).ok()?;
-        (entry.place.end() <= bytes.len() as u64).then_some(entry)
+        (entry.location.end() <= bytes.len() as u64).then_some(entry)
     };
     (0..bytes.len()).step_by(PAGE as usize).filter_map(record_at).collect()
 }
@@ -109,12 +114,12 @@ pub(crate) fn scan(bytes: &[u8], container: u64) -> Vec<IndexEntry> {
 pub(crate) fn encode_index(entries: &[IndexEntry], container: u64) -> Vec<u8> {
     let mut bytes = INDEX_MAGIC.to_vec();
     bytes.put_u64_le(container);
-    for IndexEntry { block, generation, place } in entries {
+    for IndexEntry { block, generation, location } in entries {
         bytes.put_u64_le(block.inode().get());
         bytes.put_u32_le(block.number());
         bytes.put_u64_le(generation.get());
-        bytes.put_u32_le(place.offset);
-        bytes.put_u32_le(place.length);
+        bytes.put_u32_le(location.offset);
+        bytes.put_u32_le(location.length);
     }
     bytes.put_u32_le(crc32fast::hash(&bytes));
     bytes
@@ -126,10 +131,10 @@ pub(crate) fn decode_index(bytes: &[u8], container: u64) -> Option<Vec<IndexEntr
     let entry = |mut bytes: &[u8]| {
         let block = BlockId::new(InodeId::new(bytes.try_get_u64_le().ok()?), bytes.try_get_u32_le().ok()?);
         let generation = GenStamp::new(bytes.try_get_u64_le().ok()?);
-        let place =
-            RecordPlace { container, offset: bytes.try_get_u32_le().ok()?, length: bytes.try_get_u32_le().ok()? };
-        let fits = u64::from(place.length) <= MAX_REPLICA && place.end() <= MAX_CONTAINER;
-        fits.then_some(IndexEntry { block, generation, place })
+        let location =
+            RecordLocation { container, offset: bytes.try_get_u32_le().ok()?, length: bytes.try_get_u32_le().ok()? };
+        let fits = u64::from(location.length) <= MAX_REPLICA && location.end() <= MAX_CONTAINER;
+        fits.then_some(IndexEntry { block, generation, location })
     };
     bytes.strip_prefix(&INDEX_MAGIC)?.strip_prefix(&container.to_le_bytes())?.chunks(INDEX_ENTRY).map(entry).collect()
 }
@@ -147,9 +152,9 @@ mod tests {
         let state = ReplicaFileState::Final { length: ByteSize::new(data.len() as u64) };
         let header =
             ReplicaHeader { cluster, block: BLOCK, generation: GenStamp::new(4), max_length: ByteSize::mib(1), state };
-        let mut words = Vec::new();
-        checksum::append_words(BLOCK, 0, data, &mut words);
-        encode_record(&header, RecordPlace { container, offset, length: data.len() as u32 }, &words, data)
+        let mut checksums = Vec::new();
+        checksum::append_words(BLOCK, 0, data, &mut checksums);
+        encode_record(&header, RecordLocation { container, offset, length: data.len() as u32 }, &checksums, data)
     }
 
     #[test]

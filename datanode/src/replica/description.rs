@@ -6,7 +6,7 @@ use types::{BlockId, InodeId};
 
 /// The directory of the descriptions in a volume.
 pub(crate) const DIRECTORY: &str = "stripes";
-/// No valid file is longer: 516 blocks take less than 24 KiB.
+/// The maximum length of a file. The largest description, with 516 blocks, takes less than 24 KiB.
 pub(crate) const MAX_LENGTH: usize = 64 << 10;
 const HEAD: &[u8; 12] = b"AshlarSd\x01\0\0\0";
 
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn description_keeps_its_bytes() {
+    fn description_encoding_is_stable() {
         let golden = [BODY, &crc32fast::hash(BODY).to_le_bytes()].concat();
         assert_eq!(encode(&sample()), golden);
         assert_eq!(decode(&golden), Some(sample()));
@@ -57,10 +57,10 @@ mod tests {
     #[test]
     fn damaged_or_truncated_file_is_rejected() {
         let bytes = encode(&sample());
-        for at in 0..bytes.len() {
+        for offset in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            assert_eq!((decode(&damaged), decode(&bytes[..at])), (None, None), "byte {at}");
+            damaged[offset] ^= 1;
+            assert_eq!((decode(&damaged), decode(&bytes[..offset])), (None, None), "byte {offset}");
         }
     }
 

@@ -51,7 +51,7 @@ pub(crate) enum HeaderError {
 impl ReplicaHeader {
     pub(crate) fn encode(&self) -> [u8; HEADER] {
         let mut bytes = [0; HEADER];
-        let mut put = |at: usize, value: &[u8]| bytes[at..at + value.len()].copy_from_slice(value);
+        let mut put = |offset: usize, value: &[u8]| bytes[offset..offset + value.len()].copy_from_slice(value);
         put(0, &MAGIC);
         put(8, &VERSION.to_le_bytes());
         put(12, &(CHUNK as u32).to_le_bytes());
@@ -74,8 +74,8 @@ impl ReplicaHeader {
 
     /// Decodes the first [`ReplicaHeader::READ`] bytes of a file.
     pub(crate) fn decode(bytes: &[u8; Self::READ]) -> Result<Self, HeaderError> {
-        let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
-        let u64_at = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
+        let u32_at = |offset: usize| u32::from_le_bytes(bytes[offset..offset + 4].try_into().expect("four bytes"));
+        let u64_at = |offset: usize| u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("eight bytes"));
         if bytes[..8] != MAGIC {
             return Err(HeaderError::Magic);
         }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     fn first_sector(bytes: &[u8; HEADER]) -> [u8; ReplicaHeader::READ] {
-        *bytes.first_chunk().expect("a header is longer")
+        *bytes.first_chunk().expect("the header spans a full sector")
     }
 
     /// Later versions must be able to read these golden bytes.
@@ -163,18 +163,18 @@ mod tests {
 
     #[test]
     fn out_of_range_field_is_rejected_by_name() {
-        let with = |at: usize, value: u64| {
+        let decode_with = |offset: usize, value: u64| {
             let mut bytes = first_sector(&header().encode());
-            bytes[at..at + 8].copy_from_slice(&value.to_le_bytes());
+            bytes[offset..offset + 8].copy_from_slice(&value.to_le_bytes());
             let crc = crc32fast::hash(&bytes[..CRC]);
             bytes[CRC..SECTOR].copy_from_slice(&crc.to_le_bytes());
             ReplicaHeader::decode(&bytes)
         };
-        assert_eq!(with(56, u64::MAX), Err(HeaderError::Range { field: "max_length" }));
-        assert_eq!(with(64, 3), Err(HeaderError::Range { field: "state" }));
-        assert_eq!(with(72, u64::MAX), Err(HeaderError::Range { field: "length" }));
-        assert_eq!(with(8, 2 | (4096 << 32)), Err(HeaderError::Version { found: 2 }));
-        assert_eq!(with(8, 1 | (512 << 32)), Err(HeaderError::ChunkSize { found: 512 }));
+        assert_eq!(decode_with(56, u64::MAX), Err(HeaderError::Range { field: "max_length" }));
+        assert_eq!(decode_with(64, 3), Err(HeaderError::Range { field: "state" }));
+        assert_eq!(decode_with(72, u64::MAX), Err(HeaderError::Range { field: "length" }));
+        assert_eq!(decode_with(8, 2 | (4096 << 32)), Err(HeaderError::Version { found: 2 }));
+        assert_eq!(decode_with(8, 1 | (512 << 32)), Err(HeaderError::ChunkSize { found: 512 }));
     }
 
     proptest! {

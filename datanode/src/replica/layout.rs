@@ -13,17 +13,17 @@ pub(crate) const PAGE: u64 = 4096;
 /// The offsets of the checksum table and of the data in a file. They follow from the maximum length of the block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReplicaLayout {
-    words: u64,
+    checksums: u64,
     data: u64,
 }
 
 impl ReplicaLayout {
     /// The layout of a record in a container, whose checksums share a page with its header.
-    pub(crate) const RECORD: Self = Self { words: 1024, data: PAGE };
+    pub(crate) const RECORD: Self = Self { checksums: 1024, data: PAGE };
 
     pub(crate) fn new(max_length: ByteSize) -> Self {
         let table = (4 * chunks_in(max_length.get())).next_multiple_of(PAGE);
-        Self { words: HEADER as u64, data: HEADER as u64 + table }
+        Self { checksums: HEADER as u64, data: HEADER as u64 + table }
     }
 
     /// Returns the file position of the byte at `offset` of the block. Offset 0 is page aligned.
@@ -32,8 +32,8 @@ impl ReplicaLayout {
     }
 
     /// Returns the file position of the checksum of the chunk that contains `offset`.
-    pub(crate) const fn word(self, offset: u64) -> u64 {
-        self.words + 4 * (offset / CHUNK as u64)
+    pub(crate) const fn checksum_offset(self, offset: u64) -> u64 {
+        self.checksums + 4 * (offset / CHUNK as u64)
     }
 
     /// Returns the number of data bytes in a file of `size` bytes.
@@ -103,7 +103,7 @@ mod tests {
     fn offsets_and_paths_are_stable() {
         let layout = ReplicaLayout::new(ByteSize::mib(128));
         assert_eq!(layout.data(0), 4096 + 131_072);
-        assert_eq!(layout.word(8191), 4100);
+        assert_eq!(layout.checksum_offset(8191), 4100);
         assert_eq!(ReplicaLayout::new(ByteSize::new(1)).data(5), 8192 + 5);
         let path = final_path(Path::new("/v"), block(), GenStamp::new(3));
         assert_eq!(path, Path::new("/v/final/12/34/0000000000123456-00000010-0000000000000003"));

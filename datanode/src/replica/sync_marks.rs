@@ -7,7 +7,7 @@ use transfer::Extent;
 use types::checksum::CHUNK;
 
 const MAGIC: [u8; 8] = *b"AshlarSy";
-/// The offset behind the two marks. The CRC follows in version 1, the digest and the CRC in version 2.
+/// The offset after the two marks. The CRC follows in version 1, the digest and the CRC in version 2.
 const MARKS_END: usize = 36;
 
 /// The length and the last checksum of a replica at two consecutive syncs.
@@ -18,7 +18,7 @@ pub(crate) struct SyncMarks {
     /// The extent at the previous sync, which is durable when the marks are written.
     pub(crate) previous: Extent,
     pub(crate) latest: Extent,
-    /// The CRC-32 of the bytes between the two marks, if the file may have zeros behind its data.
+    /// The CRC-32 of the bytes between the two marks, if the file may have zeros after its data.
     pub(crate) digest: Option<u32>,
 }
 
@@ -43,9 +43,9 @@ impl SyncMarks {
         bytes[..8].copy_from_slice(&MAGIC);
         let (version, end) = if self.digest.is_some() { (2_u32, MARKS_END + 4) } else { (1, MARKS_END) };
         bytes[8..12].copy_from_slice(&version.to_le_bytes());
-        for (at, mark) in [(12, self.previous), (24, self.latest)] {
-            bytes[at..at + 8].copy_from_slice(&mark.length.to_le_bytes());
-            bytes[at + 8..at + 12].copy_from_slice(&mark.partial.unwrap_or(0).to_le_bytes());
+        for (offset, mark) in [(12, self.previous), (24, self.latest)] {
+            bytes[offset..offset + 8].copy_from_slice(&mark.length.to_le_bytes());
+            bytes[offset + 8..offset + 12].copy_from_slice(&mark.partial.unwrap_or(0).to_le_bytes());
         }
         if let Some(digest) = self.digest {
             bytes[MARKS_END..end].copy_from_slice(&digest.to_le_bytes());
@@ -57,10 +57,10 @@ impl SyncMarks {
 
     /// Returns `None` for anything but valid marks, such as the zeros of a replica that was never synced.
     pub(crate) fn decode(bytes: &[u8; Self::SIZE]) -> Option<Self> {
-        let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
-        let mark_at = |at: usize| {
-            let length = u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-            Extent { length, partial: (!length.is_multiple_of(CHUNK as u64)).then(|| u32_at(at + 8)) }
+        let u32_at = |offset: usize| u32::from_le_bytes(bytes[offset..offset + 4].try_into().expect("four bytes"));
+        let mark_at = |offset: usize| {
+            let length = u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("eight bytes"));
+            Extent { length, partial: (!length.is_multiple_of(CHUNK as u64)).then(|| u32_at(offset + 8)) }
         };
         let (digest, end) = match u32_at(8) {
             1 => (None, MARKS_END),

@@ -28,7 +28,7 @@ pub(super) async fn serve(
 ) -> Result<(), ConnectionError> {
     match send_pieces(node, client, request, is_client).await {
         Ok(()) => {
-            node.metrics.decoded_read(None);
+            node.metrics.count_decoded_read(None);
             Ok(())
         }
         Err(ServeError::Reader(error)) => Err(error),
@@ -36,7 +36,7 @@ pub(super) async fn serve(
             if !matches!(error, DecodeError::Busy) {
                 warn!(block = %request.block, %error, "cannot decode a block");
             }
-            node.metrics.decoded_read(Some(error.code()));
+            node.metrics.count_decoded_read(Some(error.code()));
             client.writer.send(&Control::Failed(Failed::new(request.storage, error.code(), error))).await
         }
     }
@@ -57,8 +57,8 @@ async fn send_pieces(
         if pieces.is_empty() {
             return Ok(());
         }
-        for ReadPiece { offset, words, data } in pieces {
-            client.writer.send_parts([&ReadPiece::head(offset, data.len()), &words, &data]).await?;
+        for ReadPiece { offset, words: checksums, data } in pieces {
+            client.writer.send_parts([&ReadPiece::head(offset, data.len()), &checksums, &data]).await?;
             node.metrics.decoded.inc_by(data.len() as u64);
             node.metrics.sent.inc_by(data.len() as u64);
         }

@@ -19,7 +19,7 @@ use types::token::Right;
 use types::{BlockOffset, ByteSize, Code};
 
 use super::{ACCEPT_PAUSE, NO_STORAGE, read};
-use crate::local::{LocalListener, send_with};
+use crate::local::{LocalListener, send_with_descriptor};
 use crate::node::NodeContext;
 use crate::store::{ReadableReplica, StoreError};
 
@@ -36,7 +36,7 @@ pub(crate) async fn serve(node: Arc<NodeContext>, local: LocalListener, stop: Ca
     let mut connections = JoinSet::new();
     loop {
         let accepted = async {
-            let capacity = Arc::clone(&capacity).acquire_owned().await.expect("never closed");
+            let capacity = Arc::clone(&capacity).acquire_owned().await.expect("the semaphore is never closed");
             (local.listener.accept().await, capacity)
         };
         tokio::select! {
@@ -83,14 +83,14 @@ async fn exchange(node: &Arc<NodeContext>, mut stream: UnixStream) -> io::Result
         .await;
     };
     let opened = open(node, &request).await;
-    node.metrics.opened_locally(opened.as_ref().err().map(|failed| failed.code));
+    node.metrics.count_local_open(opened.as_ref().err().map(|failed| failed.code));
     match opened {
         Ok(replica) => {
             let length = ByteSize::new(replica.extent.length);
             let data = replica.data(0);
-            let words = replica.word(0);
-            let opened = Control::OpenedLocal(OpenedLocal { length, data, words });
-            send_with(&stream, &opened.to_frame(), &replica.file).await
+            let checksums = replica.checksum_offset(0);
+            let opened = Control::OpenedLocal(OpenedLocal { length, data, words: checksums });
+            send_with_descriptor(&stream, &opened.to_frame(), &replica.file).await
         }
         Err(failed) => fail(&mut stream, failed).await,
     }

@@ -57,7 +57,7 @@ pub(crate) async fn serve(
             if capacity.available_permits() == 0 {
                 at_limit.notify_one();
             }
-            let capacity = Arc::clone(&capacity).acquire_owned().await.expect("never closed");
+            let capacity = Arc::clone(&capacity).acquire_owned().await.expect("the semaphore is never closed");
             (listener.accept().await, capacity)
         };
         tokio::select! {
@@ -128,9 +128,9 @@ async fn serve_requests(
     at_limit: &Notify,
 ) -> Result<(), ConnectionError> {
     let first = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
-    let hello = match first.map_err(|_| ConnectionError::TimedOut { what: "the hello" })?? {
+    let hello = match first.map_err(|_| ConnectionError::TimedOut { description: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
-        Some(_) => return Err(ConnectionError::Unexpected { what: "another frame before its hello" }),
+        Some(_) => return Err(ConnectionError::Unexpected { description: "another frame before its hello" }),
         None => return Ok(()),
     };
     if let Err(reason) = hello.check(node.cluster) {

@@ -47,7 +47,8 @@ pub(super) async fn serve(
         return refuse(node, client, request.storage, Code::NoSuchBlock, "the storage is not on this node").await;
     };
     // The disk threads get their own descriptor, because the connection may be dropped while they send.
-    let socket = client.writer.plain().map(|plain| plain.as_fd().try_clone_to_owned()).transpose()?.map(Arc::new);
+    let socket =
+        client.writer.unencrypted_socket().map(|plain| plain.as_fd().try_clone_to_owned()).transpose()?.map(Arc::new);
     let job_socket = socket.clone();
     let job_volume = Arc::clone(volume);
     let job_request = request.clone();
@@ -82,16 +83,16 @@ pub(super) async fn serve(
         counted = sender.next;
         match progress {
             Ok(SendProgress::Done) => {
-                node.metrics.read(None);
+                node.metrics.count_read(None);
                 return Ok(ConnectionAction::Continue);
             }
             Ok(SendProgress::Yielded) => {}
-            Ok(SendProgress::Blocked) => until_writable(client).await?,
+            Ok(SendProgress::Blocked) => wait_until_writable(client).await?,
             Ok(SendProgress::Filled) => {
                 client.writer.send_bytes(&sender.head).await?;
                 sender.head.clear();
                 if sender.next == sender.end {
-                    node.metrics.read(None);
+                    node.metrics.count_read(None);
                     return Ok(ConnectionAction::Continue);
                 }
             }
@@ -99,7 +100,7 @@ pub(super) async fn serve(
             Err(SendError::Replica(error)) => {
                 // No error can be sent in the middle of a frame, so the connection is closed.
                 report(node, &request, &error);
-                node.metrics.read(Some(Code::Io));
+                node.metrics.count_read(Some(Code::Io));
                 return Ok(ConnectionAction::Close);
             }
         }
@@ -118,7 +119,7 @@ pub(super) async fn serve(
 pub(super) fn report(node: &NodeContext, request: &Read, error: &dyn fmt::Display) {
     let Read { block, generation, storage, .. } = request;
     warn!(%block, %generation, %storage, %error, "cannot read a replica");
-    node.add_bad(*storage, *block, *generation);
+    node.report_damaged_replica(*storage, *block, *generation);
 }
 
 async fn refuse(
@@ -128,15 +129,15 @@ async fn refuse(
     code: Code,
     reason: impl fmt::Display,
 ) -> Result<ConnectionAction, ConnectionError> {
-    node.metrics.read(Some(code));
+    node.metrics.count_read(Some(code));
     client.writer.send(&Control::Failed(Failed::new(storage, code, reason))).await?;
     Ok(ConnectionAction::Continue)
 }
 
 /// Waits until the socket is writable. The disk threads bypass the runtime when they write, so its cached readiness is
 /// checked against the kernel.
-async fn until_writable(client: &TransferConnection) -> Result<(), ConnectionError> {
-    let stream = client.writer.plain().expect("only the writes of disk threads block, and they go to plain sockets");
+async fn wait_until_writable(client: &TransferConnection) -> Result<(), ConnectionError> {
+    let stream = client.writer.unencrypted_socket().expect("only unencrypted connections block in disk threads");
     let ready = stream.async_io(Interest::WRITABLE, || {
         let mut fds = [PollFd::new(stream, PollFlags::OUT)];
         match poll(&mut fds, Some(&Timespec { tv_sec: 0, tv_nsec: 0 }))? {
@@ -144,7 +145,7 @@ async fn until_writable(client: &TransferConnection) -> Result<(), ConnectionErr
             _ => Ok(()),
         }
     });
-    Ok(timeout(SEND_DEADLINE, ready).await.map_err(|_| ConnectionError::TimedOut { what: "sending" })??)
+    Ok(timeout(SEND_DEADLINE, ready).await.map_err(|_| ConnectionError::TimedOut { description: "sending" })??)
 }
 
 /// The outcome of one step of a read.
@@ -203,7 +204,7 @@ impl ReplicaSender {
         let Some(socket) = socket else {
             return self.fill().map(|()| SendProgress::Filled).map_err(SendError::Replica);
         };
-        let mut left = MAX_BYTES_PER_JOB;
+        let mut budget = MAX_BYTES_PER_JOB;
         loop {
             if self.next == self.piece_end && self.next < self.end {
                 self.next_piece().map_err(SendError::Replica)?;
@@ -221,16 +222,16 @@ impl ReplicaSender {
             if self.next == self.end {
                 return Ok(SendProgress::Done);
             }
-            if left == 0 {
+            if budget == 0 {
                 return Ok(SendProgress::Yielded);
             }
             let mut from = self.replica.data(self.next);
-            let count = (self.piece_end - self.next).min(left);
+            let count = (self.piece_end - self.next).min(budget);
             match rustix::fs::sendfile(socket, &self.replica.file, Some(&mut from), count as usize) {
                 Ok(0) => return Err(SendError::Replica(io::ErrorKind::UnexpectedEof.into())),
                 Ok(sent) => {
                     self.next += sent as u64;
-                    left -= (sent as u64).min(left);
+                    budget -= (sent as u64).min(budget);
                 }
                 Err(Errno::WOULDBLOCK) => return Ok(SendProgress::Blocked),
                 Err(Errno::INTR) => {}
@@ -250,8 +251,8 @@ impl ReplicaSender {
         self.head.reserve_exact(end - data);
         // Read into the spare capacity to avoid zeroing it first.
         while self.head.len() < end {
-            let at = from + (self.head.len() - data) as u64;
-            if retry_on_intr(|| pread(&self.replica.file, spare_capacity(&mut self.head), at))? == 0 {
+            let position = from + (self.head.len() - data) as u64;
+            if retry_on_intr(|| pread(&self.replica.file, spare_capacity(&mut self.head), position))? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
@@ -267,7 +268,7 @@ impl ReplicaSender {
             self.head_sent = 0;
         }
         self.head.extend_from_slice(&ReadPiece::head(BlockOffset::new(self.next), length as usize));
-        self.replica.words(self.next, length, &mut self.head)?;
+        self.replica.read_checksums(self.next, length, &mut self.head)?;
         self.piece_end = self.next + length;
         Ok(())
     }

@@ -10,7 +10,7 @@ pub(super) struct SetupProgress(Mutex<SetupTimes>);
 
 #[derive(Debug)]
 struct SetupTimes {
-    /// `None` once the own disk has answered.
+    /// The start of the wait for the local disk, or `None` once it has responded.
     waiting_since: Option<Instant>,
     /// The store times of the downstream hops, as in [`Alive`].
     downstream: Vec<u32>,
@@ -25,7 +25,7 @@ impl SetupProgress {
         self.0.lock()
     }
 
-    pub(super) fn own_done(&self) {
+    pub(super) fn mark_local_ready(&self) {
         self.times().waiting_since = None;
     }
 

@@ -27,7 +27,7 @@ use crate::store::{AckedExtent, BeginWrite, StoreError, Volume};
 /// The maximum number of unacknowledged packets that a pipeline holds in memory at this hop.
 const WINDOW: usize = 16;
 /// The packet limit for all pipelines of a node together. Each still gets at least [`MIN_WINDOW`].
-const ALL_WINDOWS: usize = 256;
+const MAX_TOTAL_WINDOW: usize = 256;
 /// The smallest window: one packet is stored while the next is received.
 const MIN_WINDOW: usize = 2;
 /// The failure reason for a hop whose host is unreachable while a reply is outstanding.
@@ -70,7 +70,7 @@ async fn write(
             let job_volume = Arc::clone(&volume);
             let begin = move || if is_client { job_volume.begin_for_client(&begin) } else { job_volume.begin(&begin) };
             let opened = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
-            progress.own_done();
+            progress.mark_local_ready();
             opened
         };
         let downstream = async {
@@ -123,7 +123,7 @@ fn check(node: &NodeContext, setup: &Setup) -> Result<(Arc<Volume>, bool), Faile
     if setup.max_length == ByteSize::ZERO || setup.max_length > MAX_BLOCK {
         return failed(Code::TooLarge, format!("the block size limit is {MAX_BLOCK}, not {}", setup.max_length));
     }
-    // Otherwise the writer could have this node connect to any host.
+    // Require peer tokens, so that a writer cannot make this node connect to an arbitrary host.
     let is_local = |hop: &&Hop| node.address().ip().is_loopback() && hop.address.ip().is_loopback();
     for hop in setup.downstream.iter().filter(|hop| !is_local(hop)) {
         if let Err(error) = node.tokens.check_peer(hop) {
@@ -283,7 +283,7 @@ impl Downstream {
             tokio::select! {
                 frame = self.reader.next() => return match frame {
                     Ok(Some(Frame::Control(control))) => Input::Downstream(control),
-                    Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => lost(ConnectionError::Unexpected { what: "data" }),
+                    Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => lost(ConnectionError::Unexpected { description: "data" }),
                     Ok(None) => lost(self.broken.take().unwrap_or(ConnectionError::Closed)),
                     Err(error) if error.code() == Code::Corrupt => lost(error),
                     Err(error) => lost(self.broken.take().unwrap_or(error)),
@@ -337,9 +337,9 @@ impl<'a> PipelineHop<'a> {
         self.upstream.writer.send(&Control::Ready).await?;
         loop {
             self.store();
-            let inputs = match self.event().await {
+            let inputs = match self.next_event().await {
                 HopEvent::Upstream(error) => return Err(error),
-                HopEvent::Input(Input::Stored { .. }) => self.stored(),
+                HopEvent::Input(Input::Stored { .. }) => self.take_stored_inputs(),
                 HopEvent::Input(input) => vec![input],
             };
             for input in inputs {
@@ -367,7 +367,7 @@ impl<'a> PipelineHop<'a> {
         let pieces = packets.len() as u64;
         let job = Box::pin(async move {
             let stored = volume.disk.run(move || job_volume.append(block, generation, &packets)).await;
-            node.stores.record(started.elapsed());
+            node.longest_store_wait.record(started.elapsed());
             node.client_writes.record(pieces, started.elapsed());
             stored
         });
@@ -375,13 +375,13 @@ impl<'a> PipelineHop<'a> {
     }
 
     /// Returns one input for each packet of the disk job that has just succeeded.
-    fn stored(&mut self) -> Vec<Input> {
-        let (sequences, _) = self.storing.take().expect("a job has ended");
+    fn take_stored_inputs(&mut self) -> Vec<Input> {
+        let (sequences, _) = self.storing.take().expect("a store job is pending");
         sequences.into_iter().map(|sequence| Input::Stored { sequence }).collect()
     }
 
-    async fn event(&mut self) -> HopEvent {
-        let window = (ALL_WINDOWS / (self.node.writers() as usize).max(1)).clamp(MIN_WINDOW, WINDOW);
+    async fn next_event(&mut self) -> HopEvent {
+        let window = (MAX_TOTAL_WINDOW / (self.node.writers() as usize).max(1)).clamp(MIN_WINDOW, WINDOW);
         let can_receive = !self.ending && self.relay.outstanding() < window;
         let deadline = self.relay.deadline().map(|deadline| self.started + deadline);
         let storing = async {
@@ -418,7 +418,7 @@ impl<'a> PipelineHop<'a> {
                     HopEvent::Input(Input::Packet(packet))
                 }
                 Ok(Some(Frame::Control(_) | Frame::Piece(_))) => {
-                    HopEvent::Upstream(ConnectionError::Unexpected { what: "a frame that is not a packet" })
+                    HopEvent::Upstream(ConnectionError::Unexpected { description: "a frame that is not a packet" })
                 }
                 Ok(None) => HopEvent::Upstream(ConnectionError::Closed),
                 // The connection is still open, so the sender can receive the error and retry.
@@ -461,7 +461,7 @@ impl<'a> PipelineHop<'a> {
         if let Some(Downstream { peer, reader, packets, sender, broken: None, .. }) = self.downstream.take() {
             drop(packets);
             if let Ok(Ok(writer)) = sender.await {
-                self.node.peers.keep(peer, TransferConnection { reader, writer });
+                self.node.peers.release(peer, TransferConnection { reader, writer });
             }
         }
     }

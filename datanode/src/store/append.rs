@@ -36,10 +36,10 @@ impl Volume {
         let before = writing.written;
         let mut runs = packets.chunk_by(|one, next| direct::is_suitable(&one.data) && direct::is_suitable(&next.data));
         let stored = runs.try_for_each(|run| {
-            let mut done = self.write_directly(file, writing, run)?;
+            let mut written_directly = self.write_directly(file, writing, run)?;
             for packet in run {
-                let skipped = done.min(packet.data.len());
-                done -= skipped;
+                let skipped = written_directly.min(packet.data.len());
+                written_directly -= skipped;
                 self.store(file, writing, packet, skipped)?;
             }
             Ok(())
@@ -53,8 +53,8 @@ impl Volume {
         // Write directly only past the end of the file, where no concurrent reader can bring stale content into the
         // page cache.
         let extends_file = offset == writing.written.length && !writing.zeros.is_on();
-        let is_wanted = writing.level != DurabilityLevel::Memory && self.direct_allowed.load(Ordering::Relaxed);
-        if !(is_wanted && extends_file && direct::is_suitable(&run[0].data)) {
+        let is_enabled = writing.level != DurabilityLevel::Memory && self.direct_allowed.load(Ordering::Relaxed);
+        if !(is_enabled && extends_file && direct::is_suitable(&run[0].data)) {
             return Ok(0);
         }
         let parts: Vec<_> = run.iter().map(|packet| IoSlice::new(&packet.data)).collect();
@@ -83,9 +83,9 @@ impl Volume {
         let offset = packet.offset.get();
         let failed = |error| self.write_failed("writing to the replica", error);
         file.write_all_at(&packet.data[skipped..], layout.data(offset + skipped as u64)).map_err(failed)?;
-        file.write_all_at(&packet.words, layout.word(offset)).map_err(failed)?;
+        file.write_all_at(&packet.words, layout.checksum_offset(offset)).map_err(failed)?;
         let partial = (!packet.data.len().is_multiple_of(CHUNK)).then(|| {
-            let last = packet.words.last_chunk().expect("a packet with data has words");
+            let last = packet.words.last_chunk().expect("a packet with data has checksums");
             u32::from_le_bytes(*last)
         });
         if let ZerosAhead::On { unsynced, .. } = &mut writing.zeros {
@@ -116,8 +116,8 @@ impl Volume {
             return;
         }
         let truncate = || -> io::Result<()> {
-            if let Some(word) = before.partial {
-                file.write_all_at(&word.to_le_bytes(), writing.layout.word(before.length))?;
+            if let Some(checksum) = before.partial {
+                file.write_all_at(&checksum.to_le_bytes(), writing.layout.checksum_offset(before.length))?;
             }
             file.set_len(writing.layout.data(before.length))
         };

@@ -22,8 +22,8 @@ use types::inventory::Bucket;
 use types::{BlockId, GenStamp};
 
 use super::StoreError;
-use super::error::during;
-use crate::replica::container::{self, IndexEntry, RecordPlace, SEAL};
+use super::error::io_context;
+use crate::replica::container::{self, IndexEntry, RecordLocation, SEAL};
 use crate::replica::{CONTAINERS, ReplicaHeader};
 use files::ContainerFiles;
 use table::{Cleanup, RecordTable};
@@ -57,7 +57,7 @@ impl Containers {
             // A crash has undone a deletion, and the replica was stored again.
             if let Some(duplicate) = self.entry(entry.block, entry.generation) {
                 if matches!(self.read_entry(duplicate, SEAL.end), Ok(Some(_))) {
-                    self.files.erase(entry.place)?;
+                    self.files.erase(entry.location)?;
                     continue;
                 }
                 self.table().remove(duplicate);
@@ -80,7 +80,7 @@ impl Containers {
         }
     }
 
-    pub(super) fn takes_records(&self) -> bool {
+    pub(super) fn accepts_records(&self) -> bool {
         let mut is_supported = self.is_supported.lock();
         *is_supported = is_supported.or_else(|| probe(&self.files));
         *is_supported == Some(true) && self.is_allowed.load(Ordering::Relaxed)
@@ -91,8 +91,8 @@ impl Containers {
     }
 
     pub(super) fn generations(&self, block: BlockId) -> Vec<GenStamp> {
-        let of_block = |(found, generation)| (found == block).then_some(generation);
-        self.table().list(Bucket::of(block), Some(block)).map_while(of_block).collect()
+        let matching_generation = |(found, generation)| (found == block).then_some(generation);
+        self.table().list(Bucket::of(block), Some(block)).map_while(matching_generation).collect()
     }
 
     pub(super) fn names(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
@@ -113,13 +113,13 @@ impl Containers {
     /// `None` if there is no record.
     pub(super) fn copy(&self, block: BlockId, generation: GenStamp) -> Result<Option<(File, u64)>, StoreError> {
         let Some(entry) = self.entry(block, generation) else { return Ok(None) };
-        let Some((_, mut record)) = self.read(entry, entry.place.size() as usize)? else { return Ok(None) };
+        let Some((_, mut record)) = self.read(entry, entry.location.size() as usize)? else { return Ok(None) };
         record[SEAL].fill(0);
         let copy = || -> io::Result<File> {
             let mut file = File::from(memfd_create("replica", MemfdFlags::CLOEXEC)?);
             file.write_all(&record).map(|()| file)
         };
-        Ok(Some((copy().map_err(during("copying a replica"))?, entry.place.length.into())))
+        Ok(Some((copy().map_err(io_context("copying a replica"))?, entry.location.length.into())))
     }
 
     /// Reads the first `bytes` of a record. If it has been erased, removes it from the table and returns `None`.
@@ -132,13 +132,13 @@ impl Containers {
     }
 
     fn read_entry(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
-        let RecordPlace { container, offset, .. } = entry.place;
+        let RecordLocation { container, offset, .. } = entry.location;
         let mut record = vec![0; bytes];
         let damaged = |reason: &str| Err(StoreError::Damaged { reason: reason.to_owned() });
         match self.files.open(container).and_then(|file| file.read_exact_at(&mut record, offset.into())) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return damaged("its container is truncated"),
-            read => read.map_err(during("reading a container"))?,
+            read => read.map_err(io_context("reading a container"))?,
         }
         // A copy of a volume may have zeros for holes.
         if record[..SEAL.end].iter().all(|byte| *byte == 0) {
@@ -150,23 +150,23 @@ impl Containers {
 
     /// Evicts a record from the page cache, so that the next read comes from the disk. Errors are ignored.
     pub(super) fn evict(&self, block: BlockId, generation: GenStamp) {
-        if let Some(IndexEntry { place, .. }) = self.entry(block, generation)
-            && let Ok(file) = self.files.open(place.container)
+        if let Some(IndexEntry { location, .. }) = self.entry(block, generation)
+            && let Ok(file) = self.files.open(location.container)
         {
-            let _ = fadvise(file, place.offset.into(), place.size().try_into().ok(), Advice::DontNeed);
+            let _ = fadvise(file, location.offset.into(), location.size().try_into().ok(), Advice::DontNeed);
         }
     }
 
     /// Deletes the record of a replica, if it has one.
     pub(super) fn remove(&self, block: BlockId, generation: GenStamp) -> io::Result<()> {
         let Some(entry) = self.entry(block, generation) else { return Ok(()) };
-        self.files.erase(entry.place).map(|()| self.forget(entry))
+        self.files.erase(entry.location).map(|()| self.forget(entry))
     }
 
     fn forget(&self, entry: IndexEntry) {
         let mut table = self.table();
         table.remove(entry);
-        self.clean_up(&mut table, entry.place.container);
+        self.clean_up(&mut table, entry.location.container);
     }
 }
 

@@ -32,7 +32,7 @@ impl RecentDeletions {
         }
     }
 
-    pub(super) fn has(&self, block: BlockId, generation: GenStamp) -> bool {
+    pub(super) fn contains(&self, block: BlockId, generation: GenStamp) -> bool {
         self.newest.get(&block).is_some_and(|newest| generation <= *newest)
     }
 
@@ -56,11 +56,11 @@ mod tests {
         let mut deleted = RecentDeletions::default();
         deleted.record(block(0), GenStamp::new(3));
         deleted.record(block(0), GenStamp::new(2));
-        assert!(deleted.has(block(0), GenStamp::new(3)) && !deleted.has(block(0), GenStamp::new(4)));
+        assert!(deleted.contains(block(0), GenStamp::new(3)) && !deleted.contains(block(0), GenStamp::new(4)));
         deleted.forget(block(0));
-        assert!(!deleted.has(block(0), GenStamp::new(1)));
+        assert!(!deleted.contains(block(0), GenStamp::new(1)));
         (0..=CAPACITY as u64).for_each(|inode| deleted.record(block(inode), GenStamp::FIRST));
-        assert!(!deleted.has(block(0), GenStamp::FIRST) && deleted.has(block(1), GenStamp::FIRST));
+        assert!(!deleted.contains(block(0), GenStamp::FIRST) && deleted.contains(block(1), GenStamp::FIRST));
         assert_eq!((deleted.newest.len(), deleted.order.len()), (CAPACITY, CAPACITY));
     }
 }

@@ -10,12 +10,12 @@ use types::storage_class::ErasureCode;
 use types::{BlockId, GenStamp};
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use super::volume::Volume;
 use crate::identity::replace_file;
 use crate::replica::description::{self, DIRECTORY, MAX_LENGTH};
 
-/// A page ends with the description that takes it beyond this size. It travels in a heartbeat.
+/// The size after which a page is closed, so that it fits in a heartbeat.
 const PAGE_BYTES: usize = 256 << 10;
 
 impl Volume {
@@ -28,7 +28,7 @@ impl Volume {
         self.check_alive()?;
         let bytes = description::encode(description);
         if bytes.len() > MAX_LENGTH {
-            return Err(during("storing a description")(io::ErrorKind::FileTooLarge.into()));
+            return Err(io_context("storing a description")(io::ErrorKind::FileTooLarge.into()));
         }
         // The lock of the block keeps a deletion from leaving the description behind.
         self.with_block(parity, |_| {
@@ -40,7 +40,7 @@ impl Volume {
                 replace_file(&directory, &description::name(parity), &bytes)
             };
             let stored = store();
-            // After the file exists, so that a listing that has missed it reads the directory again.
+            // Invalidate the cache only after the file exists, so that a concurrent listing rereads the directory.
             *self.described.lock() = None;
             stored.map_err(|error| self.write_failed("storing a description", error))
         })
@@ -66,7 +66,7 @@ impl Volume {
         let mut size = 0;
         let mut cached = self.described.lock();
         let blocks =
-            cached.take().map_or_else(|| self.described_blocks(), Ok).map_err(during("listing descriptions"))?;
+            cached.take().map_or_else(|| self.described_blocks(), Ok).map_err(io_context("listing descriptions"))?;
         for &parity in &blocks[blocks.partition_point(|block| *block <= after)..] {
             let path = self.root.join(DIRECTORY).join(description::name(parity));
             let mut bytes = Vec::new();

@@ -17,7 +17,7 @@ use types::BlockId;
 use types::inventory::Bucket;
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use crate::replica::{FINAL, final_directory};
 
 /// Makes the entries of a directory durable. Tests substitute their own implementation.
@@ -61,7 +61,7 @@ struct SyncGate {
 #[derive(Debug, Default)]
 struct SyncGateState {
     started: u64,
-    done: u64,
+    completed: u64,
     running: bool,
     failed: Option<String>,
     waiting: usize,
@@ -86,7 +86,7 @@ impl DirectorySyncer {
         let gate = Arc::clone(self.gates.lock().entry(path.to_owned()).or_default());
         let result = gate.sync_or_join(|| {
             let directory =
-                File::open(path).map_err(|error| DirectorySyncError::Open(during("opening a directory")(error)))?;
+                File::open(path).map_err(|error| DirectorySyncError::Open(io_context("opening a directory")(error)))?;
             self.sync.sync(&directory, path).map_err(|error| DirectorySyncError::Sync(error.to_string()))
         });
         let mut gates = self.gates.lock();
@@ -101,7 +101,7 @@ impl DirectorySyncer {
     pub(super) fn sync_parents(&self, root: &Path, block: BlockId) -> Result<(), DirectorySyncError> {
         let lower = final_directory(root, block);
         let upper = lower.parent().expect("a final directory has two levels");
-        let [in_final, in_upper] = FinalSubdirectory::of(block);
+        let [in_final, in_upper] = FinalSubdirectory::for_block(block);
         for (level, parent) in [(in_final, root.join(FINAL).as_path()), (in_upper, upper)] {
             if !self.durable.lock().contains(&level) {
                 self.sync(parent)?;
@@ -115,14 +115,14 @@ impl DirectorySyncer {
     /// removed externally.
     pub(super) fn mark_created(&self, block: BlockId) {
         let mut durable = self.durable.lock();
-        for level in FinalSubdirectory::of(block) {
+        for level in FinalSubdirectory::for_block(block) {
             durable.remove(&level);
         }
     }
 }
 
 impl FinalSubdirectory {
-    fn of(block: BlockId) -> [Self; 2] {
+    fn for_block(block: BlockId) -> [Self; 2] {
         let directory = Bucket::directory_of(block);
         [Self::Upper(directory >> 8), Self::Lower(directory)]
     }
@@ -133,13 +133,13 @@ impl SyncGate {
     /// (invariant 1).
     fn sync_or_join(&self, sync: impl FnOnce() -> Result<(), DirectorySyncError>) -> Result<(), DirectorySyncError> {
         let mut state = self.state.lock();
-        let wanted = state.started + 1;
+        let required = state.started + 1;
         loop {
             // A failed sync is not retried (invariant 3).
             if let Some(reason) = &state.failed {
                 return Err(DirectorySyncError::Sync(reason.clone()));
             }
-            if state.done >= wanted {
+            if state.completed >= required {
                 return Ok(());
             }
             if !state.running {
@@ -157,7 +157,7 @@ impl SyncGate {
         let mut state = self.state.lock();
         state.running = false;
         match &result {
-            Ok(()) => state.done = sequence,
+            Ok(()) => state.completed = sequence,
             Err(DirectorySyncError::Sync(reason)) => state.failed = Some(reason.clone()),
             // The next caller may be able to open the directory.
             Err(DirectorySyncError::Open(_)) => {}
@@ -183,8 +183,8 @@ mod tests {
 
     impl SyncDirectory for BlockingSync {
         fn sync(&self, _: &File, path: &Path) -> io::Result<()> {
-            self.started.lock().send(path.to_owned()).expect("the test listens");
-            self.end.lock().recv().expect("the test answers")
+            self.started.lock().send(path.to_owned()).expect("the receiver is open");
+            self.end.lock().recv().expect("the test sends a result")
         }
     }
 
@@ -212,11 +212,11 @@ mod tests {
             self.directory.path()
         }
 
-        fn until_waiting(&self, count: usize) {
-            let until = Instant::now() + TIMEOUT;
+        fn wait_for_waiters(&self, count: usize) {
+            let deadline = Instant::now() + TIMEOUT;
             let waiting = || self.directories.gates.lock().get(self.path()).map(|gate| gate.state.lock().waiting);
             while waiting() != Some(count) {
-                assert!(Instant::now() < until, "{:?} wait, not {count}", waiting());
+                assert!(Instant::now() < deadline, "expected {count} waiters, found {:?}", waiting());
                 std::thread::yield_now();
             }
         }
@@ -236,15 +236,15 @@ mod tests {
             let first = scope.spawn(|| directories.sync(path).is_ok());
             fixture.expect_sync_start();
             let others: Vec<_> = (0..5).map(|_| scope.spawn(|| directories.sync(path).is_ok())).collect();
-            fixture.until_waiting(5);
-            fixture.end.send(Ok(())).expect("it waits");
+            fixture.wait_for_waiters(5);
+            fixture.end.send(Ok(())).expect("the sync is blocked");
             fixture.expect_sync_start();
-            assert!(first.join().expect("no panic"), "it does not wait for the others");
-            assert!(others.iter().all(|other| !other.is_finished()), "the first sync did not cover their names");
-            fixture.end.send(Ok(())).expect("it waits");
+            assert!(first.join().expect("no panic"), "the first caller must not wait for later ones");
+            assert!(others.iter().all(|other| !other.is_finished()), "later callers must wait for the second sync");
+            fixture.end.send(Ok(())).expect("the sync is blocked");
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
-        assert!(fixture.started.try_recv().is_err(), "two syncs were enough");
+        assert!(fixture.started.try_recv().is_err(), "expected exactly two syncs");
         assert!(fixture.directories.gates.lock().is_empty(), "unused gates are removed");
     }
 
@@ -258,12 +258,12 @@ mod tests {
             let first = scope.spawn(|| directories.sync(path).is_err());
             fixture.expect_sync_start();
             let others: Vec<_> = (0..3).map(|_| scope.spawn(|| directories.sync(path).is_err())).collect();
-            fixture.until_waiting(3);
-            fixture.end.send(Err(io::Error::from_raw_os_error(libc::EIO))).expect("it waits");
+            fixture.wait_for_waiters(3);
+            fixture.end.send(Err(io::Error::from_raw_os_error(libc::EIO))).expect("the sync is blocked");
             assert!(first.join().expect("no panic"));
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
-        assert!(fixture.started.try_recv().is_err(), "it was tried once");
+        assert!(fixture.started.try_recv().is_err(), "a failed sync must not be retried");
     }
 
     #[test]

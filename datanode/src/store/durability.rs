@@ -22,7 +22,7 @@ use types::{BlockId, GenStamp};
 
 use super::StoreError;
 use super::directories::DirectorySyncError;
-use super::error::during;
+use super::error::io_context;
 use super::volume::Volume;
 use crate::replica::{ReplicaHeader, SyncMarks, WRITING, final_directory, final_path, writing_path};
 
@@ -86,7 +86,7 @@ impl Volume {
             {
                 return Ok(());
             }
-            file => file.map_err(during("opening a replica"))?,
+            file => file.map_err(io_context("opening a replica"))?,
         };
         self.sync(&file, "syncing the replica")?;
         self.sync_final_directory(block)

@@ -10,12 +10,12 @@ use crate::replica::HeaderError;
 /// The error of an operation on a volume.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
-    #[error("this volume has {have} of the block")]
-    Stale { have: GenStamp },
+    #[error("this volume has {current} of the block")]
+    Stale { current: GenStamp },
     #[error("replica not found: {reason}")]
     NoSuchReplica { reason: &'static str },
-    #[error("the replica has only {available} bytes, but {wanted} are needed")]
-    Short { available: u64, wanted: u64 },
+    #[error("the replica has only {available} bytes, but {required} are needed")]
+    Short { available: u64, required: u64 },
     #[error("the volume has {free} free, and {reserve} are reserved")]
     NoSpace { free: ByteSize, reserve: ByteSize },
     #[error(transparent)]
@@ -55,7 +55,7 @@ impl StoreError {
             // A later version of the program wrote it, and can read it.
             Self::Header(HeaderError::Version { .. }) => false,
             Self::Header(_) | Self::Damaged { .. } => true,
-            Self::Io { source, .. } => is_failing(source),
+            Self::Io { source, .. } => is_disk_failure(source),
             Self::Stale { .. }
             | Self::NoSuchReplica { .. }
             | Self::Short { .. }
@@ -66,7 +66,7 @@ impl StoreError {
 }
 
 /// Returns a function for `map_err` that adds the failed action to an IO error.
-pub(crate) fn during(action: &'static str) -> impl Fn(io::Error) -> StoreError {
+pub(crate) fn io_context(action: &'static str) -> impl Fn(io::Error) -> StoreError {
     move |source| StoreError::Io { action, source }
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Returns whether the error indicates a broken disk or file system.
-pub(crate) fn is_failing(error: &io::Error) -> bool {
+pub(crate) fn is_disk_failure(error: &io::Error) -> bool {
     let errno = error.raw_os_error();
     [libc::EIO, libc::EROFS, libc::ENXIO, libc::ENODEV, libc::EUCLEAN].map(Some).contains(&errno)
 }

@@ -45,7 +45,7 @@ struct InventoryState {
     /// The usage that the previous process has saved.
     saved_usage: Option<VolumeUsage>,
     /// The net change since the volume was opened.
-    since: InventoryBucket,
+    net_change: InventoryBucket,
     /// The number of the first change in `log`.
     first: u64,
     log: VecDeque<ReplicaChange>,
@@ -80,13 +80,13 @@ impl VolumeInventory {
             buckets: vec![BucketState::default(); BUCKETS],
             uncounted: BUCKETS,
             saved_usage,
-            since: InventoryBucket::default(),
+            net_change: InventoryBucket::default(),
             first: 0,
             log: VecDeque::new(),
         }))
     }
 
-    fn sums(&self) -> MutexGuard<'_, InventoryState> {
+    fn inventory_state(&self) -> MutexGuard<'_, InventoryState> {
         self.0.lock()
     }
 
@@ -94,28 +94,28 @@ impl VolumeInventory {
     /// recorded.
     pub(super) fn change(&self, block: BlockId) -> ChangeGuard<'_> {
         let bucket = Bucket::of(block);
-        let mut sums = self.sums();
-        let state = &mut sums.buckets[bucket.index()];
+        let mut inventory_state = self.inventory_state();
+        let state = &mut inventory_state.buckets[bucket.index()];
         state.in_progress += 1;
         state.changes += 1;
         ChangeGuard { inventory: self, bucket }
     }
 
     pub(super) fn push(&self, delta: ReplicaChange) {
-        self.sums().push(delta);
+        self.inventory_state().push(delta);
     }
 
     /// Returns the change counter of the bucket, or `None` while a change is in progress.
     fn begin_count(&self, bucket: Bucket) -> Option<u64> {
-        let state = self.sums().buckets[bucket.index()];
+        let state = self.inventory_state().buckets[bucket.index()];
         (state.in_progress == 0).then_some(state.changes)
     }
 
     /// Stores a count. Returns whether it differs from the known summary, and the number of missing replicas. Returns
     /// `None` if the bucket has changed since the count began (invariant 1).
     fn end_count(&self, bucket: Bucket, changes_at_start: u64, sum: InventoryBucket) -> Option<(bool, u64)> {
-        let mut sums = self.sums();
-        let state = &mut sums.buckets[bucket.index()];
+        let mut inventory_state = self.inventory_state();
+        let state = &mut inventory_state.buckets[bucket.index()];
         if state.in_progress > 0 || state.changes != changes_at_start {
             return None;
         }
@@ -123,10 +123,10 @@ impl VolumeInventory {
         let lost = if mismatched { u64::try_from(state.sum.replicas - sum.replicas).unwrap_or(0) } else { 0 };
         state.sum = sum;
         if !std::mem::replace(&mut state.counted, true) {
-            sums.uncounted -= 1;
+            inventory_state.uncounted -= 1;
         }
         if mismatched {
-            sums.push(ReplicaChange::BucketMismatch(bucket));
+            inventory_state.push(ReplicaChange::BucketMismatch(bucket));
         }
         Some((mismatched, lost))
     }
@@ -158,7 +158,7 @@ impl InventoryState {
         });
         let (replicas, bytes) = match self.saved_usage {
             Some(old) if self.uncounted > 0 => {
-                (old.replicas as i64 + self.since.replicas, old.bytes as i64 + self.since.bytes)
+                (old.replicas as i64 + self.net_change.replicas, old.bytes as i64 + self.net_change.bytes)
             }
             Some(_) | None => (counted.replicas, counted.bytes),
         };
@@ -180,10 +180,10 @@ impl ChangeGuard<'_> {
     }
 
     fn count(&self, replicas: i64, bytes: i64, digest: impl FnOnce(&mut Digest)) {
-        let mut sums = self.inventory.sums();
-        sums.since.replicas += replicas;
-        sums.since.bytes += bytes;
-        let sum = &mut sums.buckets[self.bucket.index()].sum;
+        let mut inventory_state = self.inventory.inventory_state();
+        inventory_state.net_change.replicas += replicas;
+        inventory_state.net_change.bytes += bytes;
+        let sum = &mut inventory_state.buckets[self.bucket.index()].sum;
         sum.replicas += replicas;
         sum.bytes += bytes;
         digest(&mut sum.digest);
@@ -192,8 +192,8 @@ impl ChangeGuard<'_> {
 
 impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
-        let mut sums = self.inventory.sums();
-        let state = &mut sums.buckets[self.bucket.index()];
+        let mut inventory_state = self.inventory.inventory_state();
+        let state = &mut inventory_state.buckets[self.bucket.index()];
         state.in_progress -= 1;
         state.changes += 1;
     }

@@ -6,11 +6,11 @@ use types::journal::{self, RecordHeader};
 use types::{BlockId, GenStamp};
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use super::volume::Volume;
 
 impl Volume {
-    /// Returns the whole records behind a checkpoint. Call it after [`Volume::end`], which has verified the replica.
+    /// Returns the complete records after a checkpoint. Call it after [`Volume::end`], which has verified the replica.
     pub(crate) fn journal_records(
         &self,
         block: BlockId,
@@ -20,7 +20,7 @@ impl Volume {
         let replica = self.open_replica(block, generation)?;
         journal::records(checkpoint, replica.extent.length, |position| {
             let mut header = [0; RecordHeader::SIZE];
-            replica.file.read_exact_at(&mut header, replica.data(position)).map_err(during("reading a journal"))?;
+            replica.file.read_exact_at(&mut header, replica.data(position)).map_err(io_context("reading a journal"))?;
             Ok(header)
         })
     }

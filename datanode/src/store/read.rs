@@ -9,7 +9,7 @@ use types::checksum::chunks_in;
 use types::{BlockId, BlockOffset, GenStamp};
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use super::volume::Volume;
 use crate::replica::{ReplicaFileState, ReplicaLayout, final_path, writing_path};
 
@@ -34,32 +34,33 @@ impl ReadableReplica {
     }
 
     /// Returns the file position of the checksum of the chunk that contains `offset`.
-    pub(crate) fn word(&self, offset: u64) -> u64 {
-        self.layout.word(offset)
+    pub(crate) fn checksum_offset(&self, offset: u64) -> u64 {
+        self.layout.checksum_offset(offset)
     }
 
-    /// Appends the checksums of a range to `words`. The range must start at a chunk boundary, and end at one or at the
-    /// end of the extent.
-    pub(crate) fn words(&self, offset: u64, length: u64, words: &mut Vec<u8>) -> io::Result<()> {
-        let at = words.len();
-        words.resize(at + 4 * chunks_in(length) as usize, 0);
-        self.file.read_exact_at(&mut words[at..], self.layout.word(offset))?;
+    /// Appends the checksums of a range to `checksums`. The range must start at a chunk boundary, and end at one or at
+    /// the end of the extent.
+    pub(crate) fn read_checksums(&self, offset: u64, length: u64, checksums: &mut Vec<u8>) -> io::Result<()> {
+        let start = checksums.len();
+        checksums.resize(start + 4 * chunks_in(length) as usize, 0);
+        self.file.read_exact_at(&mut checksums[start..], self.layout.checksum_offset(offset))?;
         // The stored checksum of the last chunk may cover bytes that are not acknowledged yet.
-        if let Some(word) = self.extent.partial.filter(|_| offset + length == self.extent.length) {
-            let last = words.len() - 4;
-            words[last..].copy_from_slice(&word.to_le_bytes());
+        if let Some(checksum) = self.extent.partial.filter(|_| offset + length == self.extent.length) {
+            let last = checksums.len() - 4;
+            checksums[last..].copy_from_slice(&checksum.to_le_bytes());
         }
         Ok(())
     }
 
-    /// Reads a range with its checksums, without verifying it. The range must be aligned as for [`Self::words`].
+    /// Reads a range with its checksums, without verifying it. The range must be aligned as for
+    /// [`Self::read_checksums`].
     pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<ReadPiece, StoreError> {
-        let mut words = Vec::new();
+        let mut checksums = Vec::new();
         let mut data = vec![0; length as usize];
-        self.words(offset.get(), length, &mut words)
+        self.read_checksums(offset.get(), length, &mut checksums)
             .and_then(|()| self.file.read_exact_at(&mut data, self.data(offset.get())))
-            .map_err(during("reading a replica"))?;
-        Ok(ReadPiece { offset, words: words.into(), data: data.into() })
+            .map_err(io_context("reading a replica"))?;
+        Ok(ReadPiece { offset, words: checksums.into(), data: data.into() })
     }
 }
 
@@ -70,10 +71,10 @@ impl Volume {
         self.with_block(block, |slot| match slot {
             Some(writing) if writing.generation == generation => {
                 let file =
-                    File::open(writing_path(&self.root, block, generation)).map_err(during("opening a replica"))?;
+                    File::open(writing_path(&self.root, block, generation)).map_err(io_context("opening a replica"))?;
                 Ok(ReadableReplica { file, extent: writing.acked.get(), complete: false, layout: writing.layout })
             }
-            Some(newer) if newer.generation > generation => Err(StoreError::Stale { have: newer.generation }),
+            Some(newer) if newer.generation > generation => Err(StoreError::Stale { current: newer.generation }),
             Some(_) | None => self.open_final(block, generation),
         })
     }
@@ -87,12 +88,12 @@ impl Volume {
                     return Ok(ReadableReplica { file, extent, complete: true, layout: ReplicaLayout::RECORD });
                 }
                 return Err(match self.final_generations(block)?.into_iter().max() {
-                    Some(have) if have > generation => StoreError::Stale { have },
+                    Some(current) if current > generation => StoreError::Stale { current },
                     Some(_) => StoreError::NoSuchReplica { reason: "only an older generation exists" },
                     None => StoreError::NoSuchReplica { reason: "no generation of the block exists" },
                 });
             }
-            Err(error) => return Err(during("opening a replica")(error)),
+            Err(error) => return Err(io_context("opening a replica")(error)),
         };
         let header = self.read_header(&file, block)?;
         let ReplicaFileState::Final { length } = header.state else {
@@ -102,7 +103,7 @@ impl Volume {
             return Err(StoreError::Damaged { reason: format!("the header belongs to {}", header.generation) });
         }
         let layout = ReplicaLayout::new(header.max_length);
-        let size = file.metadata().map_err(during("reading the file size"))?.len();
+        let size = file.metadata().map_err(io_context("reading the file size"))?.len();
         if layout.length(size) < length.get() {
             let reason = format!("the file ends after {} of {length} bytes", layout.length(size));
             return Err(StoreError::Damaged { reason });
@@ -113,8 +114,8 @@ impl Volume {
 }
 
 /// Reads the stored checksum of the chunk that contains `offset`.
-pub(crate) fn read_word(file: &File, layout: ReplicaLayout, offset: u64) -> Result<u32, StoreError> {
+pub(crate) fn read_checksum(file: &File, layout: ReplicaLayout, offset: u64) -> Result<u32, StoreError> {
     let mut bytes = [0; 4];
-    file.read_exact_at(&mut bytes, layout.word(offset)).map_err(during("reading a checksum"))?;
+    file.read_exact_at(&mut bytes, layout.checksum_offset(offset)).map_err(io_context("reading a checksum"))?;
     Ok(u32::from_le_bytes(bytes))
 }

@@ -10,10 +10,10 @@ use types::checksum::{self, CHUNK, chunks_in, word};
 use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use super::volume::Volume;
 use crate::replica::{ReplicaHeader, ReplicaLayout, SyncMarks, writing_path};
-use crate::store::read::read_word;
+use crate::store::read::read_checksum;
 use crate::store::writing::{AckedExtent, IncompleteReplica, ZerosAhead};
 
 impl Volume {
@@ -26,7 +26,7 @@ impl Volume {
         complete: Option<ByteSize>,
     ) -> Result<IncompleteReplica, StoreError> {
         let path = writing_path(&self.root, block, name_generation);
-        let file = File::options().read(true).write(true).open(&path).map_err(during("opening a replica"))?;
+        let file = File::options().read(true).write(true).open(&path).map_err(io_context("opening a replica"))?;
         let header = self.read_header(&file, block)?;
         if header.generation < name_generation {
             return Err(StoreError::Damaged { reason: format!("the header belongs to {}", header.generation) });
@@ -38,7 +38,7 @@ impl Volume {
             fs::rename(&path, new).map_err(|error| self.write_failed("renaming a replica", error))?;
         }
         let layout = ReplicaLayout::new(header.max_length);
-        let size = file.metadata().map_err(during("reading the file size"))?.len();
+        let size = file.metadata().map_err(io_context("reading the file size"))?.len();
         let length = layout.length(size).min(complete.unwrap_or(header.max_length).get());
         let marks = read_sync_marks(&file)?;
         let extent = match (marks.digest, complete) {
@@ -67,7 +67,7 @@ impl Volume {
         let mut bytes = [0; ReplicaHeader::READ];
         file.read_exact_at(&mut bytes, 0).map_err(|error| match error.kind() {
             std::io::ErrorKind::UnexpectedEof => StoreError::Damaged { reason: "the header is truncated".to_owned() },
-            _ => during("reading the header")(error),
+            _ => io_context("reading the header")(error),
         })?;
         let header = ReplicaHeader::decode(&bytes)?;
         if header.block != block || header.cluster != self.cluster {
@@ -83,11 +83,12 @@ pub(super) fn read_sync_marks(file: &File) -> Result<SyncMarks, StoreError> {
     match file.read_exact_at(&mut bytes, SyncMarks::OFFSET) {
         Ok(()) => Ok(SyncMarks::decode(&bytes).unwrap_or_default()),
         Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Ok(SyncMarks::default()),
-        Err(error) => Err(during("reading the sync marks")(error)),
+        Err(error) => Err(io_context("reading the sync marks")(error)),
     }
 }
 
-/// Returns the extent of a file whose `length` bytes may end in zeros that are not data. It is that of one of the marks.
+/// Returns the extent of a file that may end in preallocated zeros. The result is one of the two sync marks unless the
+/// file is truncated.
 fn marked_extent(
     file: &File,
     layout: ReplicaLayout,
@@ -101,9 +102,9 @@ fn marked_extent(
         return usable_extent(file, layout, block, length, marks);
     }
     let from = previous.length - previous.length % CHUNK as u64;
-    // The checksums alone cannot decide: that of a short chunk may also match it with zeros behind it.
+    // The checksums alone are ambiguous: the checksum of a short chunk may also match the chunk padded with zeros.
     let has_latest = (previous.length..=length).contains(&latest.length)
-        && verified(file, layout, block, from, latest)? == latest.length
+        && verified_length(file, layout, block, from, latest)? == latest.length
         && Some(digest_of(file, layout, previous.length, latest.length)?) == digest;
     Ok(if has_latest { latest } else { previous })
 }
@@ -114,7 +115,7 @@ fn digest_of(file: &File, layout: ReplicaLayout, from: u64, to: u64) -> Result<u
     let mut data = Vec::new();
     for offset in (from..to).step_by(MAX_DATA) {
         data.resize((to - offset).min(MAX_DATA as u64) as usize, 0);
-        file.read_exact_at(&mut data, layout.data(offset)).map_err(during("reading a replica"))?;
+        file.read_exact_at(&mut data, layout.data(offset)).map_err(io_context("reading a replica"))?;
         digest.update(&data);
     }
     Ok(digest.finalize())
@@ -135,8 +136,8 @@ fn usable_extent(
     let starts: BTreeSet<u64> = ends.map(|end| end - end % CHUNK as u64).filter(|start| *start < length).collect();
     for start in starts {
         let mut chunk = vec![0; (length - start).min(CHUNK as u64) as usize];
-        file.read_exact_at(&mut chunk, layout.data(start)).map_err(during("reading a chunk"))?;
-        let prefix = longest_valid_prefix(block, start, &chunk, read_word(file, layout, start)?, marks);
+        file.read_exact_at(&mut chunk, layout.data(start)).map_err(io_context("reading a chunk"))?;
+        let prefix = longest_valid_prefix(block, start, &chunk, read_checksum(file, layout, start)?, marks);
         if prefix.length < start + CHUNK as u64 {
             return Ok(prefix);
         }
@@ -158,7 +159,7 @@ fn longest_valid_prefix(block: BlockId, start: u64, chunk: &[u8], stored: u32, m
 /// Returns the length up to which `extent` matches its checksums. The check begins at `from`, which is a chunk boundary.
 ///
 /// It reads through the page cache, as a reader would.
-pub(super) fn verified(
+pub(super) fn verified_length(
     file: &File,
     layout: ReplicaLayout,
     block: BlockId,
@@ -166,21 +167,21 @@ pub(super) fn verified(
     extent: Extent,
 ) -> Result<u64, StoreError> {
     let mut data = vec![0; MAX_DATA];
-    let mut words = Vec::new();
+    let mut checksums = Vec::new();
     let mut offset = from;
     while offset < extent.length {
         let size = (extent.length - offset).min(MAX_DATA as u64);
         let data = &mut data[..size as usize];
-        file.read_exact_at(data, layout.data(offset)).map_err(during("reading a replica"))?;
-        words.resize(4 * chunks_in(size) as usize, 0);
-        file.read_exact_at(&mut words, layout.word(offset)).map_err(during("reading checksums"))?;
-        if let Some(word) = extent.partial.filter(|_| offset + size == extent.length) {
-            let last = words.len() - 4;
-            words[last..].copy_from_slice(&word.to_le_bytes());
+        file.read_exact_at(data, layout.data(offset)).map_err(io_context("reading a replica"))?;
+        checksums.resize(4 * chunks_in(size) as usize, 0);
+        file.read_exact_at(&mut checksums, layout.checksum_offset(offset)).map_err(io_context("reading checksums"))?;
+        if let Some(stored) = extent.partial.filter(|_| offset + size == extent.length) {
+            let last = checksums.len() - 4;
+            checksums[last..].copy_from_slice(&stored.to_le_bytes());
         }
-        for (at, (chunk, word)) in data.chunks(CHUNK).zip(words.chunks(4)).enumerate() {
-            let start = offset + (at * CHUNK) as u64;
-            if checksum::verify(block, start / CHUNK as u64, chunk, word).is_err() {
+        for (index, (chunk, stored)) in data.chunks(CHUNK).zip(checksums.chunks(4)).enumerate() {
+            let start = offset + (index * CHUNK) as u64;
+            if checksum::verify(block, start / CHUNK as u64, chunk, stored).is_err() {
                 return Ok(start);
             }
         }

@@ -69,7 +69,8 @@ impl ScrubRecord {
 
     /// Returns the bucket in progress, or starts the least recently verified one (invariant 1).
     pub(crate) fn next(&mut self, now: Timestamp) -> ScrubCursor {
-        let oldest = || Bucket::all().min_by_key(|bucket| self.checked[bucket.index()]).expect("there are buckets");
+        let oldest =
+            || Bucket::all().min_by_key(|bucket| self.checked[bucket.index()]).expect("the bucket count is nonzero");
         let started = self.monotonic_now(now);
         let next = self.in_progress.unwrap_or_else(|| ScrubCursor { bucket: oldest(), started, after: None });
         self.in_progress = Some(next);
@@ -112,7 +113,7 @@ impl ScrubRecord {
         now.max(Timestamp::from_nanos(latest.nanos().saturating_add(1)))
     }
 
-    pub(crate) fn found_bad(&mut self) {
+    pub(crate) fn record_damage(&mut self) {
         if let Some(requested) = &mut self.requested {
             requested.bad += 1;
         }
@@ -123,7 +124,7 @@ impl ScrubRecord {
     }
 
     /// Returns whether the requested pass has verified the bucket, or `true` if there is no such pass.
-    pub(crate) fn has_passed(&self, bucket: Bucket) -> bool {
+    pub(crate) fn is_verified_in_pass(&self, bucket: Bucket) -> bool {
         self.requested.is_none_or(|requested| self.checked[bucket.index()] >= requested.started)
     }
 
@@ -134,7 +135,7 @@ impl ScrubRecord {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![0; LENGTH];
-        let mut put = |at: usize, value: &[u8]| bytes[at..at + value.len()].copy_from_slice(value);
+        let mut put = |offset: usize, value: &[u8]| bytes[offset..offset + value.len()].copy_from_slice(value);
         put(0, &MAGIC);
         put(8, &VERSION.to_le_bytes());
         put(12, &(BUCKETS as u32).to_le_bytes());
@@ -154,8 +155,8 @@ impl ScrubRecord {
             put(72, &started.nanos().to_le_bytes());
             put(80, &bad.to_le_bytes());
         }
-        for (at, checked) in self.checked.iter().enumerate() {
-            put(HEAD + 8 * at, &checked.nanos().to_le_bytes());
+        for (index, checked) in self.checked.iter().enumerate() {
+            put(HEAD + 8 * index, &checked.nanos().to_le_bytes());
         }
         let crc = crc32fast::hash(&bytes[..LENGTH - 4]);
         bytes[LENGTH - 4..].copy_from_slice(&crc.to_le_bytes());
@@ -167,9 +168,9 @@ impl ScrubRecord {
         if bytes.len() != LENGTH {
             return Err(ScrubRecordError::Length { found: bytes.len() });
         }
-        let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
-        let u64_at = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        let time_at = |at: usize| Timestamp::from_nanos(u64_at(at));
+        let u32_at = |offset: usize| u32::from_le_bytes(bytes[offset..offset + 4].try_into().expect("four bytes"));
+        let u64_at = |offset: usize| u64::from_le_bytes(bytes[offset..offset + 8].try_into().expect("eight bytes"));
+        let time_at = |offset: usize| Timestamp::from_nanos(u64_at(offset));
         if bytes[..8] != MAGIC {
             return Err(ScrubRecordError::Magic);
         }
@@ -203,7 +204,7 @@ impl ScrubRecord {
             1 => Some(RequestedPass { pass: u64_at(64), started: time_at(72), bad: u64_at(80) }),
             _ => return Err(ScrubRecordError::Range { field: "asked" }),
         };
-        let checked = (0..BUCKETS).map(|at| time_at(HEAD + 8 * at)).collect();
+        let checked = (0..BUCKETS).map(|index| time_at(HEAD + 8 * index)).collect();
         Ok(Self { storage, checked, in_progress, requested })
     }
 }
@@ -214,7 +215,7 @@ mod tests {
 
     const STORAGE: StorageId = StorageId::from_bytes([3; 16]);
 
-    fn at(seconds: u64) -> Timestamp {
+    fn timestamp(seconds: u64) -> Timestamp {
         Timestamp::from_nanos(seconds * 1_000_000_000)
     }
 
@@ -228,7 +229,7 @@ mod tests {
 
     /// Starts and finishes the next bucket, and returns its number.
     fn read_next(record: &mut ScrubRecord, now: u64) -> u32 {
-        let next = record.next(at(now));
+        let next = record.next(timestamp(now));
         record.finish_bucket(next.bucket);
         next.bucket.number()
     }
@@ -236,37 +237,41 @@ mod tests {
     /// Checks invariants 1 and 2.
     #[test]
     fn oldest_bucket_is_next_and_records_its_start_time() {
-        let mut record = ScrubRecord::new(STORAGE, at(100));
-        assert_eq!(record.oldest(|_| true), Some(at(100)));
+        let mut record = ScrubRecord::new(STORAGE, timestamp(100));
+        assert_eq!(record.oldest(|_| true), Some(timestamp(100)));
         for number in 0..BUCKETS as u32 {
             assert_eq!(read_next(&mut record, 200 + u64::from(number)), number);
         }
-        assert_eq!(record.oldest(|_| true), Some(at(200)));
-        assert_eq!(record.oldest(|bucket| bucket.number() >= 7), Some(at(207)), "the others are empty");
+        assert_eq!(record.oldest(|_| true), Some(timestamp(200)));
+        assert_eq!(
+            record.oldest(|bucket| bucket.number() >= 7),
+            Some(timestamp(207)),
+            "unselected buckets must be ignored"
+        );
         assert_eq!(record.oldest(|_| false), None);
-        assert_eq!(read_next(&mut record, 5000), 0, "and again");
-        let started = record.next(at(5001));
+        assert_eq!(read_next(&mut record, 5000), 0, "the second round starts at bucket 0");
+        let started = record.next(timestamp(5001));
         assert_eq!((started.bucket.number(), started.after), (1, None));
         record.advance(started.bucket, block(9));
-        assert_eq!(record.next(at(9000)).after, Some(block(9)), "the bucket is resumed");
+        assert_eq!(record.next(timestamp(9000)).after, Some(block(9)), "the bucket is resumed");
         record.finish_bucket(started.bucket);
-        assert_eq!(record.oldest(|bucket| bucket.number() == 1), Some(at(5001)));
+        assert_eq!(record.oldest(|bucket| bucket.number() == 1), Some(timestamp(5001)));
     }
 
     #[test]
     fn cancelled_pass_keeps_its_progress() {
-        let mut record = ScrubRecord::new(STORAGE, at(100));
-        assert!(record.request_pass(7, at(200)) && !record.has_passed(bucket(0)));
+        let mut record = ScrubRecord::new(STORAGE, timestamp(100));
+        assert!(record.request_pass(7, timestamp(200)) && !record.is_verified_in_pass(bucket(0)));
         assert_eq!(read_next(&mut record, 200), 0);
-        assert!(!record.cancel(6), "another pass");
+        assert!(!record.cancel(6), "cancelling another pass must have no effect");
         assert!(record.cancel(7) && !record.cancel(7));
-        assert_eq!((record.requested(), record.has_passed(bucket(1))), (None, true));
-        assert_eq!(read_next(&mut record, 300), 1, "the round goes on");
+        assert_eq!((record.requested(), record.is_verified_in_pass(bucket(1))), (None, true));
+        assert_eq!(read_next(&mut record, 300), 1, "the round must continue");
     }
 
     #[test]
     fn rounds_continue_after_clock_is_set_back() {
-        let mut record = ScrubRecord::new(STORAGE, at(9000));
+        let mut record = ScrubRecord::new(STORAGE, timestamp(9000));
         for round in 0..2 {
             for number in 0..BUCKETS as u32 {
                 assert_eq!(read_next(&mut record, 100), number, "round {round}");
@@ -276,29 +281,35 @@ mod tests {
 
     #[test]
     fn requested_pass_rereads_every_bucket() {
-        let mut record = ScrubRecord::new(STORAGE, at(100));
+        let mut record = ScrubRecord::new(STORAGE, timestamp(100));
         (0..10).for_each(|_| assert!(read_next(&mut record, 200) < 10));
-        let half_read = record.next(at(300)).bucket;
-        assert!(record.has_passed(half_read), "no pass was requested");
-        assert!(record.request_pass(7, at(400)) && !record.request_pass(7, at(500)), "it is the same pass");
+        let half_read = record.next(timestamp(300)).bucket;
+        assert!(record.is_verified_in_pass(half_read), "no pass was requested");
+        assert!(
+            record.request_pass(7, timestamp(400)) && !record.request_pass(7, timestamp(500)),
+            "a repeated request must be ignored"
+        );
         record.finish_bucket(half_read);
-        assert!(Bucket::all().all(|bucket| !record.has_passed(bucket)), "the bucket was started before the pass");
+        assert!(
+            Bucket::all().all(|bucket| !record.is_verified_in_pass(bucket)),
+            "the bucket was started before the pass"
+        );
         let mut read: Vec<u32> = (0..BUCKETS).map(|_| read_next(&mut record, 600)).collect();
         read.sort_unstable();
         assert_eq!(read, (0..BUCKETS as u32).collect::<Vec<_>>());
-        assert!(Bucket::all().all(|bucket| record.has_passed(bucket)));
-        record.found_bad();
+        assert!(Bucket::all().all(|bucket| record.is_verified_in_pass(bucket)));
+        record.record_damage();
         assert_eq!(record.requested().map(|requested| (requested.pass, requested.bad)), Some((7, 1)));
-        assert!(record.request_pass(8, at(50)), "the clock was set back");
-        assert!(Bucket::all().all(|bucket| !record.has_passed(bucket)));
+        assert!(record.request_pass(8, timestamp(50)), "the clock was set back");
+        assert!(Bucket::all().all(|bucket| !record.is_verified_in_pass(bucket)));
     }
 
     fn sample_record() -> ScrubRecord {
-        let mut record = ScrubRecord::new(STORAGE, at(100));
-        record.request_pass(7, at(400));
-        record.found_bad();
+        let mut record = ScrubRecord::new(STORAGE, timestamp(100));
+        record.request_pass(7, timestamp(400));
+        record.record_damage();
         (0..3).for_each(|number| assert_eq!(read_next(&mut record, 500), number));
-        record.next(at(501));
+        record.next(timestamp(501));
         record.advance(bucket(3), block(0x0102));
         record
     }
@@ -314,7 +325,7 @@ mod tests {
         assert!(hex.starts_with(head), "{hex}");
         assert_eq!(&bytes[HEAD + 8 * 4..HEAD + 8 * 5], 100_000_000_000_u64.to_le_bytes());
         assert_eq!((bytes.len(), crc32fast::hash(&bytes[..LENGTH - 4])), (8292, GOLDEN_CRC));
-        for record in [sample_record(), ScrubRecord::new(STORAGE, at(1))] {
+        for record in [sample_record(), ScrubRecord::new(STORAGE, timestamp(1))] {
             assert_eq!(ScrubRecord::decode(&record.encode(), STORAGE), Ok(record));
         }
     }
@@ -330,18 +341,18 @@ mod tests {
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(ScrubRecord::decode(&bad, STORAGE).is_err(), "bit {bit}");
         }
-        let with = |at: usize, value: u32| {
+        let decode_with = |offset: usize, value: u32| {
             let mut bytes = good.clone();
-            bytes[at..at + 4].copy_from_slice(&value.to_le_bytes());
+            bytes[offset..offset + 4].copy_from_slice(&value.to_le_bytes());
             let crc = crc32fast::hash(&bytes[..LENGTH - 4]);
             bytes[LENGTH - 4..].copy_from_slice(&crc.to_le_bytes());
             ScrubRecord::decode(&bytes, STORAGE)
         };
-        assert_eq!(with(8, 2), Err(ScrubRecordError::Version { found: 2 }));
-        assert_eq!(with(12, 7), Err(ScrubRecordError::Range { field: "buckets" }));
-        assert_eq!(with(32, 1024), Err(ScrubRecordError::Range { field: "bucket" }));
-        assert_eq!(with(36, 2), Err(ScrubRecordError::Range { field: "after" }));
-        assert_eq!(with(60, 2), Err(ScrubRecordError::Range { field: "asked" }));
+        assert_eq!(decode_with(8, 2), Err(ScrubRecordError::Version { found: 2 }));
+        assert_eq!(decode_with(12, 7), Err(ScrubRecordError::Range { field: "buckets" }));
+        assert_eq!(decode_with(32, 1024), Err(ScrubRecordError::Range { field: "bucket" }));
+        assert_eq!(decode_with(36, 2), Err(ScrubRecordError::Range { field: "after" }));
+        assert_eq!(decode_with(60, 2), Err(ScrubRecordError::Range { field: "asked" }));
         assert_eq!(ScrubRecord::decode(&good[1..], STORAGE), Err(ScrubRecordError::Length { found: 8291 }));
         let other = StorageId::from_bytes([4; 16]);
         assert_eq!(ScrubRecord::decode(&good, other), Err(ScrubRecordError::OtherStorage { found: STORAGE }));

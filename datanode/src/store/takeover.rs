@@ -16,8 +16,8 @@ use transfer::{DurabilityLevel, Resume};
 use types::{BlockId, BlockOffset, ByteSize, GenStamp};
 
 use super::StoreError;
-use super::error::during;
-use super::recovery::{read_sync_marks, verified};
+use super::error::io_context;
+use super::recovery::{read_sync_marks, verified_length};
 use super::volume::Volume;
 use super::write::BeginWrite;
 use crate::replica::writing_path;
@@ -44,14 +44,14 @@ impl Volume {
             let newest = self.newest(block, writing.as_ref())?;
             self.check_fence(block, recovery)?;
             if newest > recovery {
-                return Err(StoreError::Stale { have: newest });
+                return Err(StoreError::Stale { current: newest });
             }
             self.raise_fence(block, recovery);
             let (file, layout, extent, intact) = match writing {
                 Some(writing) if writing.generation == newest => {
                     writing.file = None;
                     let file =
-                        File::open(writing_path(&self.root, block, newest)).map_err(during("opening a replica"))?;
+                        File::open(writing_path(&self.root, block, newest)).map_err(io_context("opening a replica"))?;
                     (file, writing.layout, writing.written, writing.intact)
                 }
                 Some(_) | None => {
@@ -60,10 +60,11 @@ impl Volume {
                     (replica.file, layout, replica.extent, true)
                 }
             };
-            let length = verified(&file, layout, block, 0, extent)?;
+            let length = verified_length(&file, layout, block, 0, extent)?;
             let marks = read_sync_marks(&file)?;
             let reaches_sync_mark = marks.latest.length > 0 && length >= marks.previous.length;
-            // Plain marks that end at a chunk boundary may be outdated: a later sync at a boundary does not rewrite them.
+            // Marks without a digest that end at a chunk boundary may be outdated: a later sync at a boundary does not
+            // rewrite them.
             let is_current = marks.digest.is_some() || marks.latest.partial.is_some();
             let has_all_syncs = reaches_sync_mark && is_current && length >= marks.latest.length;
             let intact = intact && length == extent.length;
@@ -78,7 +79,7 @@ impl Volume {
             let newest = self.newest(block, writing.as_ref())?;
             self.check_fence(block, recovery)?;
             if newest > recovery {
-                return Err(StoreError::Stale { have: newest });
+                return Err(StoreError::Stale { current: newest });
             }
             let is_written = writing.as_ref().is_some_and(|writing| writing.generation == newest);
             if !is_written && newest == recovery {
@@ -87,7 +88,7 @@ impl Volume {
             if !is_written {
                 self.reopen_final(block, newest, writing)?;
             }
-            let replica = writing.as_mut().expect("it was there, or was reopened");
+            let replica = writing.as_mut().expect("the replica is open for writing");
             let file = self.verify_and_truncate(block, recovery, length, replica)?;
             replica.level = DurabilityLevel::Close;
             self.finish(&file, block, writing)?;
@@ -108,7 +109,7 @@ impl Volume {
     fn confirm_finalized(&self, block: BlockId, recovery: GenStamp, length: ByteSize) -> Result<(), StoreError> {
         let available = self.open_final(block, recovery)?.extent.length;
         if available != length.get() {
-            return Err(StoreError::Short { available, wanted: length.get() });
+            return Err(StoreError::Short { available, required: length.get() });
         }
         self.sync_final(block, recovery)?;
         self.lift_fence(block, recovery);
@@ -124,10 +125,10 @@ impl Volume {
         replica: &mut IncompleteReplica,
     ) -> Result<File, StoreError> {
         let path = writing_path(&self.root, block, replica.generation);
-        let file = File::open(path).map_err(during("opening a replica"))?;
-        let available = verified(&file, replica.layout, block, 0, replica.written)?;
+        let file = File::open(path).map_err(io_context("opening a replica"))?;
+        let available = verified_length(&file, replica.layout, block, 0, replica.written)?;
         if available < length.get() {
-            return Err(StoreError::Short { available, wanted: length.get() });
+            return Err(StoreError::Short { available, required: length.get() });
         }
         // Damage after the new end is harmless, provided that the chunk that contains the end is intact.
         let resume = Resume { from_generation: replica.generation, offset: BlockOffset::new(length.get()) };
@@ -147,7 +148,7 @@ impl Volume {
                 .read(true)
                 .write(true)
                 .open(writing_path(&self.root, block, recovery))
-                .map_err(during("opening a replica")),
+                .map_err(io_context("opening a replica")),
         }
     }
 }

@@ -83,7 +83,7 @@ impl VolumeFixture {
         let fixture = Self::new();
         let (_, acked) = fixture.begin(1, None).expect("begins");
         let packet = packet(0, content, Flags::NONE);
-        let partial = (!content.len().is_multiple_of(CHUNK)).then(|| last_word(&packet));
+        let partial = (!content.len().is_multiple_of(CHUNK)).then(|| last_checksum(&packet));
         fixture.append(1, packet).expect("stores");
         acked.set(Extent { length: content.len() as u64, partial });
         fixture
@@ -93,9 +93,9 @@ impl VolumeFixture {
         let replica = self.volume.open_replica(block(), GenStamp::new(generation))?;
         let mut data = vec![0; replica.extent.length as usize];
         replica.file.read_exact_at(&mut data, replica.data(0)).expect("reads");
-        let mut words = Vec::new();
-        replica.words(0, replica.extent.length, &mut words).expect("reads");
-        types::checksum::verify(block(), 0, &data, &words).expect("verifies");
+        let mut checksums = Vec::new();
+        replica.read_checksums(0, replica.extent.length, &mut checksums).expect("reads");
+        types::checksum::verify(block(), 0, &data, &checksums).expect("verifies");
         Ok((data, replica.complete))
     }
 }
@@ -105,25 +105,25 @@ fn block() -> BlockId {
 }
 
 fn content(length: usize) -> Vec<u8> {
-    (0..length).map(|at| (at / 3) as u8).collect()
+    (0..length).map(|offset| (offset / 3) as u8).collect()
 }
 
 fn packet(offset: u64, data: &[u8], flags: Flags) -> Packet {
-    let mut words = Vec::new();
-    append_words(block(), offset / CHUNK as u64, data, &mut words);
+    let mut checksums = Vec::new();
+    append_words(block(), offset / CHUNK as u64, data, &mut checksums);
     let data = Bytes::copy_from_slice(data);
-    Packet { sequence: 0, offset: BlockOffset::new(offset), flags, words: words.into(), data }
+    Packet { sequence: 0, offset: BlockOffset::new(offset), flags, words: checksums.into(), data }
 }
 
-fn last_word(packet: &Packet) -> u32 {
-    u32::from_le_bytes(*packet.words.last_chunk().expect("words"))
+fn last_checksum(packet: &Packet) -> u32 {
+    u32::from_le_bytes(*packet.words.last_chunk().expect("the packet has checksums"))
 }
 
-fn flip(path: &std::path::Path, at: u64) {
+fn flip(path: &std::path::Path, offset: u64) {
     let file = File::options().read(true).write(true).open(path).expect("opens");
     let mut byte = [0];
-    file.read_exact_at(&mut byte, at).expect("reads");
-    file.write_all_at(&[!byte[0]], at).expect("writes");
+    file.read_exact_at(&mut byte, offset).expect("reads");
+    file.write_all_at(&[!byte[0]], offset).expect("writes");
 }
 
 /// Checks invariant 3.
@@ -137,14 +137,14 @@ fn finished_replica_is_moved_and_marked_final() {
     assert_eq!(fixture.readable(1).expect("opens"), (bytes.clone(), true));
 
     let file = fs::read(fixture.complete(1)).expect("reads");
-    let header = ReplicaHeader::decode(file.first_chunk().expect("long enough")).expect("a header");
+    let header = ReplicaHeader::decode(file.first_chunk().expect("the file holds a header")).expect("a header");
     let state = ReplicaFileState::Final { length: ByteSize::new(bytes.len() as u64) };
     assert_eq!(
         header,
         ReplicaHeader { cluster: CLUSTER, block: block(), generation: GenStamp::FIRST, max_length: MAX, state }
     );
     assert_eq!(file[ReplicaLayout::new(MAX).data(0) as usize..], bytes);
-    assert!(matches!(fixture.begin(1, None), Err(StoreError::Stale { have }) if have == GenStamp::FIRST));
+    assert!(matches!(fixture.begin(1, None), Err(StoreError::Stale { current }) if current == GenStamp::FIRST));
     fixture.volume.verify(block(), GenStamp::FIRST, ByteSize::new(bytes.len() as u64)).expect("verifies");
     assert_eq!(fixture.volume.probe().replicas, 1);
 }
@@ -155,7 +155,7 @@ fn only_acknowledged_bytes_are_readable_during_write() {
     let fixture = VolumeFixture::new();
     let (_, acked) = fixture.begin(1, None).expect("begins");
     let short = packet(0, &bytes[..100], Flags::NONE);
-    let extent = Extent { length: 100, partial: Some(last_word(&short)) };
+    let extent = Extent { length: 100, partial: Some(last_checksum(&short)) };
     fixture.append(1, short).expect("stores");
     assert_eq!(fixture.readable(1).expect("opens"), (Vec::new(), false));
     acked.set(extent);
@@ -170,11 +170,11 @@ fn newer_generation_resumes_and_fences_older_one() {
     let bytes = content(2 * CHUNK + 50);
     let fixture = VolumeFixture::written(&bytes);
     let (extent, _) = fixture.begin(3, Some((1, 5000))).expect("resumes");
-    let cut = packet(4096, &bytes[4096..5000], Flags::NONE);
-    assert_eq!(extent, Extent { length: 5000, partial: Some(last_word(&cut)) });
+    let truncated = packet(4096, &bytes[4096..5000], Flags::NONE);
+    assert_eq!(extent, Extent { length: 5000, partial: Some(last_checksum(&truncated)) });
     assert_eq!(fixture.readable(3).expect("opens"), (bytes[..5000].to_vec(), false));
     let late = packet(8192, &bytes[8192..], Flags::NONE);
-    assert!(matches!(fixture.append(1, late), Err(StoreError::Stale { have }) if have == GenStamp::new(3)));
+    assert!(matches!(fixture.append(1, late), Err(StoreError::Stale { current }) if current == GenStamp::new(3)));
     assert!(matches!(fixture.begin(2, Some((1, 0))), Err(StoreError::Stale { .. })));
     assert!(matches!(fixture.readable(1), Err(StoreError::Stale { .. })));
     fixture.append(3, packet(4096, &bytes[4096..], Flags::FINISH)).expect("finishes");
@@ -197,7 +197,7 @@ fn finished_replica_reopens_after_lost_final_ack() {
 fn resume_fails_without_acknowledged_bytes() {
     let fixture = VolumeFixture::written(&content(100));
     assert!(matches!(fixture.begin(3, Some((2, 50))), Err(StoreError::NoSuchReplica { .. })));
-    assert!(matches!(fixture.begin(3, Some((1, 101))), Err(StoreError::Short { available: 100, wanted: 101 })));
+    assert!(matches!(fixture.begin(3, Some((1, 101))), Err(StoreError::Short { available: 100, required: 101 })));
     assert!(matches!(VolumeFixture::new().begin(3, Some((2, 1))), Err(StoreError::NoSuchReplica { .. })));
     // The refusals have changed nothing. If no bytes were acknowledged, a new replica is sufficient.
     fixture.begin(3, Some((1, 100))).expect("resumes");
@@ -226,12 +226,12 @@ fn torn_chunk_keeps_prefix_that_matches_checksum() {
     let bytes = content(CHUNK + 100);
     let fixture = VolumeFixture::written(&bytes);
     let file = File::options().write(true).open(fixture.writing(1)).expect("opens");
-    let old = last_word(&packet(4096, &bytes[4096..4096 + 30], Flags::NONE));
-    file.write_all_at(&old.to_le_bytes(), ReplicaLayout::new(MAX).word(4096)).expect("writes");
+    let old = last_checksum(&packet(4096, &bytes[4096..4096 + 30], Flags::NONE));
+    file.write_all_at(&old.to_le_bytes(), ReplicaLayout::new(MAX).checksum_offset(4096)).expect("writes");
     let fixture = fixture.restart();
     assert_eq!(fixture.readable(1).expect("opens"), (bytes[..4126].to_vec(), false));
     let file = File::options().write(true).open(fixture.writing(1)).expect("opens");
-    file.write_all_at(&[1, 2, 3, 4], ReplicaLayout::new(MAX).word(4096)).expect("writes");
+    file.write_all_at(&[1, 2, 3, 4], ReplicaLayout::new(MAX).checksum_offset(4096)).expect("writes");
     assert_eq!(fixture.restart().readable(1).expect("opens"), (bytes[..4096].to_vec(), false));
 }
 
@@ -256,10 +256,10 @@ fn damaged_header_is_detected_and_block_is_writable() {
     fixture.begin(1, None).expect("begins");
     fixture.append(1, packet(0, b"again", Flags::FINISH)).expect("finishes");
     flip(&fixture.complete(1), 500);
-    let error = fixture.readable(1).expect_err("the checksum of the header is in there");
+    let error = fixture.readable(1).expect_err("the header checksum must not match");
     assert!(error.is_damage(), "{error}");
     fs::write(fixture.complete(1), b"short").expect("writes");
-    assert!(fixture.readable(1).expect_err("too short").is_damage());
+    assert!(fixture.readable(1).expect_err("the header is truncated").is_damage());
 }
 
 #[test]
@@ -267,9 +267,9 @@ fn misnamed_or_truncated_replica_is_damaged() {
     let fixture = VolumeFixture::written(&content(100));
     fixture.append(1, packet(100, b"", Flags::FINISH)).expect("finishes");
     fs::copy(fixture.complete(1), fixture.complete(2)).expect("copies");
-    assert!(fixture.readable(2).expect_err("of generation 1").is_damage());
+    assert!(fixture.readable(2).expect_err("the header has generation 1").is_damage());
     let file = File::options().write(true).open(fixture.complete(1)).expect("opens");
-    file.set_len(ReplicaLayout::new(MAX).data(99)).expect("cuts");
+    file.set_len(ReplicaLayout::new(MAX).data(99)).expect("truncates");
     assert!(fixture.readable(1).expect_err("a byte is missing").is_damage());
 }
 
@@ -278,14 +278,14 @@ fn deletion_is_idempotent_and_keeps_newer_generations() {
     let fixture = VolumeFixture::written(&content(100));
     let delete = |generation| fixture.volume.delete(block(), GenStamp::new(generation));
     fixture.begin(2, Some((1, 100))).expect("resumes");
-    delete(1).expect("harmless");
+    delete(1).expect("the deletion is a no-op");
     assert!(fixture.writing(2).exists());
     fixture.append(2, packet(100, b"", Flags::FINISH)).expect("finishes");
-    delete(1).expect("harmless");
+    delete(1).expect("the deletion is a no-op");
     assert!(fixture.complete(2).exists());
     delete(2).expect("deletes");
     assert!(!fixture.complete(2).exists());
-    delete(2).expect("harmless");
+    delete(2).expect("the deletion is a no-op");
     assert!(matches!(fixture.readable(2), Err(StoreError::NoSuchReplica { .. })));
 }
 
@@ -301,15 +301,15 @@ fn append_to_deleted_replica_fails() {
 #[test]
 fn setup_after_deletion_creates_no_replica() {
     let fixture = VolumeFixture::new();
-    fixture.volume.delete(block(), GenStamp::new(2)).expect("there is nothing to delete");
+    fixture.volume.delete(block(), GenStamp::new(2)).expect("deleting a missing replica succeeds");
     for late in [1, 2] {
         assert!(matches!(fixture.begin(late, None), Err(StoreError::NoSuchReplica { .. })), "generation {late}");
         assert!(!fixture.writing(late).exists());
     }
-    fixture.begin(3, None).expect("it is newer than what was deleted");
+    fixture.begin(3, None).expect("a newer generation is accepted");
     fixture.volume.delete(block(), GenStamp::new(3)).expect("deletes");
     fixture.volume.forget_deleted(block());
-    fixture.begin(3, None).expect("a leader wants it here again");
+    fixture.begin(3, None).expect("the deletion record was cleared");
 }
 
 #[test]
@@ -334,8 +334,8 @@ fn vanished_volume_fails_permanently() {
     fs::rename(fixture.directory.path().join("volume.toml"), fixture.directory.path().join("elsewhere"))
         .expect("renames");
     // Nothing is written even before a probe has detected the loss.
-    fixture.volume.save_usage().expect_err("there is nothing to write to");
-    fixture.volume.save_scrub_record().expect_err("there is nothing to write to");
+    fixture.volume.save_usage().expect_err("the volume is missing");
+    fixture.volume.save_scrub_record().expect_err("the volume is missing");
     assert!(!fixture.directory.path().join("usage.toml").exists());
     assert!(fixture.volume.probe().failed);
     assert!(matches!(fixture.readable(1), Err(StoreError::Volume { .. })));
@@ -391,7 +391,7 @@ fn full_disk_keeps_stored_unacknowledged_packets() {
     append(&[packet(0, &bytes[..8192], Flags::NONE)]).expect("stores");
     // The downstream hop has not acknowledged this packet yet. The next packets do not all fit.
     let failing = [packet(8192, &bytes[..4096], Flags::NONE), packet(12_288, &bytes, Flags::NONE)];
-    assert_eq!(append(&failing).expect_err("a mebibyte does not fit").code(), types::Code::NoSpace);
+    assert_eq!(append(&failing).expect_err("the disk is full").code(), types::Code::NoSpace);
     let resume = Some(Resume { from_generation: GenStamp::FIRST, offset: BlockOffset::new(8192) });
     let (extent, _) = volume.begin(&BeginWrite { generation: GenStamp::new(2), resume, ..begin }).expect("resumes");
     assert_eq!(extent, Extent { length: 8192, partial: None });
@@ -413,18 +413,18 @@ fn full_disk_fails_write_and_keeps_acknowledged_bytes() {
     let (_, acked) = volume.begin(&begin).expect("begins");
     let append = |packet| volume.append(block(), GenStamp::FIRST, &[packet]);
     let first = packet(0, &bytes[..100], Flags::NONE);
-    let extent = Extent { length: 100, partial: Some(last_word(&first)) };
+    let extent = Extent { length: 100, partial: Some(last_checksum(&first)) };
     append(first).expect("stores");
     acked.set(extent);
-    let error = append(packet(0, &bytes, Flags::NONE)).expect_err("a mebibyte does not fit");
+    let error = append(packet(0, &bytes, Flags::NONE)).expect_err("the disk is full");
     assert_eq!(error.code(), types::Code::NoSpace);
-    assert!(!volume.has_failed(), "a full disk is not a broken one");
+    assert!(!volume.has_failed(), "a full disk must not fail the volume");
     let replica = volume.open_replica(block(), GenStamp::FIRST).expect("opens");
-    let mut words = Vec::new();
-    replica.words(0, 100, &mut words).expect("reads");
+    let mut checksums = Vec::new();
+    replica.read_checksums(0, 100, &mut checksums).expect("reads");
     let mut data = [0; 100];
     replica.file.read_exact_at(&mut data, replica.data(0)).expect("reads");
-    types::checksum::verify(block(), 0, &data, &words).expect("verifies");
+    types::checksum::verify(block(), 0, &data, &checksums).expect("verifies");
     let report = volume.probe();
     assert!(report.free + report.work_reserve > 900 << 10, "the space of the failed packet is freed");
     let resume = Some(Resume { from_generation: GenStamp::FIRST, offset: BlockOffset::new(100) });

@@ -9,7 +9,7 @@ use types::checksum::{self, CHUNK};
 use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use super::read::ReadableReplica;
 use super::volume::Volume;
 
@@ -44,13 +44,13 @@ impl ReplicaVerifier {
 
     fn verify_range(&self, offset: u64, size: u64) -> Result<(), StoreError> {
         let mut data = vec![0; size as usize];
-        let mut words = Vec::new();
+        let mut checksums = Vec::new();
         let mut read = || -> io::Result<()> {
             self.replica.file.read_exact_at(&mut data, self.replica.data(offset))?;
-            self.replica.words(offset, size, &mut words)
+            self.replica.read_checksums(offset, size, &mut checksums)
         };
-        read().map_err(during("reading the replica back"))?;
-        checksum::verify(self.block, offset / CHUNK as u64, &data, &words)
+        read().map_err(io_context("reading the replica back"))?;
+        checksum::verify(self.block, offset / CHUNK as u64, &data, &checksums)
             .map_err(|mismatch| StoreError::Damaged { reason: mismatch.to_string() })
     }
 }
@@ -61,7 +61,7 @@ impl Volume {
         self.containers.evict(block, generation);
         let replica = self.open_replica(block, generation)?;
         if !replica.complete || replica.extent.length != length.get() {
-            return Err(StoreError::Short { available: replica.extent.length, wanted: length.get() });
+            return Err(StoreError::Short { available: replica.extent.length, required: length.get() });
         }
         let mut verifier = ReplicaVerifier::new(block, replica);
         while verifier.next_piece()? > 0 {}

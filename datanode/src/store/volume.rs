@@ -19,7 +19,7 @@ use super::StoreError;
 use super::containers::Containers;
 use super::deleted::RecentDeletions;
 use super::directories::{DirectorySyncer, Fsync, SyncDirectory};
-use super::error::{during, is_failing};
+use super::error::{io_context, is_disk_failure};
 use super::inventory::VolumeInventory;
 use super::scrubbing::{ScrubState, VolumeScrubProgress, load_record};
 use super::write_check::WriteCheck;
@@ -97,7 +97,7 @@ pub(crate) struct VolumeReport {
 }
 
 impl Volume {
-    /// Opens a formatted volume. Of the replicas, only the names of those being written and the indexes of containers are read.
+    /// Opens a formatted volume. Reads only the names of incomplete replicas and the indexes of containers.
     pub(crate) fn open(
         root: &Path,
         cluster: ClusterId,
@@ -126,7 +126,7 @@ impl Volume {
         });
         identity::make_replica_directories(root).map_err(io)?;
         let containers = Containers::open(root).map_err(io)?;
-        identity::restrict(root);
+        identity::restrict_permissions(root);
         // The process that created the subdirectories may have stopped before it synced them.
         fs::File::open(root).and_then(|root| root.sync_all()).map_err(io)?;
         let mut blocks: BTreeMap<BlockId, GenStamp> = BTreeMap::new();
@@ -196,7 +196,7 @@ impl Volume {
 
     /// Converts the error of a write. Fails the volume if the disk is broken, and otherwise requests a test write.
     pub(super) fn write_failed(&self, action: &'static str, source: io::Error) -> StoreError {
-        if is_failing(&source) {
+        if is_disk_failure(&source) {
             self.fail(&format!("{action}: {source}"));
         } else {
             self.request_write_check();
@@ -206,7 +206,7 @@ impl Volume {
 
     /// Refuses a new replica on a volume that is nearly full. Clients must also leave the work reserve.
     pub(super) fn check_space(&self, is_client: bool) -> Result<(), StoreError> {
-        let stats = rustix::fs::statvfs(&self.root).map_err(|errno| during("querying free space")(errno.into()))?;
+        let stats = rustix::fs::statvfs(&self.root).map_err(|errno| io_context("querying free space")(errno.into()))?;
         let free = ByteSize::new(stats.f_bavail * stats.f_frsize);
         let work = if is_client { self.work_reserve(free.get()) } else { 0 };
         let reserve = ByteSize::new(self.reserve.get().saturating_add(work));
@@ -224,7 +224,7 @@ impl Volume {
         if self.has_failed() {
             return report;
         }
-        if let Err(error) = identity::is_present(&self.root, self.storage) {
+        if let Err(error) = identity::check_present(&self.root, self.storage) {
             self.fail(&error.to_string());
             return VolumeReport { failed: true, ..report };
         }
@@ -289,7 +289,7 @@ impl Volume {
 
     /// Checks that the disk is still mounted. Nothing may be written to the empty mount point of a removed disk.
     pub(super) fn check_present(&self) -> io::Result<()> {
-        identity::is_present(&self.root, self.storage).map_err(io::Error::other)
+        identity::check_present(&self.root, self.storage).map_err(io::Error::other)
     }
 
     /// Stops the disk threads and waits for them.
@@ -301,7 +301,7 @@ impl Volume {
     pub(super) fn check_fence(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         let fences = self.fences.lock();
         match fences.get(&block) {
-            Some(have) if *have > generation => Err(StoreError::Stale { have: *have }),
+            Some(current) if *current > generation => Err(StoreError::Stale { current: *current }),
             Some(_) | None => Ok(()),
         }
     }
@@ -320,7 +320,7 @@ impl Volume {
 
     /// Rejects a writer whose replica was deleted before the write started. The caller holds the lock of the block.
     pub(super) fn check_not_deleted(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
-        match self.deleted.lock().has(block, generation) {
+        match self.deleted.lock().contains(block, generation) {
             true => Err(StoreError::NoSuchReplica { reason: "it was already deleted" }),
             false => Ok(()),
         }

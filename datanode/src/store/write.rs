@@ -10,11 +10,11 @@ use types::inventory::Stored;
 use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
-use super::error::during;
+use super::error::io_context;
 use super::volume::Volume;
 use crate::replica::container::MAX_REPLICA;
 use crate::replica::{ReplicaFileState, ReplicaHeader, ReplicaLayout, SyncMarks, final_path, writing_path};
-use crate::store::read::read_word;
+use crate::store::read::read_checksum;
 use crate::store::writing::{AckedExtent, IncompleteReplica, ZerosAhead};
 
 /// The parameters for starting or resuming a write.
@@ -47,8 +47,8 @@ impl Volume {
         self.with_block(begin.block, |writing| {
             let finals = self.final_generations(begin.block)?;
             let newest = writing.iter().map(|writing| writing.generation).chain(finals.iter().copied()).max();
-            if let Some(have) = newest.filter(|have| *have >= begin.generation) {
-                return Err(StoreError::Stale { have });
+            if let Some(current) = newest.filter(|current| *current >= begin.generation) {
+                return Err(StoreError::Stale { current });
             }
             self.check_fence(begin.block, begin.generation)?;
             self.check_not_deleted(begin.block, begin.generation)?;
@@ -62,7 +62,7 @@ impl Volume {
             };
             let result = (started.written, started.acked.clone());
             *writing = Some(started);
-            if begin.level == DurabilityLevel::Memory || !self.containers.takes_records() {
+            if begin.level == DurabilityLevel::Memory || !self.containers.accepts_records() {
                 self.create_deferred(begin.block, writing)?;
             }
             Ok(result)
@@ -121,17 +121,17 @@ impl Volume {
         newest: Option<GenStamp>,
     ) -> Result<Option<IncompleteReplica>, StoreError> {
         let offset = resume.offset.get();
-        let Some(have) = newest.filter(|have| *have >= resume.from_generation) else {
+        let Some(current) = newest.filter(|current| *current >= resume.from_generation) else {
             return match offset {
                 0 => Ok(None),
                 _ => Err(StoreError::NoSuchReplica { reason: "no generation has the acknowledged bytes" }),
             };
         };
-        let in_writing = writing.as_ref().is_some_and(|writing| writing.generation == have);
+        let in_writing = writing.as_ref().is_some_and(|writing| writing.generation == current);
         if !in_writing {
-            self.reopen_final(begin.block, have, writing)?;
+            self.reopen_final(begin.block, current, writing)?;
         }
-        let mut replica = writing.take().expect("it was there, or was reopened");
+        let mut replica = writing.take().expect("the replica is open for writing");
         let result = self.truncate_replica(begin, offset, &mut replica);
         if let Err(error) = result {
             // Keep the replica: another pipeline may resume it at a lower offset.
@@ -182,10 +182,10 @@ impl Volume {
     ) -> Result<(), StoreError> {
         let available = replica.written.length;
         if available < offset {
-            return Err(StoreError::Short { available, wanted: offset });
+            return Err(StoreError::Short { available, required: offset });
         }
         let old = writing_path(&self.root, begin.block, replica.generation);
-        let file = File::options().read(true).write(true).open(&old).map_err(during("opening a replica"))?;
+        let file = File::options().read(true).write(true).open(&old).map_err(io_context("opening a replica"))?;
         let partial = truncated_checksum(&file, replica.layout, begin.block, replica.written, offset)?;
         let failed = |error| self.write_failed("truncating a replica", error);
         let extent = Extent { length: offset, partial };
@@ -194,12 +194,13 @@ impl Volume {
         let digest = replica.zeros.is_on().then(|| crc32fast::hash(&[]));
         let marks = SyncMarks { previous: extent, latest: extent, digest };
         if marks.are_needed() {
-            // The older marks may lie in later chunks, and would not explain the checksum of a shorter one.
+            // Write the new marks first: the old ones may lie in later chunks, and could not validate the truncated
+            // chunk.
             self.write_sync_marks(&file, marks)?;
             self.sync_before_truncation(&file)?;
         }
-        if let Some(word) = partial {
-            file.write_all_at(&word.to_le_bytes(), replica.layout.word(offset)).map_err(failed)?;
+        if let Some(checksum) = partial {
+            file.write_all_at(&checksum.to_le_bytes(), replica.layout.checksum_offset(offset)).map_err(failed)?;
             // The checksum must be durable before the file shrinks. A short chunk with the checksum of the longer one
             // would look like damage, whereas a long chunk with the new checksum is recovered as the matching prefix.
             self.sync_before_truncation(&file)?;
@@ -240,14 +241,14 @@ impl Volume {
             self.create_deferred(block, slot)?;
             let writing = match slot {
                 Some(writing) if writing.generation == generation => writing,
-                Some(newer) => return Err(StoreError::Stale { have: newer.generation }),
+                Some(newer) => return Err(StoreError::Stale { current: newer.generation }),
                 None => return Err(StoreError::NoSuchReplica { reason: "it was deleted or finished" }),
             };
             self.check_fence(block, generation)?;
             let file = writing.file.take().ok_or(StoreError::NoSuchReplica { reason: "its writer was stopped" })?;
             // The packets are acknowledged together, so one sync serves all of them.
             let last_sync = packets.iter().rposition(|packet| packet.flags.has(Flags::SYNC));
-            let (synced, unsynced) = packets.split_at(last_sync.map_or(0, |at| at + 1));
+            let (synced, unsynced) = packets.split_at(last_sync.map_or(0, |index| index + 1));
             if !synced.is_empty() {
                 self.store_all(&file, block, writing, synced)?;
                 self.sync_written(&file, writing)?;
@@ -270,7 +271,7 @@ impl Volume {
         block: BlockId,
         slot: &mut Option<IncompleteReplica>,
     ) -> Result<(), StoreError> {
-        let writing = slot.as_ref().expect("the caller has one");
+        let writing = slot.as_ref().expect("the slot holds a replica");
         let generation = writing.generation;
         let level = writing.level;
         let state = ReplicaFileState::Final { length: ByteSize::new(writing.written.length) };
@@ -370,20 +371,20 @@ fn truncated_checksum(
     written: Extent,
     offset: u64,
 ) -> Result<Option<u32>, StoreError> {
-    let short = (offset % CHUNK as u64) as usize;
-    if short == 0 {
+    let partial_length = (offset % CHUNK as u64) as usize;
+    if partial_length == 0 {
         return Ok(None);
     }
-    let start = offset - short as u64;
+    let start = offset - partial_length as u64;
     let mut chunk = vec![0; (written.length - start).min(CHUNK as u64) as usize];
-    file.read_exact_at(&mut chunk, layout.data(start)).map_err(during("reading the last chunk"))?;
+    file.read_exact_at(&mut chunk, layout.data(start)).map_err(io_context("reading the last chunk"))?;
     let number = start / CHUNK as u64;
     let expected = match written.partial {
         Some(expected) if written.length - start < CHUNK as u64 => expected,
-        Some(_) | None => read_word(file, layout, start)?,
+        Some(_) | None => read_checksum(file, layout, start)?,
     };
     if word(block, number, &chunk) != expected {
         return Err(StoreError::Damaged { reason: format!("chunk {number} does not match its checksum") });
     }
-    Ok(Some(word(block, number, &chunk[..short])))
+    Ok(Some(word(block, number, &chunk[..partial_length])))
 }

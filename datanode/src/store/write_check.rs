@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use nonpoison::{Mutex, MutexGuard};
 
 const INTERVAL: Duration = Duration::from_secs(60);
-/// A volume counts as stalled while a test write takes longer.
+/// The duration of a test write after which the volume counts as stalled.
 const DEADLINE: Duration = Duration::from_secs(10);
 const FILE: &str = "write-check";
 

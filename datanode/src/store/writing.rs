@@ -45,7 +45,7 @@ impl IncompleteReplica {
     }
 }
 
-/// Tracks whether the file of a replica may have zeros behind its data.
+/// Tracks whether the file of a replica may have preallocated zeros after its data.
 #[derive(Debug)]
 pub(super) enum ZerosAhead {
     Off {

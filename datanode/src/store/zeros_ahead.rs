@@ -21,7 +21,7 @@ use crate::replica::SyncMarks;
 
 /// The zeros that are written at a time, in bytes.
 const AHEAD: u64 = 1 << 20;
-/// For a sync of more bytes, writing their space twice costs more than syncing the metadata.
+/// The maximum size of a small sync. Above it, writing the space twice costs more than syncing the metadata.
 const SMALL_SYNC: u64 = 64 << 10;
 /// The number of small syncs after which a replica gets marks with a digest.
 pub(super) const SYNCS_BEFORE_DIGEST: u32 = 7;
@@ -65,7 +65,7 @@ impl Volume {
         }
     }
 
-    /// Truncates the file behind the data (invariant 3).
+    /// Truncates the file to the end of the data (invariant 3).
     pub(super) fn remove_zeros(&self, file: &File, writing: &IncompleteReplica) -> Result<(), StoreError> {
         if !writing.zeros.is_on() {
             return Ok(());
@@ -74,7 +74,7 @@ impl Volume {
             .map_err(|error| self.write_failed("truncating a replica", error))
     }
 
-    /// Writes more zeros if the data has reached their end. On a volume that is nearly full the replica continues without.
+    /// Writes more zeros if the data has reached their end. Skips the preallocation if the volume is nearly full.
     fn extend_zeros(&self, file: &File, writing: &mut IncompleteReplica) -> Result<(), StoreError> {
         let length = writing.written.length;
         let ZerosAhead::On { end: Some(end), .. } = &mut writing.zeros else { return Ok(()) };
@@ -82,12 +82,12 @@ impl Volume {
             return Ok(());
         }
         *end = (length - length % CHUNK as u64 + AHEAD).min(writing.max_length.get());
-        let mut at = writing.layout.data(length);
-        let until = writing.layout.data(*end);
-        while at < until {
-            let size = (ZEROS.len() as u64 - at % ZEROS.len() as u64).min(until - at);
-            match file.write_all_at(&ZEROS[..size as usize], at) {
-                Ok(()) => at += size,
+        let mut position = writing.layout.data(length);
+        let end_position = writing.layout.data(*end);
+        while position < end_position {
+            let size = (ZEROS.len() as u64 - position % ZEROS.len() as u64).min(end_position - position);
+            match file.write_all_at(&ZEROS[..size as usize], position) {
+                Ok(()) => position += size,
                 // `end` stays, so the next attempt is a mebibyte later.
                 Err(error) if is_full(&error) => return self.remove_zeros(file, writing),
                 Err(error) => return Err(self.write_failed("writing zeros ahead of a replica", error)),

@@ -14,7 +14,7 @@ use crate::source::ReplicaSource;
 
 const MAX_MEMBERS: usize = 512;
 const MAX_COLUMN_LENGTH: u64 = 2 << 30;
-/// Further sources of a block are ignored.
+/// The maximum number of sources per block. Further ones are ignored.
 const MAX_SOURCES: usize = 32;
 const CHUNK_BYTES: u64 = CHUNK as u64;
 

@@ -17,7 +17,7 @@ use super::layout::StripeLayout;
 use crate::namenodes::KnownNamenodes;
 
 const MAX_CACHED: usize = 128;
-/// The time for each namenode, including the connection.
+/// The timeout of a call to one namenode, including connecting.
 const CALL_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The reason why no namenode returned the stripe of a block.
@@ -56,9 +56,9 @@ impl LocatedStripe {
 pub(crate) struct StripeLocator {
     cluster: ClusterId,
     namenodes: Arc<KnownNamenodes>,
-    /// The namenode that answered last.
+    /// The namenode that served the last successful call.
     preferred: Mutex<Option<(NodeAddress, Channel)>>,
-    /// The newest layout is first.
+    /// The cached layouts, newest first.
     cache: Mutex<VecDeque<Arc<LocatedStripe>>>,
 }
 
@@ -94,7 +94,8 @@ impl StripeLocator {
     }
 
     fn connect(&self, address: NodeAddress) -> (NodeAddress, Channel) {
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address makes a URL");
+        let endpoint =
+            Endpoint::from_shared(format!("http://{address}")).expect("the address is a valid URI authority");
         (address, self.namenodes.channel(&endpoint.connect_timeout(CALL_DEADLINE).tcp_nodelay(true)))
     }
 

@@ -44,9 +44,9 @@ impl EncodedStripe {
         let mut slices: Vec<_> = (0..3).map(|column| ColumnSlice::with_capacity(column, LENGTH)).collect();
         for slice in &mut slices {
             for (block, _) in layout.blocks_in(slice.column, &(0..LENGTH as u64)) {
-                let data: Vec<_> = block.extent().map(|at| (at % 251) as u8 ^ slice.column as u8).collect();
+                let data: Vec<_> = block.extent().map(|offset| (offset % 251) as u8 ^ slice.column as u8).collect();
                 slice.resize(block.start as usize);
-                append_words(block.id, 0, &data, &mut slice.words);
+                append_words(block.id, 0, &data, &mut slice.checksums);
                 slice.data.extend(data);
             }
             slice.resize(LENGTH);
@@ -60,7 +60,7 @@ impl EncodedStripe {
         slices.extend(parity.into_iter().zip(3..).map(|(data, column)| ColumnSlice {
             column,
             data,
-            words: Vec::new(),
+            checksums: Vec::new(),
         }));
         Self { layout, slices, table }
     }
@@ -136,8 +136,11 @@ fn check_catches_a_stale_buffer() {
 fn check_catches_a_bit_flipped_after_verification() {
     for column in 0..3 {
         // Data, the padding of a last chunk, and whole chunks of padding.
-        for at in [0, 4096, 4097, 4999, 5000, 8291, 8292, LENGTH - 1] {
-            assert!(EncodedStripe::new(|data| data[column][at] ^= 1).is_always_caught(), "column {column} at {at}");
+        for offset in [0, 4096, 4097, 4999, 5000, 8291, 8292, LENGTH - 1] {
+            assert!(
+                EncodedStripe::new(|data| data[column][offset] ^= 1).is_always_caught(),
+                "column {column} at {offset}"
+            );
         }
     }
 }
@@ -154,10 +157,10 @@ fn check_catches_zero_parity() {
 #[test]
 fn check_catches_every_wrong_table_entry() {
     let mut stripe = EncodedStripe::new(|_| {});
-    for at in (0..stripe.table.len()).step_by(4) {
-        stripe.table[at] ^= 1;
-        assert!(stripe.is_always_caught(), "entry at {at}");
-        stripe.table[at] ^= 1;
+    for offset in (0..stripe.table.len()).step_by(4) {
+        stripe.table[offset] ^= 1;
+        assert!(stripe.is_always_caught(), "entry at {offset}");
+        stripe.table[offset] ^= 1;
     }
 }
 
@@ -172,5 +175,5 @@ fn decoding_returns_only_verified_bytes() {
     assert_eq!(decode(&[1, 2, 3], &[&stripe.table]), None);
     assert_eq!(decode(&[1, 2, 4], &[&wrong_table]), None);
     let piece = decode(&[1, 2, 3, 4], &[&wrong_table, &stripe.table]).expect("one choice is correct");
-    assert!(piece.data == stripe.slices[0].data[..5000] && piece.words == stripe.slices[0].words[..8]);
+    assert!(piece.data == stripe.slices[0].data[..5000] && piece.words == stripe.slices[0].checksums[..8]);
 }

@@ -37,7 +37,7 @@ pub(crate) fn check_slices(
     let k = layout.code.data();
     let length = slices[0].data.len();
     for slice in slices.iter().filter(|slice| slice.column < k) {
-        if slice.words != column_words(layout, table, slice.column, length) {
+        if slice.checksums != column_checksums(layout, table, slice.column, length) {
             return Err(ParityMismatch::Table { column: slice.column });
         }
     }
@@ -46,24 +46,24 @@ pub(crate) fn check_slices(
         check_decoded(
             layout,
             offset,
-            &ColumnSlice { column, data, words: column_words(layout, table, column, length) },
+            &ColumnSlice { column, data, checksums: column_checksums(layout, table, column, length) },
         )?;
     }
     Ok(())
 }
 
 fn check_decoded(layout: &StripeLayout, offset: u64, slice: &ColumnSlice) -> Result<(), ParityMismatch> {
-    let chunks = slice.data.chunks_exact(CHUNK).zip(slice.words.chunks_exact(4));
+    let chunks = slice.data.chunks_exact(CHUNK).zip(slice.checksums.chunks_exact(4));
     let mut blocks = layout.blocks_in(slice.column, &(offset..offset + slice.data.len() as u64)).peekable();
-    for (offset, (chunk, word)) in (offset..).step_by(CHUNK).zip(chunks) {
+    for (offset, (chunk, expected)) in (offset..).step_by(CHUNK).zip(chunks) {
         blocks.next_if(|(block, _)| block.extent().end <= offset);
         let is_padded = match blocks.peek() {
             Some((block, _)) => {
                 let (bytes, padding) = chunk.split_at((block.extent().end - offset).min(CHUNK as u64) as usize);
-                checksum::verify(block.id, (offset - block.start) / CHUNK as u64, bytes, word)?;
+                checksum::verify(block.id, (offset - block.start) / CHUNK as u64, bytes, expected)?;
                 ZEROS.starts_with(padding)
             }
-            None => chunk == ZEROS && word == [0; 4],
+            None => chunk == ZEROS && expected == [0; 4],
         };
         if !is_padded {
             return Err(ParityMismatch::Padding { column: slice.column, offset });
@@ -98,11 +98,11 @@ pub(crate) fn verified_piece(
 ) -> Option<ReadPiece> {
     data.truncate((member.extent().end - offset) as usize);
     let offset = offset - member.start;
-    let words = tables
+    let checksums = tables
         .iter()
-        .map(|table| column_words(layout, table, member.column, data.len()))
-        .find(|words| checksum::verify(member.id, offset / CHUNK as u64, &data, words).is_ok())?;
-    Some(ReadPiece { offset: BlockOffset::new(offset), words: words.into(), data: data.into() })
+        .map(|table| column_checksums(layout, table, member.column, data.len()))
+        .find(|checksums| checksum::verify(member.id, offset / CHUNK as u64, &data, checksums).is_ok())?;
+    Some(ReadPiece { offset: BlockOffset::new(offset), words: checksums.into(), data: data.into() })
 }
 
 fn decode<'a>(layout: &StripeLayout, slices: impl Iterator<Item = &'a ColumnSlice>, outputs: &[usize]) -> Vec<Vec<u8>> {
@@ -111,7 +111,7 @@ fn decode<'a>(layout: &StripeLayout, slices: impl Iterator<Item = &'a ColumnSlic
 }
 
 /// Returns the checksums of the first `length` bytes of one column.
-fn column_words(layout: &StripeLayout, table: &[u8], column: usize, length: usize) -> Vec<u8> {
+fn column_checksums(layout: &StripeLayout, table: &[u8], column: usize, length: usize) -> Vec<u8> {
     let rows = table.chunks_exact(4 * layout.code.data()).take(length.div_ceil(CHUNK));
     rows.flat_map(|row| &row[4 * column..4 * column + 4]).copied().collect()
 }

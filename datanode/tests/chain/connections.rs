@@ -7,16 +7,16 @@ use crate::fixture::{TestConnection, TestDatanode, block, content, read_on, writ
 use crate::namenode::FakeNamenode;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_make_room_for_new_ones() {
+async fn idle_connections_are_evicted_at_limit() {
     let namenode = FakeNamenode::start().await;
     let node =
         TestDatanode::with_settings(&namenode, DatanodeSettings { max_connections: 3, ..DatanodeSettings::default() })
             .await;
     write(block(1), DurabilityLevel::Memory, vec![node.hop()], &content(10)).await;
-    let mut kept = Vec::new();
+    let mut idle = Vec::new();
     for _ in 0..10 {
-        let mut wire = TestConnection::to(&node.hop()).await.expect("connects");
-        assert_eq!(read_on(&mut wire, &node, block(1), 1, 0, 10).await.expect("reads"), content(10));
-        kept.push(wire);
+        let mut connection = TestConnection::connect_to_hop(&node.hop()).await.expect("connects");
+        assert_eq!(read_on(&mut connection, &node, block(1), 1, 0, 10).await.expect("reads"), content(10));
+        idle.push(connection);
     }
 }

@@ -82,7 +82,7 @@ impl TestDatanode {
         Self::with_settings(namenode, DatanodeSettings::default()).await
     }
 
-    pub(crate) async fn scrubbed_every(namenode: &FakeNamenode, scrub_interval: Duration) -> Self {
+    pub(crate) async fn with_scrub_interval(namenode: &FakeNamenode, scrub_interval: Duration) -> Self {
         Self::with_settings(namenode, DatanodeSettings { scrub_interval, ..DatanodeSettings::default() }).await
     }
 
@@ -135,7 +135,7 @@ impl TestDatanode {
     }
 
     pub(crate) async fn stop(&mut self) {
-        self.running.take().expect("it runs").shutdown().await;
+        self.running.take().expect("the datanode is running").shutdown().await;
     }
 
     pub(crate) fn hop(&self) -> Hop {
@@ -155,7 +155,7 @@ impl TestDatanode {
     }
 
     /// Returns the paths of the complete replicas.
-    pub(crate) fn complete(&self) -> Vec<PathBuf> {
+    pub(crate) fn complete_replicas(&self) -> Vec<PathBuf> {
         fn files(directory: &Path, found: &mut Vec<PathBuf>) {
             for entry in std::fs::read_dir(directory).expect("lists") {
                 let path = entry.expect("an entry").path();
@@ -173,7 +173,7 @@ pub(crate) const fn block(number: u32) -> BlockId {
 }
 
 pub(crate) fn content(length: usize) -> Bytes {
-    (0..length).map(|at| (at / 3 + at / 5000) as u8).collect::<Vec<_>>().into()
+    (0..length).map(|offset| (offset / 3 + offset / 5000) as u8).collect::<Vec<_>>().into()
 }
 
 /// A minimal client connection that sends and receives frames.
@@ -188,15 +188,15 @@ impl TestConnection {
     }
 
     /// Connects to a hop, with TLS if it has a key. Returns `None` if the connection or the handshake fails.
-    pub(crate) async fn to(hop: &Hop) -> Option<Self> {
+    pub(crate) async fn connect_to_hop(hop: &Hop) -> Option<Self> {
         Self::handshake(hop.address, hop.key.map(|key| PublicKey::from_bytes(key.into())), CLUSTER).await
     }
 
     async fn handshake(address: SocketAddr, key: Option<PublicKey>, cluster: ClusterId) -> Option<Self> {
         let stream = Connector::anonymous().connect_to_datanode(address, key).await.ok()?;
-        let mut wire = Self { stream, received: BytesMut::new() };
-        wire.send(&Frame::Control(Control::Hello(Hello::new(cluster)))).await;
-        matches!(wire.next().await?, Frame::Control(Control::HelloAck(_))).then_some(wire)
+        let mut connection = Self { stream, received: BytesMut::new() };
+        connection.send(&Frame::Control(Control::Hello(Hello::new(cluster)))).await;
+        matches!(connection.next().await?, Frame::Control(Control::HelloAck(_))).then_some(connection)
     }
 
     /// Sends a frame. Errors are ignored, because a peer that has stopped reading may still have sent a reply.
@@ -221,15 +221,15 @@ impl TestConnection {
                 }
             }
         };
-        timeout(TIMEOUT, read).await.expect("an answer in time")
+        timeout(TIMEOUT, read).await.expect("a reply arrives before the timeout")
     }
 }
 
 /// Drives the state machine of a writer over a real connection.
 pub(crate) struct TestPipeline {
     pub(crate) writer: WriteMachine,
-    wire: Option<TestConnection>,
-    begun: Instant,
+    connection: Option<TestConnection>,
+    started: Instant,
 }
 
 impl TestPipeline {
@@ -241,7 +241,7 @@ impl TestPipeline {
             hops,
             Buffers::new(64 << 10, 8),
         );
-        let mut pipeline = Self { writer, wire: None, begun: Instant::now() };
+        let mut pipeline = Self { writer, connection: None, started: Instant::now() };
         assert_eq!(pipeline.feed(Input::Start).await, []);
         pipeline
     }
@@ -251,19 +251,19 @@ impl TestPipeline {
         let mut inputs = vec![input];
         let mut outputs = Vec::new();
         while let Some(input) = inputs.pop() {
-            for output in self.writer.handle(self.begun.elapsed(), input) {
+            for output in self.writer.handle(self.started.elapsed(), input) {
                 match output {
                     Output::Connect(hop) => {
-                        self.wire = TestConnection::to(&hop).await;
-                        inputs.push(match self.wire {
+                        self.connection = TestConnection::connect_to_hop(&hop).await;
+                        inputs.push(match self.connection {
                             Some(_) => Input::Connected,
                             None => Input::Disconnected { code: Code::Io, reason: "no connection".to_owned() },
                         });
                     }
-                    Output::Disconnect => self.wire = None,
+                    Output::Disconnect => self.connection = None,
                     Output::Send(frame) => {
-                        if let Some(wire) = &mut self.wire {
-                            wire.send(&frame).await;
+                        if let Some(connection) = &mut self.connection {
+                            connection.send(&frame).await;
                         }
                     }
                     Output::Acked { .. } => {}
@@ -279,10 +279,10 @@ impl TestPipeline {
     /// Waits for the next output for the application.
     pub(crate) async fn next(&mut self) -> Output {
         loop {
-            let wire = self.wire.as_mut().expect("connected");
-            let input = match wire.next().await {
+            let connection = self.connection.as_mut().expect("connected");
+            let input = match connection.next().await {
                 Some(Frame::Control(control)) => Input::Frame(control),
-                Some(_) => panic!("data for a writer"),
+                Some(_) => panic!("expected a control frame"),
                 None => Input::Disconnected { code: Code::Io, reason: "closed".to_owned() },
             };
             if let Some(output) = self.feed(input).await.pop() {
@@ -320,12 +320,12 @@ pub(crate) async fn read(
     offset: u64,
     length: u64,
 ) -> Result<Vec<u8>, ReadError> {
-    let mut wire = TestConnection::to(&node.hop()).await.expect("connects");
-    read_on(&mut wire, node, block, generation, offset, length).await
+    let mut connection = TestConnection::connect_to_hop(&node.hop()).await.expect("connects");
+    read_on(&mut connection, node, block, generation, offset, length).await
 }
 
 pub(crate) async fn read_on(
-    wire: &mut TestConnection,
+    connection: &mut TestConnection,
     node: &TestDatanode,
     block: BlockId,
     generation: u64,
@@ -340,20 +340,20 @@ pub(crate) async fn read_on(
         length: ByteSize::new(length),
         token: token(block, GenStamp::new(generation), Right::Read),
     });
-    wire.send(&Frame::Control(reader.request())).await;
+    connection.send(&Frame::Control(reader.request())).await;
     let mut bytes = Vec::new();
     while !reader.is_done() {
-        let frame = wire.next().await.ok_or(ReadError::Protocol { problem: "closed" })?;
+        let frame = connection.next().await.ok_or(ReadError::Protocol { problem: "closed" })?;
         bytes.extend(reader.handle(frame)?.unwrap_or_default());
     }
     Ok(bytes)
 }
 
 /// Polls `condition` until it holds. Panics after `TIMEOUT`.
-pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+pub(crate) async fn until(description: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {description}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

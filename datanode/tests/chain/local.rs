@@ -35,15 +35,15 @@ pub(crate) async fn send_request(node: &TestDatanode, request: Control) -> (Cont
             match frame::decode(&mut received).expect("frames") {
                 Some(Frame::Control(Control::HelloAck(_))) => continue,
                 Some(Frame::Control(reply)) => return (reply, file),
-                Some(other) => panic!("no answer: {other:?}"),
+                Some(other) => panic!("expected a control frame, got {other:?}"),
                 None => {}
             }
             let mut bytes = [0; 4096];
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
             let mut ancillary = RecvAncillaryBuffer::new(&mut space);
             let count = recvmsg(&stream, &mut [IoSliceMut::new(&mut bytes)], &mut ancillary, RecvFlags::CMSG_CLOEXEC);
-            let count = count.expect("an answer in time").bytes;
-            assert!(count > 0, "closed without an answer");
+            let count = count.expect("a reply arrives before the timeout").bytes;
+            assert!(count > 0, "the connection closed without a reply");
             received.extend_from_slice(&bytes[..count]);
             for message in ancillary.drain() {
                 if let RecvAncillaryMessage::ScmRights(mut descriptors) = message {
@@ -60,16 +60,16 @@ fn read_token(generation: u64) -> Token {
     token(block(1), GenStamp::new(generation), Right::Read)
 }
 
-fn code_of(reply: (Control, Option<File>)) -> Code {
+fn error_code(reply: (Control, Option<File>)) -> Code {
     match reply {
         (Control::Failed(failed), None) => failed.code,
-        other => panic!("it is refused, not {other:?}"),
+        other => panic!("expected a refusal, got {other:?}"),
     }
 }
 
 fn content_of((reply, file): (Control, Option<File>)) -> (Vec<u8>, File) {
     let (Control::OpenedLocal(OpenedLocal { length, data, .. }), Some(file)) = (reply, file) else {
-        panic!("a file is handed out");
+        panic!("expected a file descriptor");
     };
     let mut content = vec![0; length.get() as usize];
     file.read_exact_at(&mut content, data).expect("reads");
@@ -84,9 +84,9 @@ async fn passed_file_stays_readable_after_deletion() {
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let (read, file) = content_of(open(&node, 1, node.storage, read_token(1)).await);
     assert!(read == content);
-    assert!(std::io::Write::write(&mut &file, b"x").is_err(), "it is open for reading only");
-    assert_eq!(result_of(&namenode, &node, delete(&node, 1)).await.error, None);
-    assert_eq!(code_of(open(&node, 1, node.storage, read_token(1)).await), Code::NoSuchBlock);
+    assert!(std::io::Write::write(&mut &file, b"x").is_err(), "the descriptor must be read-only");
+    assert_eq!(run_task(&namenode, &node, delete(&node, 1)).await.error, None);
+    assert_eq!(error_code(open(&node, 1, node.storage, read_token(1)).await), Code::NoSuchBlock);
     let mut again = Vec::new();
     (&file).read_to_end(&mut again).expect("reads");
     assert!(again.ends_with(&content));
@@ -100,12 +100,12 @@ async fn incomplete_or_missing_replica_is_not_passed() {
     let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![node.hop()]).await;
     pipeline.feed(Input::Write(content.clone())).await;
     pipeline.flush(true).await;
-    assert_eq!(code_of(open(&node, 1, node.storage, read_token(1)).await), Code::Busy);
+    assert_eq!(error_code(open(&node, 1, node.storage, read_token(1)).await), Code::Busy);
     assert!(matches!(pipeline.finish().await, Output::Finished { .. }));
     assert!(content_of(open(&node, 1, node.storage, read_token(1)).await).0 == content);
-    assert_eq!(code_of(open(&node, 2, node.storage, read_token(2)).await), Code::NoSuchBlock);
+    assert_eq!(error_code(open(&node, 2, node.storage, read_token(2)).await), Code::NoSuchBlock);
     let unknown = StorageId::from_bytes([9; 16]);
-    assert_eq!(code_of(open(&node, 1, unknown, read_token(1)).await), Code::NoSuchBlock);
+    assert_eq!(error_code(open(&node, 1, unknown, read_token(1)).await), Code::NoSuchBlock);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -35,10 +35,10 @@ fn resume_token() -> Token {
     token(block(1), GenStamp::new(2), Right::Write)
 }
 
-fn failed_with(result: Result<Vec<u8>, ReadError>) -> Code {
+fn refusal_code(result: Result<Vec<u8>, ReadError>) -> Code {
     match result {
         Err(ReadError::Failed(Failed { code, .. })) => code,
-        other => panic!("the datanode refuses, not {other:?}"),
+        other => panic!("expected a refusal, got {other:?}"),
     }
 }
 
@@ -64,7 +64,7 @@ async fn write_and_read_at_every_level(namenode: &FakeNamenode) {
             assert_eq!(read(node, block(number), 1, end - 1, 1).await.expect("reads"), content[content.len() - 1..]);
             let short = ReadError::Short { wanted: end + 1, total: end };
             assert_eq!(read(node, block(number), 1, 0, end + 1).await, Err(short));
-            assert_eq!(node.complete().len(), number as usize);
+            assert_eq!(node.complete_replicas().len(), number as usize);
         }
     }
 }
@@ -82,12 +82,12 @@ async fn one_connection_serves_many_reads() {
     let node = TestDatanode::start(&namenode).await;
     let content = content(3 << 20);
     write(block(1), DurabilityLevel::Memory, vec![node.hop()], &content).await;
-    let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
+    let mut connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     for offset in (0..2 << 20).step_by(100_001) {
-        let read = read_on(&mut wire, &node, block(1), 1, offset as u64, 1 << 20).await.expect("reads");
+        let read = read_on(&mut connection, &node, block(1), 1, offset as u64, 1 << 20).await.expect("reads");
         assert!(read == content[offset..offset + (1 << 20)]);
-        let refused = read_on(&mut wire, &node, block(2), 1, 0, 1).await;
-        assert_eq!(failed_with(refused), Code::NoSuchBlock);
+        let refused = read_on(&mut connection, &node, block(2), 1, 0, 1).await;
+        assert_eq!(refusal_code(refused), Code::NoSuchBlock);
     }
 }
 
@@ -126,8 +126,8 @@ async fn write_and_lose_hop(lost: usize) {
         Some(output) => output,
         None => pipeline.next().await,
     };
-    let remaining: Vec<_> = (0..3).filter(|at| *at != lost).map(|at| &nodes[at]).collect();
-    let Output::Lost { failed, survivors, acked } = output else { panic!("a hop is lost, not {output:?}") };
+    let remaining: Vec<_> = (0..3).filter(|index| *index != lost).map(|index| &nodes[index]).collect();
+    let Output::Lost { failed, survivors, acked } = output else { panic!("expected a lost hop, got {output:?}") };
     assert_eq!(failed.storage, nodes[lost].storage, "{failed}");
     assert_eq!(survivors, remaining.iter().map(|node| node.storage).collect::<Vec<_>>());
     assert!(acked >= ByteSize::new(1_000_005));
@@ -139,11 +139,11 @@ async fn write_and_lose_hop(lost: usize) {
     assert_eq!(pipeline.finish().await, Output::Finished { length, replicas: survivors });
     for node in remaining {
         assert!(read(node, block(1), 2, 0, content.len() as u64).await.expect("reads") == content);
-        assert_eq!(failed_with(read(node, block(1), 1, 0, 1).await), Code::StaleGeneration);
+        assert_eq!(refusal_code(read(node, block(1), 1, 0, 1).await), Code::StaleGeneration);
     }
     // The replica on the lost node has an outdated generation.
     nodes[lost].run().await;
-    assert_eq!(failed_with(read(&nodes[lost], block(1), 2, 0, 1).await), Code::NoSuchBlock);
+    assert_eq!(refusal_code(read(&nodes[lost], block(1), 2, 0, 1).await), Code::NoSuchBlock);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,7 +184,7 @@ async fn zombie_writer_is_fenced_by_next_generation() {
     zombie.feed(Input::Write(content.slice(..5000))).await;
     zombie.flush(false).await;
 
-    let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
+    let mut connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     let setup = |generation, offset| {
         Frame::Control(Control::Setup(Setup {
             block: block(1),
@@ -200,8 +200,8 @@ async fn zombie_writer_is_fenced_by_next_generation() {
             token: resume_token(),
         }))
     };
-    wire.send(&setup(2, 5000)).await;
-    assert_eq!(wire.next().await, Some(Frame::Control(Control::Ready)));
+    connection.send(&setup(2, 5000)).await;
+    assert_eq!(connection.next().await, Some(Frame::Control(Control::Ready)));
 
     zombie.feed(Input::Write(content.slice(5000..))).await;
     let outcome = zombie.finish().await;
@@ -222,16 +222,19 @@ async fn reader_detects_corruption_on_disk() {
     let node = TestDatanode::start(&namenode).await;
     let content = content(100_000);
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
-    let file = File::options().write(true).open(&node.complete()[0]).expect("opens");
-    let data = file.metadata().expect("a size").len() - content.len() as u64;
+    let file = File::options().write(true).open(&node.complete_replicas()[0]).expect("opens");
+    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
     let error = read(&node, block(1), 1, 0, 100_000).await.expect_err("damaged");
     assert!(matches!(error, ReadError::Corrupt(mismatch) if mismatch.chunk == 12), "{error}");
-    assert_eq!(read(&node, block(1), 1, 60_000, 100).await.expect("another chunk"), content[60_000..60_100]);
+    assert_eq!(
+        read(&node, block(1), 1, 60_000, 100).await.expect("other chunks are readable"),
+        content[60_000..60_100]
+    );
 
     // The server itself detects and reports a damaged header.
     file.write_all_at(&[0xff; 64], 0).expect("writes");
-    assert_eq!(failed_with(read(&node, block(1), 1, 60_000, 100).await), Code::Corrupt);
+    assert_eq!(refusal_code(read(&node, block(1), 1, 60_000, 100).await), Code::Corrupt);
     until("the bad replica is reported", || namenode.with_state(|leader| !leader.bad.is_empty())).await;
     assert_eq!(namenode.with_state(|leader| leader.bad[0].block), Some(block(1).into()));
 }
@@ -267,15 +270,15 @@ fn copy(from: &[&TestDatanode], to: &TestDatanode, length: u64) -> v1::Task {
     v1::Task { kind: Some(v1::task::Kind::Copy(task)) }
 }
 
-async fn result_of(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task) -> v1::TaskResult {
+async fn run_task(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task) -> v1::TaskResult {
     until("the node is registered", || node.id().is_some()).await;
     let id = node.id().expect("registered");
     namenode.with_state(|leader| leader.tasks.entry(id).or_default().push(task.clone()));
     let find = || {
         namenode.with_state(|leader| leader.results.iter().find(|result| result.task.as_ref() == Some(&task)).cloned())
     };
-    until("there is a result", || find().is_some()).await;
-    find().expect("just seen")
+    until("the task result is reported", || find().is_some()).await;
+    find().expect("the result was reported")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -293,28 +296,28 @@ async fn copy_and_delete(namenode: &FakeNamenode) {
     let [good, bad, new] = &nodes;
     let content = content((2 << 20) + 5);
     write(block(1), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
-    let file = File::options().write(true).open(&bad.complete()[0]).expect("opens");
-    let data = file.metadata().expect("a size").len() - content.len() as u64;
+    let file = File::options().write(true).open(&bad.complete_replicas()[0]).expect("opens");
+    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
     file.write_all_at(&[!content[1_500_000]], data + 1_500_000).expect("writes");
 
     let task = copy(&[bad, good], new, content.len() as u64);
-    let result = result_of(namenode, new, task.clone()).await;
+    let result = run_task(namenode, new, task.clone()).await;
     let bad_sources = vec![bad.storage.as_bytes().to_vec()];
     assert_eq!(result, v1::TaskResult { task: Some(task.clone()), bad_sources, ..Default::default() });
     assert!(read(new, block(1), 1, 0, content.len() as u64).await.expect("reads") == content);
     // Repeating the task is harmless.
     namenode.with_state(|leader| leader.results.clear());
-    assert_eq!(result_of(namenode, new, task).await.error, None);
+    assert_eq!(run_task(namenode, new, task).await.error, None);
 
-    let result = result_of(namenode, new, delete(new, 1)).await;
+    let result = run_task(namenode, new, delete(new, 1)).await;
     assert_eq!(result.error, None);
-    assert!(new.complete().is_empty());
-    assert_eq!(failed_with(read(new, block(1), 1, 0, 1).await), Code::NoSuchBlock);
+    assert!(new.complete_replicas().is_empty());
+    assert_eq!(refusal_code(read(new, block(1), 1, 0, 1).await), Code::NoSuchBlock);
 
     // A copy without an intact source leaves no replica.
-    let result = result_of(namenode, new, copy(&[bad], new, content.len() as u64)).await;
+    let result = run_task(namenode, new, copy(&[bad], new, content.len() as u64)).await;
     assert_eq!(result.error.expect("fails").typed_code(), Code::Corrupt);
-    assert!(new.complete().is_empty());
+    assert!(new.complete_replicas().is_empty());
 }
 
 fn gather(from: &[&TestDatanode], to: &TestDatanode, pieces: &[(u32, u64, u64)]) -> v1::Task {
@@ -341,13 +344,13 @@ fn gather(from: &[&TestDatanode], to: &TestDatanode, pieces: &[(u32, u64, u64)])
     v1::Task { kind: Some(v1::task::Kind::Gather(task)) }
 }
 
-/// Runs a gather task and returns its result. `result_of` cannot match it, because the echoed task lacks its pieces.
+/// Runs a gather task and returns its result. `run_task` cannot match it, because the echoed task lacks its pieces.
 async fn run_gather(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task) -> v1::TaskResult {
     namenode.with_state(|leader| leader.results.clear());
     until("the node is registered", || node.id().is_some()).await;
     let id = node.id().expect("registered");
     namenode.with_state(|leader| leader.tasks.entry(id).or_default().push(task));
-    until("there is a result", || namenode.with_state(|leader| !leader.results.is_empty())).await;
+    until("the task result is reported", || namenode.with_state(|leader| !leader.results.is_empty())).await;
     namenode.with_state(|leader| leader.results.remove(0))
 }
 
@@ -359,8 +362,8 @@ async fn gather_joins_ranges_and_skips_damaged_source() {
     let content = content(900_000);
     write(block(1), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
     write(block(2), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
-    let file = File::options().write(true).open(&bad.complete()[0]).expect("opens");
-    let data = file.metadata().expect("a size").len() - content.len() as u64;
+    let file = File::options().write(true).open(&bad.complete_replicas()[0]).expect("opens");
+    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
 
     // Short and long ranges of two blocks, mostly unaligned.
@@ -386,7 +389,7 @@ async fn gather_joins_ranges_and_skips_damaged_source() {
     // A task with a missing source block leaves no replica.
     let missing = run_gather(&namenode, good, gather(&[bad], good, &[(1, 0, 10), (3, 0, 10)])).await;
     assert_eq!(missing.error.map(|error| error.typed_code()), Some(Code::NoSuchBlock));
-    assert_eq!(good.complete().len(), 2);
+    assert_eq!(good.complete_replicas().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -395,8 +398,8 @@ async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
     let [remote, local, _] = &start_three(&namenode).await;
     let content = content(100_000);
     write(block(1), DurabilityLevel::Close, vec![remote.hop(), local.hop()], &content).await;
-    let file = File::options().write(true).open(&local.complete()[0]).expect("opens");
-    let data = file.metadata().expect("a size").len() - content.len() as u64;
+    let file = File::options().write(true).open(&local.complete_replicas()[0]).expect("opens");
+    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
 
     let pieces = [(1, 4095, 2), (1, 49_990, 20), (1, 99_000, 1000)];
@@ -414,16 +417,16 @@ async fn orders_of_deposed_leader_are_ignored() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(10)).await;
-    assert_eq!(result_of(&namenode, &node, delete(&node, 77)).await.error, None);
+    assert_eq!(run_task(&namenode, &node, delete(&node, 77)).await.error, None);
     let id = node.id().expect("registered");
     namenode.with_state(|leader| {
         leader.term = 4;
         leader.tasks.insert(id, vec![delete(&node, 1)]);
     });
-    until("the task is handed out", || namenode.with_state(|leader| leader.tasks.is_empty())).await;
+    until("the task is dispatched", || namenode.with_state(|leader| leader.tasks.is_empty())).await;
     namenode.with_state(|leader| leader.term = 6);
-    assert_eq!(result_of(&namenode, &node, delete(&node, 78)).await.error, None);
-    assert_eq!(node.complete().len(), 1);
+    assert_eq!(run_task(&namenode, &node, delete(&node, 78)).await.error, None);
+    assert_eq!(node.complete_replicas().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -434,16 +437,16 @@ async fn server_survives_garbage_and_foreign_clients() {
     for garbage in
         [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 100], &[0xff; 100], b"As\x02\x02\xff\xff\xff\xff\0\0\0\0\0\0\0\0"]
     {
-        let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
-        wire.stream.write_all(garbage).await.expect("sends");
-        let outcome = wire.next().await;
+        let mut connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
+        connection.stream.write_all(garbage).await.expect("sends");
+        let outcome = connection.next().await;
         assert!(matches!(outcome, Some(Frame::Control(Control::Failed(_)))), "{outcome:?}");
         let mut early = tokio::net::TcpStream::connect(node.address).await.expect("connects");
         early.write_all(garbage).await.expect("sends");
     }
-    let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
-    wire.send(&Frame::Control(Control::Ready)).await;
-    assert!(matches!(wire.next().await, Some(Frame::Control(Control::Failed(_)))));
+    let mut connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
+    connection.send(&Frame::Control(Control::Ready)).await;
+    assert!(matches!(connection.next().await, Some(Frame::Control(Control::Failed(_)))));
 
     let unknown = transfer::Hop { storage: StorageId::from_bytes([9; 16]), ..node.hop() };
     let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![unknown]).await;
@@ -459,7 +462,7 @@ async fn pipeline_reports_unreachable_hop() {
     nodes[2].stop().await;
     let mut pipeline =
         TestPipeline::open(block(1), DurabilityLevel::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
-    let Output::Lost { failed, survivors, .. } = pipeline.next().await else { panic!("a hop is lost") };
+    let Output::Lost { failed, survivors, .. } = pipeline.next().await else { panic!("expected a lost hop") };
     assert_eq!(failed.storage, nodes[2].storage);
     assert_eq!(survivors, [nodes[0].storage, nodes[1].storage]);
     // The other hops have an empty replica or none. The write can resume in both cases.
@@ -474,7 +477,7 @@ async fn pipeline_reports_unreachable_hop() {
 async fn loss_of_last_volume_is_fatal_and_reported() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
-    let failed = node.running.as_ref().expect("it runs").failed();
+    let failed = node.running.as_ref().expect("the datanode is running").failed();
     std::fs::remove_file(node.directory.path().join("volume.toml")).expect("removes");
     assert_eq!(failed.await.part, "volumes");
     until("the failure is reported", || {
@@ -489,7 +492,7 @@ async fn node_keeps_id_and_replicas_across_restart() {
     let namenode = FakeNamenode::start().await;
     let _first = TestDatanode::start(&namenode).await;
     let mut node = TestDatanode::start(&namenode).await;
-    until("it is registered", || node.id().is_some()).await;
+    until("the node is registered", || node.id().is_some()).await;
     let id = node.id();
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(10)).await;
     node.stop().await;

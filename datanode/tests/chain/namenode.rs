@@ -22,7 +22,7 @@ use crate::fixture;
 pub(crate) struct FakeLeaderState {
     pub(crate) term: u64,
     /// The id to assign to the first datanode.
-    first: u64,
+    first_id: u64,
     ids: BTreeMap<Vec<u8>, u64>,
     pub(crate) tasks: BTreeMap<u64, Vec<v1::Task>>,
     pub(crate) results: Vec<v1::TaskResult>,
@@ -68,7 +68,7 @@ impl FakeNamenode {
         {
             let mut leader = state.0.lock();
             leader.term = 5;
-            leader.first = if keys.is_some() { fixture::FIRST_KEYED } else { 1 };
+            leader.first_id = if keys.is_some() { fixture::FIRST_KEYED } else { 1 };
             leader.keys = vec![fixture::key(1)];
         }
         let server = tonic::transport::Server::builder().add_service(DatanodesServer::new(state.clone()));
@@ -112,7 +112,7 @@ impl Datanodes for FakeLeaderService {
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
         let request = request.into_inner();
         let mut leader = self.0.lock();
-        let next = leader.ids.len() as u64 + leader.first;
+        let next = leader.ids.len() as u64 + leader.first_id;
         let id = *leader.ids.entry(request.storages[0].clone()).or_insert(next);
         Ok(Response::new(v1::RegisterReply {
             result: Some(v1::register_reply::Result::Node(id)),
@@ -158,7 +158,7 @@ impl Datanodes for FakeLeaderService {
             now: fixture::NOW.nanos(),
             ..Default::default()
         };
-        Ok(Response::new(if leader.first == fixture::FIRST_KEYED {
+        Ok(Response::new(if leader.first_id == fixture::FIRST_KEYED {
             let own = |key| fixture::own_key(NodeId::new(request.node), key);
             v1::HeartbeatReply { own_keys: leader.keys.iter().map(own).collect(), ..reply }
         } else {

@@ -21,7 +21,7 @@ pub(crate) const SMALL: &[&[usize]] = &[&[20_000], &[5000, 9000], &[12_288]];
 
 pub(crate) struct Stripe {
     pub(crate) namenode: FakeNamenode,
-    /// The home of each column, data first.
+    /// The datanode of each column, data columns first.
     pub(crate) nodes: Vec<TestDatanode>,
     pub(crate) layout: v1::StripeLayout,
     /// The column, the id and the content of each member.
@@ -120,7 +120,7 @@ impl Stripe {
         self.namenode.with_state(|leader| leader.stripe = Some(self.layout.clone()));
     }
 
-    /// Returns each parity index with its home.
+    /// Returns each parity index with the index of its datanode.
     pub(crate) fn all_targets(&self) -> Vec<(usize, usize)> {
         (0..self.layout.parity.len()).map(|index| (index, self.layout.data.len() + index)).collect()
     }
@@ -161,7 +161,7 @@ impl Stripe {
             leader.results.clear();
             leader.tasks.entry(id).or_default().push(v1::Task { kind: Some(kind) });
         });
-        until("there is a result", || self.namenode.with_state(|leader| !leader.results.is_empty())).await;
+        until("the task result is reported", || self.namenode.with_state(|leader| !leader.results.is_empty())).await;
         self.namenode.with_state(|leader| leader.results.remove(0))
     }
 
@@ -175,9 +175,9 @@ impl Stripe {
         let home = self.layout.data.len() + index;
         let mut content = self.read_parity(index, home).await.expect("reads");
         change(&mut content);
-        let mut words = Vec::new();
-        types::checksum::append_words(block, 0, &content, &mut words);
-        self.layout.parity_checksums[index] = crc32fast::hash(&words);
+        let mut checksums = Vec::new();
+        types::checksum::append_words(block, 0, &content, &mut checksums);
+        self.layout.parity_checksums[index] = crc32fast::hash(&checksums);
         let node = TestDatanode::start(&self.namenode).await;
         write(block, DurabilityLevel::Memory, vec![node.hop()], &content.into()).await;
         self.layout.parity[index].sources = vec![location(&node)];
@@ -189,9 +189,9 @@ impl Stripe {
     pub(crate) fn damage(&self, member: usize, offset: usize) -> v1::SuspectReplica {
         let (column, block, content) = &self.members[member];
         let holds_member = |path: &_| std::fs::read(path).expect("reads").ends_with(content);
-        let path = self.nodes[*column].complete().into_iter().find(holds_member).expect("a replica file");
+        let path = self.nodes[*column].complete_replicas().into_iter().find(holds_member).expect("a replica file");
         let file = File::options().write(true).open(path).expect("opens");
-        let data = file.metadata().expect("a size").len() - content.len() as u64;
+        let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
         file.write_all_at(&[!content[offset]], data + offset as u64).expect("writes");
         let storage = self.nodes[*column].storage.as_bytes().to_vec();
         v1::SuspectReplica { storage, block: Some((*block).into()), generation: 1 }
@@ -212,10 +212,10 @@ impl Stripe {
 
     /// Sends a request, and returns the connection with its reader.
     pub(crate) async fn send(&self, node: usize, request: Read) -> (TestConnection, ReadMachine) {
-        let mut wire = TestConnection::to(&self.nodes[node].hop()).await.expect("connects");
+        let mut connection = TestConnection::connect_to_hop(&self.nodes[node].hop()).await.expect("connects");
         let reader = ReadMachine::new(request);
-        wire.send(&Frame::Control(reader.request())).await;
-        (wire, reader)
+        connection.send(&Frame::Control(reader.request())).await;
+        (connection, reader)
     }
 
     /// Reads a whole member from the decoder of a datanode, and compares it with its content.
@@ -227,10 +227,10 @@ impl Stripe {
     }
 }
 
-pub(crate) async fn receive((mut wire, mut reader): (TestConnection, ReadMachine)) -> Result<Vec<u8>, ReadError> {
+pub(crate) async fn receive((mut connection, mut reader): (TestConnection, ReadMachine)) -> Result<Vec<u8>, ReadError> {
     let mut bytes = Vec::new();
     while !reader.is_done() {
-        let frame = wire.next().await.expect("the connection stays open");
+        let frame = connection.next().await.expect("the connection stays open");
         bytes.extend_from_slice(&reader.handle(frame)?.unwrap_or_default());
     }
     Ok(bytes)

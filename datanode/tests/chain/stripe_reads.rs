@@ -7,13 +7,13 @@ use transfer::{Control, Frame, Read, ReadError};
 use types::token::{Right, Token};
 use types::{Code, GenStamp};
 
-use crate::failed_with;
 use crate::fixture::{read, until};
 use crate::namenode::FakeNamenode;
+use crate::refusal_code;
 use crate::stripe_fixture::{SMALL, Stripe, UNEQUAL, decoder_of, location, receive, wire_token};
 
-fn code_of(result: Result<(), ReadError>) -> Code {
-    failed_with(result.map(|()| Vec::new()))
+fn error_code(result: Result<(), ReadError>) -> Code {
+    refusal_code(result.map(|()| Vec::new()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,7 +59,7 @@ async fn too_many_losses_blame_no_replica() {
     stripe.nodes[4].stop().await;
     assert_eq!(stripe.decode(3, 0).await, Ok(()), "the replica of the member itself is the last resort");
     stripe.nodes[0].stop().await;
-    assert_eq!(code_of(stripe.decode(3, 0).await), Code::Io);
+    assert_eq!(error_code(stripe.decode(3, 0).await), Code::Io);
     stripe.nodes[4].run().await;
     assert_eq!(stripe.decode(3, 0).await, Ok(()));
 }
@@ -84,21 +84,21 @@ async fn wrong_parity_never_reaches_a_reader() {
     let end = stripe.layout.column_length as usize;
     stripe.nodes[0].stop().await;
     // The decoder prefers its own parity block, whose bytes and table are both wrong.
-    stripe.falsify_parity(0, |parity| [5000, end].into_iter().for_each(|at| parity[at] ^= 1)).await;
+    stripe.falsify_parity(0, |parity| [5000, end].into_iter().for_each(|offset| parity[offset] ^= 1)).await;
     assert_eq!(stripe.decode(3, 0).await, Ok(()));
     stripe.nodes[4].stop().await;
-    assert_eq!(code_of(stripe.decode(3, 0).await), Code::Io);
+    assert_eq!(error_code(stripe.decode(3, 0).await), Code::Io);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failure_refreshes_the_layout() {
     let mut stripe = Stripe::encoded(SMALL).await;
     stripe.namenode.with_state(|leader| leader.stripe = None);
-    assert_eq!(code_of(stripe.decode(3, 0).await), Code::Io);
+    assert_eq!(error_code(stripe.decode(3, 0).await), Code::Io);
     let valid = stripe.layout.clone();
     stripe.layout.data.iter_mut().flat_map(|column| &mut column.blocks).for_each(|block| block.token = None);
     stripe.publish();
-    assert_eq!(code_of(stripe.decode(3, 0).await), Code::Io);
+    assert_eq!(error_code(stripe.decode(3, 0).await), Code::Io);
     stripe.layout = valid;
     stripe.publish();
     assert_eq!(stripe.decode(3, 0).await, Ok(()));
@@ -108,7 +108,7 @@ async fn failure_refreshes_the_layout() {
 async fn decoder_checks_token_generation_and_node() {
     let stripe = Stripe::encoded(SMALL).await;
     let request = stripe.request(3, 0, 0, 10);
-    let refusal = async |request| failed_with(receive(stripe.send(3, request).await).await);
+    let refusal = async |request| refusal_code(receive(stripe.send(3, request).await).await);
     assert_eq!(refusal(Read { token: Token::default(), ..request.clone() }).await, Code::Denied);
     assert_eq!(refusal(Read { token: stripe.request(3, 1, 0, 10).token, ..request.clone() }).await, Code::Denied);
     assert_eq!(refusal(Read { storage: decoder_of(&stripe.nodes[4]), ..request.clone() }).await, Code::Io);
@@ -154,12 +154,12 @@ async fn late_column_is_replaced_before_it_times_out() {
     let mut stripe = Stripe::encoded(SMALL).await;
     let _listener = hang(&mut stripe.layout.data[2].blocks[0]).await;
     stripe.publish();
-    let (mut wire, _) = stripe.send(3, stripe.request(3, 0, 0, 10)).await;
-    assert!(matches!(wire.next().await, Some(Frame::Control(Control::ReadReply(_)))));
+    let (mut connection, _) = stripe.send(3, stripe.request(3, 0, 0, 10)).await;
+    assert!(matches!(connection.next().await, Some(Frame::Control(Control::ReadReply(_)))));
     // The connection times out after 3 s, by which time the decoder would have sent `Alive` twice.
-    let mut frame = wire.next().await;
+    let mut frame = connection.next().await;
     if matches!(frame, Some(Frame::Control(Control::Alive(_)))) {
-        frame = wire.next().await;
+        frame = connection.next().await;
     }
     assert!(matches!(frame, Some(Frame::Piece(_))), "{frame:?}");
 }
@@ -178,14 +178,17 @@ async fn only_hedged_reads_are_refused_at_the_limit() {
     let _blocked = send(0).await;
     let held = listener.accept().await.expect("the decoder connects while it holds the slot");
 
-    assert_eq!(code_of(stripe.decode(2, 1).await), Code::Busy);
+    assert_eq!(error_code(stripe.decode(2, 1).await), Code::Busy);
     let mut queued = [send(2).await, send(3).await];
-    for (wire, reader) in &mut queued {
+    for (connection, reader) in &mut queued {
         while reader.replica_length() == 0 {
-            reader.handle(wire.next().await.expect("a frame")).expect("it is admitted");
+            reader.handle(connection.next().await.expect("a frame")).expect("the read is admitted");
         }
     }
-    assert!(matches!(queued[0].0.next().await, Some(Frame::Control(Control::Alive(_)))), "it waits for the slot");
+    assert!(
+        matches!(queued[0].0.next().await, Some(Frame::Control(Control::Alive(_)))),
+        "the read must wait for a slot"
+    );
     drop((held, listener));
     for (read, member) in queued.into_iter().zip([2, 3]) {
         assert!(receive(read).await.expect("decodes") == stripe.members[member].2);

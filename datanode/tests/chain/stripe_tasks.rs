@@ -27,20 +27,20 @@ async fn written(columns: &[&[usize]]) -> Stripe {
 #[tokio::test(flavor = "multi_thread")]
 async fn parity_blocks_end_with_the_writers_checksums() {
     let stripe = Stripe::encoded(UNEQUAL).await;
-    let mut words = vec![Vec::new(); 3];
+    let mut checksums = vec![Vec::new(); 3];
     for (column, block, content) in &stripe.members {
-        append_words(*block, 0, content, &mut words[*column]);
+        append_words(*block, 0, content, &mut checksums[*column]);
     }
     let length = stripe.layout.column_length as usize;
-    words.iter_mut().for_each(|words| words.resize(length / 1024, 0));
-    let row = |chunk: usize| words.iter().flat_map(move |words| &words[4 * chunk..4 * chunk + 4]);
+    checksums.iter_mut().for_each(|checksums| checksums.resize(length / 1024, 0));
+    let row = |chunk: usize| checksums.iter().flat_map(move |checksums| &checksums[4 * chunk..4 * chunk + 4]);
     let table: Vec<u8> = (0..length / 4096).flat_map(row).copied().collect();
     for (index, home) in stripe.all_targets() {
         let parity = stripe.read_parity(index, home).await.expect("reads");
         assert!(parity[length..] == table);
-        let mut words = Vec::new();
-        append_words(STRIPE.parity_block(index), 0, &parity, &mut words);
-        assert_eq!(crc32fast::hash(&words), stripe.layout.parity_checksums[index]);
+        let mut checksums = Vec::new();
+        append_words(STRIPE.parity_block(index), 0, &parity, &mut checksums);
+        assert_eq!(crc32fast::hash(&checksums), stripe.layout.parity_checksums[index]);
     }
     assert_eq!(outcome(stripe.run_check().await), PASSED);
 }
@@ -161,7 +161,7 @@ async fn invalid_tasks_are_refused() {
     }
     let elsewhere = v1::task::Kind::EncodeStripe(stripe.encode_task(&stripe.all_targets()));
     assert_eq!(outcome(stripe.run(0, elsewhere).await).0, Some(Code::NotFound));
-    assert_eq!(outcome(stripe.run_check().await).0, Some(Code::InvalidArgument), "it has no parity checksums");
+    assert_eq!(outcome(stripe.run_check().await).0, Some(Code::InvalidArgument), "a check requires parity checksums");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,7 +38,7 @@ operations! {
 impl BlockOperation {
     /// Returns the block operation that a message requests, if any. The matches here and in `request` are exhaustive,
     /// so a new message or operation fails the build until it is covered.
-    const fn of(message: &Control) -> Option<Self> {
+    const fn from_message(message: &Control) -> Option<Self> {
         match message {
             Control::Setup(Setup { resume: None, .. }) => Some(Self::Begin),
             Control::Setup(Setup { resume: Some(_), .. }) => Some(Self::Resume),
@@ -99,17 +99,17 @@ impl BlockOperation {
     }
 
     /// Attempts the operation. Returns the error code, or `None` if the datanode accepts it.
-    async fn refused(self, node: &TestDatanode, token: Token) -> Option<Code> {
+    async fn attempt(self, node: &TestDatanode, token: Token) -> Option<Code> {
         let request = self.request(node, token);
-        assert_eq!(Self::of(&request), Some(self));
+        assert_eq!(Self::from_message(&request), Some(self));
         let reply = if self == Self::OpenLocal {
             Some(Frame::Control(local::send_request(node, request).await.0))
         } else {
-            let mut wire = TestConnection::to(&node.hop()).await.expect("connects");
-            wire.send(&Frame::Control(request)).await;
-            wire.next().await
+            let mut connection = TestConnection::connect_to_hop(&node.hop()).await.expect("connects");
+            connection.send(&Frame::Control(request)).await;
+            connection.next().await
         };
-        match reply.expect("an answer") {
+        match reply.expect("a reply") {
             Frame::Control(Control::Failed(failed)) => Some(failed.code),
             _ => None,
         }
@@ -118,11 +118,11 @@ impl BlockOperation {
 
 /// Returns invalid tokens for a datanode, each with a description and the expected error code.
 fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static str, Token, Code)> {
-    let later = NOW.saturating_add(Duration::from_secs(3600));
+    let expires = NOW.saturating_add(Duration::from_secs(3600));
     let right = rights[0];
     let other = NodeId::new(node.get() + 1);
     let sign_for = |id, subject: Subject, right, until| sign(id, &subject, right, until, &[node]);
-    let good = || sign_for(1, subject, right, later);
+    let good = || sign_for(1, subject, right, expires);
     let change = |change: fn(&mut Vec<u8>)| {
         let mut bytes = good().as_bytes().to_vec();
         change(&mut bytes);
@@ -134,22 +134,22 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
     let mut bad = vec![
         ("none", Token::default(), Code::Denied),
         ("malformed", Token::from_bytes(b"rubbish"), Code::Denied),
-        ("another block", sign_for(1, Subject { block: block(2), ..subject }, right, later), Code::Denied),
-        ("another generation", sign_for(1, Subject { generation: next, ..subject }, right, later), Code::Denied),
+        ("another block", sign_for(1, Subject { block: block(2), ..subject }, right, expires), Code::Denied),
+        ("another generation", sign_for(1, Subject { generation: next, ..subject }, right, expires), Code::Denied),
         (
             "another cluster",
-            sign_for(1, Subject { cluster: ClusterId::from_bytes([1; 16]), ..subject }, right, later),
+            sign_for(1, Subject { cluster: ClusterId::from_bytes([1; 16]), ..subject }, right, expires),
             Code::Denied,
         ),
         ("a flipped bit", change(|bytes| bytes[40] ^= 1), Code::Denied),
         ("half of it", change(|bytes| bytes.truncate(30)), Code::Denied),
-        ("made by another datanode", foreign.sign_for(&subject, right, later, [(node, &foreign)]), Code::Denied),
-        ("for another datanode", sign(1, &subject, right, later, &[other]), Code::TokenExpired),
+        ("made by another datanode", foreign.sign_for(&subject, right, expires, [(node, &foreign)]), Code::Denied),
+        ("for another datanode", sign(1, &subject, right, expires, &[other]), Code::TokenExpired),
         ("expired", sign_for(1, subject, right, NOW), Code::TokenExpired),
-        ("an unknown key", sign_for(2, subject, right, later), Code::Busy),
+        ("an unknown key", sign_for(2, subject, right, expires), Code::Busy),
     ];
     let weak = Right::ALL.into_iter().filter(|weak| !rights.contains(weak));
-    bad.extend(weak.map(|weak| ("another right", sign_for(1, subject, weak, later), Code::Denied)));
+    bad.extend(weak.map(|weak| ("another right", sign_for(1, subject, weak, expires), Code::Denied)));
     bad
 }
 
@@ -166,20 +166,20 @@ async fn check_all_operations(namenode: &FakeNamenode) {
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let is_unchanged = async || {
         let writing = std::fs::read_dir(node.directory.path().join("writing")).expect("lists").count();
-        (writing, node.complete().len()) == (0, 1)
+        (writing, node.complete_replicas().len()) == (0, 1)
             && read(&node, block(1), 1, 0, LENGTH).await.expect("reads") == content
     };
-    let later = NOW.saturating_add(Duration::from_secs(3600));
+    let expires = NOW.saturating_add(Duration::from_secs(3600));
     for operation in BlockOperation::ALL {
         let subject = operation.subject();
         let rights = operation.rights();
         let mut bad = bad_tokens(id, subject, rights);
-        let shared_token = shared_token(1, &subject, rights[0], later);
+        let shared_token = shared_token(1, &subject, rights[0], expires);
         if has_own_keys {
             bad.push(("for datanodes without keys", shared_token.clone(), Code::TokenExpired));
         }
         for (flaw, token, code) in bad {
-            assert_eq!(operation.refused(&node, token).await, Some(code), "{operation:?}: {flaw}");
+            assert_eq!(operation.attempt(&node, token).await, Some(code), "{operation:?}: {flaw}");
             assert!(is_unchanged().await, "{operation:?}: {flaw}");
         }
     }
@@ -188,7 +188,11 @@ async fn check_all_operations(namenode: &FakeNamenode) {
         let subject = operation.subject();
         let rights = operation.rights();
         for right in rights {
-            assert_eq!(operation.refused(&node, sign(1, &subject, *right, later, &[id])).await, None, "{operation:?}");
+            assert_eq!(
+                operation.attempt(&node, sign(1, &subject, *right, expires, &[id])).await,
+                None,
+                "{operation:?}"
+            );
         }
     }
 }
@@ -215,9 +219,9 @@ async fn copy_with_invalid_token_fails_without_blaming_source() {
         if let Some(v1::task::Kind::Copy(copy)) = &mut task.kind {
             copy.token = Some((&token).into());
         }
-        let result = result_of(&namenode, &target, task).await;
+        let result = run_task(&namenode, &target, task).await;
         assert_eq!(result.error.map(|error| error.typed_code()), Some(code), "{flaw}");
-        assert_eq!((result.bad_sources.len(), target.complete().len()), (0, 0), "{flaw}");
+        assert_eq!((result.bad_sources.len(), target.complete_replicas().len()), (0, 0), "{flaw}");
         namenode.with_state(|leader| leader.results.clear());
     }
 }
@@ -231,8 +235,8 @@ async fn node_is_busy_until_it_receives_keys() {
     node.stop().await;
     namenode.with_state(|leader| leader.keys.clear());
     node.launch().await;
-    assert_eq!(failed_with(read(&node, block(1), 1, 0, 1).await), Code::Busy);
-    assert_eq!(BlockOperation::Resume.refused(&node, resume_token()).await, Some(Code::Busy));
+    assert_eq!(refusal_code(read(&node, block(1), 1, 0, 1).await), Code::Busy);
+    assert_eq!(BlockOperation::Resume.attempt(&node, resume_token()).await, Some(Code::Busy));
     namenode.with_state(|leader| leader.keys = vec![key(1)]);
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while read(&node, block(1), 1, 0, 1).await.is_err() {
@@ -260,8 +264,8 @@ async fn heartbeats_add_and_remove_keys() {
         let deadline = std::time::Instant::now() + Duration::from_secs(20);
         loop {
             let found = (
-                BlockOperation::Read.refused(&node, old.clone()).await,
-                BlockOperation::Read.refused(&node, new.clone()).await,
+                BlockOperation::Read.attempt(&node, old.clone()).await,
+                BlockOperation::Read.attempt(&node, new.clone()).await,
             );
             if found == expected {
                 break;
@@ -277,9 +281,9 @@ async fn parity_token_permits_only_the_write_of_its_block() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     let signer = proto::token_key(&key(1)).expect("a key");
-    let later = NOW.saturating_add(Duration::from_secs(3600));
-    let token = |operation: BlockOperation| signer.sign(&ParitySubject(operation.subject()), Right::Write, later);
-    assert_eq!(BlockOperation::Read.refused(&node, token(BlockOperation::Read)).await, Some(Code::Denied));
-    assert_eq!(BlockOperation::Begin.refused(&node, token(BlockOperation::Read)).await, Some(Code::Denied));
-    assert_eq!(BlockOperation::Begin.refused(&node, token(BlockOperation::Begin)).await, None);
+    let expires = NOW.saturating_add(Duration::from_secs(3600));
+    let token = |operation: BlockOperation| signer.sign(&ParitySubject(operation.subject()), Right::Write, expires);
+    assert_eq!(BlockOperation::Read.attempt(&node, token(BlockOperation::Read)).await, Some(Code::Denied));
+    assert_eq!(BlockOperation::Begin.attempt(&node, token(BlockOperation::Read)).await, Some(Code::Denied));
+    assert_eq!(BlockOperation::Begin.attempt(&node, token(BlockOperation::Begin)).await, None);
 }

@@ -31,7 +31,7 @@ async fn members_and_column_are_padded_with_zeros() {
     expected.extend(TINY.content());
     expected.resize(4 * CHUNK, 0);
     assert!(slice.data == expected);
-    assert_eq!(slice.words[12..], [0; 4], "a chunk of padding has the checksum 0");
+    assert_eq!(slice.checksums[12..], [0; 4], "a chunk of padding has the checksum 0");
 }
 
 #[tokio::test]
@@ -44,7 +44,7 @@ async fn sources_rank_live_before_silent_before_failed() {
     let order = || reader.sources(block).iter().map(|source| source.storage).collect::<Vec<_>>();
     let [silent, live] = [0, 1].map(|volume| stripe.volume(volume).storage);
     assert_eq!(order(), [live, silent]);
-    reader.note_failure(block, &block.sources[1], &ConnectionError::Closed.into());
+    reader.record_failure(block, &block.sources[1], &ConnectionError::Closed.into());
     assert_eq!(order(), [silent, live]);
 }
 
@@ -86,12 +86,12 @@ async fn only_missing_or_damaged_replicas_are_suspects() {
     let replica = block.sources[0];
     let decoder = ReplicaSource { storage: StorageId::decoder(NODE), ..replica };
     let refusal = |code| SourceError::Read(ReadError::Failed(Failed::new(replica.storage, code, "refused")));
-    reader.note_failure(block, &replica, &ConnectionError::Closed.into());
+    reader.record_failure(block, &replica, &ConnectionError::Closed.into());
     for code in [Code::Busy, Code::TokenExpired, Code::StaleGeneration] {
-        reader.note_failure(block, &replica, &refusal(code));
+        reader.record_failure(block, &replica, &refusal(code));
     }
-    reader.note_failure(block, &decoder, &refusal(Code::Corrupt));
+    reader.record_failure(block, &decoder, &refusal(Code::Corrupt));
     assert_eq!(stripe.node.suspects.list(), []);
-    reader.note_failure(block, &replica, &refusal(Code::NoSuchBlock));
+    reader.record_failure(block, &replica, &refusal(Code::NoSuchBlock));
     assert_eq!(stripe.node.suspects.list().len(), 1);
 }

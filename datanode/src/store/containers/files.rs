@@ -9,7 +9,7 @@ use rustix::fs::{FallocateFlags, SeekFrom, fallocate, seek};
 use rustix::io::Errno;
 use tracing::warn;
 
-use crate::replica::container::{self, IndexEntry, MAX_CONTAINER, PAGE, RecordPlace};
+use crate::replica::container::{self, IndexEntry, MAX_CONTAINER, PAGE, RecordLocation};
 
 #[derive(Debug)]
 pub(super) struct ContainerFiles {
@@ -65,10 +65,10 @@ impl ContainerFiles {
         File::open(self.path(id))
     }
 
-    pub(super) fn erase(&self, place: RecordPlace) -> io::Result<()> {
-        match self.open_to_write(place.container) {
+    pub(super) fn erase(&self, location: RecordLocation) -> io::Result<()> {
+        match self.open_to_write(location.container) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            file => punch(&file?, place.offset.into(), place.size()),
+            file => punch(&file?, location.offset.into(), location.size()),
         }
     }
 
@@ -113,11 +113,11 @@ fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
 
 /// Returns the entries whose record does not start in a hole. Reads no data.
 fn without_holes(file: &File, mut entries: Vec<IndexEntry>) -> io::Result<Vec<IndexEntry>> {
-    entries.sort_unstable_by_key(|entry| entry.place.offset);
+    entries.sort_unstable_by_key(|entry| entry.location.offset);
     let mut live = Vec::new();
     let mut data = 0..0;
     for entry in entries {
-        let offset = entry.place.offset.into();
+        let offset = entry.location.offset.into();
         if offset >= data.end {
             data = match seek(file, SeekFrom::Data(offset)) {
                 Ok(start) => start..seek(file, SeekFrom::Hole(start))?,

@@ -5,11 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use types::inventory::Bucket;
 use types::{BlockId, GenStamp, InodeId};
 
-use crate::replica::container::{IndexEntry, MAX_CONTAINER, RecordPlace};
+use crate::replica::container::{IndexEntry, MAX_CONTAINER, RecordLocation};
 
 #[derive(Debug, Default)]
 pub(super) struct RecordTable {
-    records: BTreeMap<(Bucket, BlockId, GenStamp), RecordPlace>,
+    records: BTreeMap<(Bucket, BlockId, GenStamp), RecordLocation>,
     containers: HashMap<u64, ContainerState>,
     /// The container that is being filled, and the offset of its next record.
     active: Option<(u64, u32)>,
@@ -33,8 +33,8 @@ pub(super) enum Cleanup {
 
 impl RecordTable {
     pub(super) fn get(&self, block: BlockId, generation: GenStamp) -> Option<IndexEntry> {
-        let place = *self.records.get(&(Bucket::of(block), block, generation))?;
-        Some(IndexEntry { block, generation, place })
+        let location = *self.records.get(&(Bucket::of(block), block, generation))?;
+        Some(IndexEntry { block, generation, location })
     }
 
     /// Lists the replicas of a bucket in order, starting at the block `from`.
@@ -45,38 +45,39 @@ impl RecordTable {
         })
     }
 
-    pub(super) fn insert(&mut self, IndexEntry { block, generation, place }: IndexEntry) {
-        let before = self.records.insert((Bucket::of(block), block, generation), place);
+    pub(super) fn insert(&mut self, IndexEntry { block, generation, location }: IndexEntry) {
+        let before = self.records.insert((Bucket::of(block), block, generation), location);
         assert!(before.is_none(), "a replica has one record");
-        self.containers.entry(place.container).or_default().records += 1;
+        self.containers.entry(location.container).or_default().records += 1;
     }
 
     /// Removes an entry, unless it has been removed or replaced already.
     pub(super) fn remove(&mut self, entry: IndexEntry) {
         if self.get(entry.block, entry.generation) == Some(entry) {
             self.records.remove(&(Bucket::of(entry.block), entry.block, entry.generation));
-            self.containers.entry(entry.place.container).or_default().records -= 1;
+            self.containers.entry(entry.location.container).or_default().records -= 1;
         }
     }
 
     /// Reserves space in the active container. Returns `None` if there is none or the record does not fit.
-    pub(super) fn reserve(&mut self, length: u32) -> Option<RecordPlace> {
+    pub(super) fn reserve(&mut self, length: u32) -> Option<RecordLocation> {
         let (container, offset) = self.active?;
-        let place = Some(RecordPlace { container, offset, length }).filter(|place| place.end() <= MAX_CONTAINER)?;
-        self.active = Some((container, place.end() as u32));
+        let location =
+            Some(RecordLocation { container, offset, length }).filter(|location| location.end() <= MAX_CONTAINER)?;
+        self.active = Some((container, location.end() as u32));
         self.containers.entry(container).or_default().writers += 1;
-        Some(place)
+        Some(location)
     }
 
     /// Ends a reservation. After a failure the container gets no more records: its file may be gone.
     pub(super) fn release(&mut self, entry: IndexEntry, is_durable: bool) {
-        let container = self.containers.entry(entry.place.container).or_default();
+        let container = self.containers.entry(entry.location.container).or_default();
         container.writers -= 1;
         if is_durable {
             container.unindexed.push(entry);
             self.insert(entry);
         } else {
-            self.active.take_if(|(active, _)| *active == entry.place.container);
+            self.active.take_if(|(active, _)| *active == entry.location.container);
         }
     }
 

@@ -11,7 +11,7 @@ use types::{BlockId, GenStamp};
 use crate::identity::VolumeUsage;
 use crate::replica::{FINAL, ReplicaFileState, ReplicaLayout, directory_path, final_path, parse_name};
 use crate::store::StoreError;
-use crate::store::error::during;
+use crate::store::error::io_context;
 use crate::store::inventory::{ATTEMPTS, BucketCount, BucketState, InventoryBucket};
 use crate::store::volume::Volume;
 
@@ -19,56 +19,56 @@ impl Volume {
     /// Returns the number and size of the complete replicas. Until all buckets are counted, this is the saved usage
     /// plus the changes since startup.
     pub(crate) fn usage(&self) -> VolumeUsage {
-        self.inventory.sums().usage()
+        self.inventory.inventory_state().usage()
     }
 
     /// Returns the usage of each bucket, with `None` for those that have not been counted yet.
     pub(crate) fn bucket_usages(&self) -> Vec<Option<VolumeUsage>> {
-        let sums = self.inventory.sums();
+        let inventory_state = self.inventory.inventory_state();
         let usage_of = |state: &BucketState| {
             let InventoryBucket { replicas, bytes, .. } = state.sum;
             state.counted.then_some(VolumeUsage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 })
         };
-        sums.buckets.iter().map(usage_of).collect()
+        inventory_state.buckets.iter().map(usage_of).collect()
     }
 
     /// Returns whether a bucket has been counted since the volume was opened.
     pub(crate) fn is_counted(&self, bucket: Bucket) -> bool {
-        self.inventory.sums().buckets[bucket.index()].counted
+        self.inventory.inventory_state().buckets[bucket.index()].counted
     }
 
     /// Returns the digests of all buckets, or `None` until every bucket has been counted.
     pub(crate) fn digests(&self) -> Option<Vec<Digest>> {
-        let sums = self.inventory.sums();
-        (sums.uncounted == 0).then(|| sums.buckets.iter().map(|state| state.sum.digest).collect())
+        let inventory_state = self.inventory.inventory_state();
+        (inventory_state.uncounted == 0).then(|| inventory_state.buckets.iter().map(|state| state.sum.digest).collect())
     }
 
     /// Returns the number of the first unacknowledged change, and up to `limit` changes starting with it.
     pub(crate) fn deltas(&self, limit: usize) -> (u64, Vec<ReplicaChange>) {
-        let sums = self.inventory.sums();
-        (sums.first, sums.log.iter().take(limit).copied().collect())
+        let inventory_state = self.inventory.inventory_state();
+        (inventory_state.first, inventory_state.log.iter().take(limit).copied().collect())
     }
 
     /// Drops the changes with numbers below `next`, which a leader has acknowledged.
     pub(crate) fn acknowledge_deltas(&self, next: u64) {
-        let mut sums = self.inventory.sums();
-        while sums.first < next && sums.log.pop_front().is_some() {
-            sums.first += 1;
+        let mut inventory_state = self.inventory.inventory_state();
+        while inventory_state.first < next && inventory_state.log.pop_front().is_some() {
+            inventory_state.first += 1;
         }
     }
 
     /// Queues a damaged replica for the next heartbeat.
     pub(crate) fn report_bad(&self, block: BlockId, generation: GenStamp) {
-        self.inventory.sums().push_unique(ReplicaChange::Bad { block, generation });
+        self.inventory.inventory_state().push_unique(ReplicaChange::Bad { block, generation });
     }
 
     /// Queues the incomplete replicas of a bucket that have no writer, and returns whether there are any. Only the
     /// leader knows whether the writer will return or a deletion is pending.
     pub(crate) fn report_abandoned(&self, bucket: Bucket) -> bool {
         let abandoned = self.abandoned_replicas(bucket);
-        let mut sums = self.inventory.sums();
+        let mut inventory_state = self.inventory.inventory_state();
         abandoned.iter().for_each(|(block, generation)| {
-            sums.push_unique(ReplicaChange::Left { block: *block, generation: *generation })
+            inventory_state.push_unique(ReplicaChange::Left { block: *block, generation: *generation })
         });
         !abandoned.is_empty()
     }
@@ -121,9 +121,9 @@ impl Volume {
                 return Ok(self
                     .containers
                     .inspect(block, generation)?
-                    .map(|entry| (entry.stored(), entry.place.size())));
+                    .map(|entry| (entry.stored(), entry.location.size())));
             }
-            Err(error) => return Err(during("opening a replica")(error)),
+            Err(error) => return Err(io_context("opening a replica")(error)),
         };
         let header = self.read_header(&file, block)?;
         let damaged = |reason: String| StoreError::Damaged { reason };
@@ -133,7 +133,7 @@ impl Volume {
         if header.generation != generation {
             return Err(damaged(format!("the header belongs to {}", header.generation)));
         }
-        let metadata = file.metadata().map_err(during("reading the file size"))?;
+        let metadata = file.metadata().map_err(io_context("reading the file size"))?;
         let available = ReplicaLayout::new(header.max_length).length(metadata.len());
         if available < length.get() {
             return Err(damaged(format!("the file ends after {available} of {length} bytes")));
@@ -148,7 +148,7 @@ impl Volume {
                 std::thread::yield_now();
                 continue;
             };
-            let (sum, bad, outdated) = self.sum_up(bucket)?;
+            let (sum, bad, outdated) = self.summarize_bucket(bucket)?;
             if !outdated.is_empty() {
                 for (block, newest) in outdated {
                     self.with_block(block, |_| self.remove_finals(block, |found| found < newest))?;
@@ -169,7 +169,7 @@ impl Volume {
 
     /// Returns the summary of a bucket, its damaged replicas, and the replicas that supersede an older generation.
     #[allow(clippy::type_complexity)]
-    fn sum_up(
+    fn summarize_bucket(
         &self,
         bucket: Bucket,
     ) -> Result<(InventoryBucket, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
@@ -202,7 +202,7 @@ impl Volume {
 
     /// Returns the bytes that a complete replica occupies on disk, even if it is damaged, or 0 if it is missing.
     pub(in crate::store) fn size_of(&self, block: BlockId, generation: GenStamp) -> u64 {
-        let record_size = |_| self.containers.entry(block, generation).map_or(0, |entry| entry.place.size());
+        let record_size = |_| self.containers.entry(block, generation).map_or(0, |entry| entry.location.size());
         fs::metadata(final_path(&self.root, block, generation))
             .map_or_else(record_size, |metadata| metadata.blocks() * 512)
     }

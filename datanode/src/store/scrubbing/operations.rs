@@ -45,26 +45,26 @@ impl Volume {
         self.scrubbing.wakeup.notified().await;
     }
 
-    pub(crate) fn scrub_next(&self) -> ScrubCursor {
+    pub(crate) fn scrub_cursor(&self) -> ScrubCursor {
         self.scrubbing.record().next(timestamp(SystemTime::now()))
     }
 
-    pub(crate) fn scrub_passed(&self, bucket: Bucket, block: BlockId) {
+    pub(crate) fn advance_scrub(&self, bucket: Bucket, block: BlockId) {
         self.scrubbing.record().advance(bucket, block);
     }
 
-    pub(crate) fn scrub_ended(&self, bucket: Bucket) {
+    pub(crate) fn finish_scrub_bucket(&self, bucket: Bucket) {
         self.scrubbing.record().finish_bucket(bucket);
     }
 
-    pub(crate) fn scrub_found_bad(&self) {
-        self.scrubbing.record().found_bad();
+    pub(crate) fn record_scrub_damage(&self) {
+        self.scrubbing.record().record_damage();
     }
 
     /// Returns whether a requested pass is in progress.
     pub(crate) fn has_requested_pass(&self) -> bool {
         let record = self.scrubbing.record();
-        !Bucket::all().all(|bucket| record.has_passed(bucket))
+        !Bucket::all().all(|bucket| record.is_verified_in_pass(bucket))
     }
 
     pub(crate) fn scrub_progress(&self) -> VolumeScrubProgress {
@@ -73,7 +73,7 @@ impl Volume {
         let oldest = record.oldest(|bucket| usages[bucket.index()].is_none_or(|usage| usage.replicas > 0));
         let requested = record.requested().map(|requested| {
             let bytes_of = |bucket: Bucket| usages[bucket.index()].map_or(0, |usage| usage.bytes);
-            let passed = || Bucket::all().filter(|bucket| record.has_passed(*bucket));
+            let passed = || Bucket::all().filter(|bucket| record.is_verified_in_pass(*bucket));
             ScrubPassProgress {
                 pass: requested.pass,
                 checked: passed().map(bytes_of).sum(),

@@ -13,7 +13,7 @@ const RECORD: usize = 3 * CHUNK;
 const FIRST: GenStamp = GenStamp::FIRST;
 
 /// Returns a test block. Number 0 equals `block()`.
-fn numbered(number: u32) -> BlockId {
+fn test_block(number: u32) -> BlockId {
     BlockId::new(block().inode(), block().number() + number)
 }
 
@@ -26,11 +26,11 @@ impl VolumeFixture {
     }
 
     fn store(&self, number: u32, length: usize) {
-        let block = numbered(number);
+        let block = test_block(number);
         let data = vec![7; length];
-        let mut words = Vec::new();
-        append_words(block, 0, &data, &mut words);
-        let whole = Packet { words: words.into(), ..packet(0, &data, Flags::FINISH) };
+        let mut checksums = Vec::new();
+        append_words(block, 0, &data, &mut checksums);
+        let whole = Packet { words: checksums.into(), ..packet(0, &data, Flags::FINISH) };
         self.volume
             .begin(&BeginWrite {
                 block,
@@ -57,9 +57,12 @@ impl VolumeFixture {
     }
 
     /// Returns the numbers of the existing replicas. Panics if one does not verify.
-    fn present(&self) -> Vec<u32> {
-        let exists = |number: &u32| match self.volume.inspect(numbered(*number), FIRST).expect("its header is good") {
-            Some((stored, _)) => self.volume.verify(stored.block, FIRST, stored.length).map(|()| true).expect("whole"),
+    fn existing_replicas(&self) -> Vec<u32> {
+        let exists = |number: &u32| match self.volume.inspect(test_block(*number), FIRST).expect("the header is valid")
+        {
+            Some((stored, _)) => {
+                self.volume.verify(stored.block, FIRST, stored.length).map(|()| true).expect("verifies")
+            }
             None => false,
         };
         (0..300).filter(exists).collect()
@@ -76,7 +79,7 @@ fn first_container_raises_volume_format() {
     assert!(format().contains("format = 1") && fixture.shared_files().is_empty());
     fixture.store(2, MAX_REPLICA as usize);
     assert!(format().contains("format = 2") && fixture.shared_files().len() == 1);
-    assert_eq!(fixture.restart().present(), [0, 1, 2]);
+    assert_eq!(fixture.restart().existing_replicas(), [0, 1, 2]);
 }
 
 #[test]
@@ -88,36 +91,39 @@ fn torn_record_does_not_affect_others() {
         }
         let fixture = fixture.restart();
         if lost_pages & 1 == 0 {
-            let offered = fixture.volume.offer(numbered(1), GenStamp::new(2)).expect("its header is there");
-            assert!(!offered.intact && offered.length.get() < LENGTH as u64, "a recovery does not rely on it");
-            fixture.volume.delete(numbered(1), FIRST).expect("deleted");
+            let offered = fixture.volume.offer(test_block(1), GenStamp::new(2)).expect("the header is intact");
+            assert!(
+                !offered.intact && offered.length.get() < LENGTH as u64,
+                "a torn record must not be offered in full"
+            );
+            fixture.volume.delete(test_block(1), FIRST).expect("deleted");
         }
-        assert_eq!(fixture.present(), [0, 2], "pages {lost_pages:03b}");
+        assert_eq!(fixture.existing_replicas(), [0, 2], "pages {lost_pages:03b}");
     }
     let fixture = VolumeFixture::with_records(3);
     File::options()
         .write(true)
         .open(&fixture.shared_files()[0])
         .and_then(|file| file.set_len(2 * RECORD as u64 + 600))
-        .expect("cut");
-    assert_eq!(fixture.restart().present(), [0, 1]);
+        .expect("truncates");
+    assert_eq!(fixture.restart().existing_replicas(), [0, 1]);
 }
 
 #[test]
 fn deletion_frees_space_and_survives_damaged_index() {
     let mut fixture = VolumeFixture::with_records(3).restart();
-    fixture.volume.delete(numbered(1), FIRST).expect("deleted");
-    assert_eq!(fixture.shared_files()[0].metadata().expect("there").blocks() * 512, 2 * RECORD as u64);
+    fixture.volume.delete(test_block(1), FIRST).expect("deleted");
+    assert_eq!(fixture.shared_files()[0].metadata().expect("the container exists").blocks() * 512, 2 * RECORD as u64);
     fixture = fixture.restart();
-    assert_eq!(fixture.volume.containers.entry(numbered(1), FIRST), None);
+    assert_eq!(fixture.volume.containers.entry(test_block(1), FIRST), None);
     // Simulate a copy of the volume that has replaced holes with zeros.
     fixture.overwrite(0, RECORD, &[0; RECORD]);
     fixture = fixture.restart();
-    assert_eq!(fixture.present(), [0, 2]);
+    assert_eq!(fixture.existing_replicas(), [0, 2]);
     fixture.overwrite(1, 30, b"rubbish");
     fixture = fixture.restart();
-    assert_eq!(fixture.present(), [0, 2]);
-    [0, 2].into_iter().for_each(|number| fixture.volume.delete(numbered(number), FIRST).expect("deleted"));
+    assert_eq!(fixture.existing_replicas(), [0, 2]);
+    [0, 2].into_iter().for_each(|number| fixture.volume.delete(test_block(number), FIRST).expect("deleted"));
     assert!(fixture.shared_files().is_empty());
 }
 
@@ -134,7 +140,7 @@ fn full_container_indexes_records_of_all_writers() {
         }
     });
     assert_eq!((fixture.shared_files().len(), fixture.volume.usage().replicas), (3, count.into()));
-    assert_eq!(fixture.restart().present(), Vec::from_iter(0..count));
+    assert_eq!(fixture.restart().existing_replicas(), Vec::from_iter(0..count));
 }
 
 #[test]
@@ -155,7 +161,7 @@ fn damaged_and_missing_records_are_detected() {
         let fixture = fixture.restart();
         assert!(fixture.volume.is_damaged(block(), FIRST, 0).expect("read"), "at {offset}");
         fixture.volume.delete(block(), FIRST).expect("deleted");
-        assert_eq!(fixture.present(), [1]);
+        assert_eq!(fixture.existing_replicas(), [1]);
     }
     let fixture = VolumeFixture::with_records(1);
     assert!(!fixture.volume.count(Bucket::of(block())).expect("counted").mismatched);
@@ -172,19 +178,19 @@ fn record_survives_crash_at_each_step_of_reopening() {
         if steps > 0 {
             fixture
                 .volume
-                .unpack_record(fixture.volume.containers.entry(block(), FIRST).expect("there"))
+                .unpack_record(fixture.volume.containers.entry(block(), FIRST).expect("the record exists"))
                 .expect("written");
         }
         match steps {
-            1 => fs::write(fixture.writing(1), [0; 2 * CHUNK]).expect("it has no header yet"),
+            1 => fs::write(fixture.writing(1), [0; 2 * CHUNK]).expect("writes a file without a header"),
             3 => fixture.volume.containers.remove(block(), FIRST).expect("erased"),
             _ => {}
         }
         let fixture = fixture.restart();
         assert_eq!(fixture.volume.offer(block(), recovery).expect("offered").length.get(), LENGTH as u64);
         fixture.volume.end(block(), recovery, length).expect("ended");
-        fixture.volume.verify(block(), recovery, length).expect("whole");
-        assert_eq!(fixture.present(), [1], "after {steps} steps");
+        fixture.volume.verify(block(), recovery, length).expect("verifies");
+        assert_eq!(fixture.existing_replicas(), [1], "after {steps} steps");
     }
 }
 
@@ -205,7 +211,7 @@ fn resurrected_duplicate_record_counts_once() {
     fixture.store(0, LENGTH);
     fixture.overwrite(0, 0, &old);
     let fixture = fixture.restart();
-    assert_eq!(fixture.present(), [0]);
+    assert_eq!(fixture.existing_replicas(), [0]);
     fixture.volume.delete(block(), FIRST).expect("deleted");
-    assert!(fixture.restart().present().is_empty());
+    assert!(fixture.restart().existing_replicas().is_empty());
 }

@@ -60,9 +60,9 @@ fn full_disk_fails_a_direct_write_and_keeps_earlier_ones() {
     crate::format(disk.0.path(), CLUSTER).expect("formats");
     let volume = open(disk.0.path(), ByteSize::ZERO);
     begin(&volume);
-    let packets = [0, 1, 2].map(|at| aligned(at * MIN_LENGTH, (at + 1) * MIN_LENGTH, Flags::NONE));
+    let packets = [0, 1, 2].map(|index| aligned(index * MIN_LENGTH, (index + 1) * MIN_LENGTH, Flags::NONE));
     volume.append(block(), GenStamp::FIRST, &packets[..1]).expect("stores");
-    let error = volume.append(block(), GenStamp::FIRST, &packets[1..]).expect_err("it does not fit");
+    let error = volume.append(block(), GenStamp::FIRST, &packets[1..]).expect_err("the disk is full");
     assert_eq!(error.code(), types::Code::NoSpace);
     let offered = volume.offer(block(), GenStamp::new(2)).expect("offers");
     let length = ByteSize::new(MIN_LENGTH as u64);

@@ -48,7 +48,7 @@ impl RecordedVolume {
 
     /// Writes a replica at `level`, and returns the directories that were synced, relative to the volume.
     fn finish(&self, number: u32, level: DurabilityLevel) -> Vec<String> {
-        let block = numbered(number);
+        let block = test_block(number);
         let begin = BeginWrite { block, generation: GenStamp::FIRST, level, max_length: MAX, resume: None };
         self.volume.begin(&begin).expect("begins");
         let end = Packet { flags: Flags::FINISH, ..packet(0, b"", Flags::NONE) };
@@ -58,13 +58,15 @@ impl RecordedVolume {
 
     fn take_synced(&self) -> Vec<String> {
         let synced = std::mem::take(&mut *self.synced.0.lock());
-        let relative = |path: &PathBuf| path.strip_prefix(self.directory.path()).expect("of the volume").to_owned();
+        let relative = |path: &PathBuf| {
+            path.strip_prefix(self.directory.path()).expect("the path is inside the volume").to_owned()
+        };
         synced.iter().map(|path| relative(path).display().to_string()).collect()
     }
 }
 
 /// Returns a test block. All of them share one directory.
-fn numbered(number: u32) -> BlockId {
+fn test_block(number: u32) -> BlockId {
     BlockId::new(InodeId::new(0x12_3400), number)
 }
 
@@ -74,14 +76,14 @@ const ALL: [&str; 3] = ["final", "final/12", "final/12/34"];
 fn ancestor_directories_are_synced_once() {
     let fixture = RecordedVolume::new();
     assert_eq!(fixture.finish(1, DurabilityLevel::Close), ALL);
-    assert_eq!(fixture.finish(2, DurabilityLevel::Close), ["final/12/34"], "the names above are on disk");
+    assert_eq!(fixture.finish(2, DurabilityLevel::Close), ["final/12/34"], "the ancestors are already durable");
 }
 
 /// Another thread may have created the directories without syncing them yet. A crash must not lose them.
 #[test]
 fn existing_directory_is_not_assumed_durable() {
     let fixture = RecordedVolume::new();
-    fs::create_dir_all(final_directory(fixture.directory.path(), numbered(0))).expect("makes");
+    fs::create_dir_all(final_directory(fixture.directory.path(), test_block(0))).expect("creates the directories");
     assert_eq!(fixture.finish(1, DurabilityLevel::Close), ALL);
 }
 
@@ -97,8 +99,8 @@ fn directories_are_synced_again_after_restart() {
     let fixture = RecordedVolume::new();
     fixture.finish(1, DurabilityLevel::Memory);
     let fixture = fixture.restart();
-    fixture.volume.sync_final(numbered(1), GenStamp::FIRST).expect("syncs");
-    assert_eq!(fixture.take_synced(), ALL, "a replica that an earlier process may have left in memory");
+    fixture.volume.sync_final(test_block(1), GenStamp::FIRST).expect("syncs");
+    assert_eq!(fixture.take_synced(), ALL, "all directories must be synced after a restart");
 }
 
 #[test]

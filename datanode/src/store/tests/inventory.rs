@@ -22,11 +22,11 @@ fn store_whole(volume: &Volume, inode: u64, bytes: &[u8]) {
     let begin =
         BeginWrite { block, generation: GenStamp::FIRST, level: DurabilityLevel::Close, max_length: MAX, resume: None };
     volume.begin(&begin).expect("begins");
-    let mut words = Vec::new();
-    append_words(block, 0, bytes, &mut words);
+    let mut checksums = Vec::new();
+    append_words(block, 0, bytes, &mut checksums);
     let data = Bytes::copy_from_slice(bytes);
     let flags = Flags::FINISH;
-    let packet = Packet { sequence: 0, offset: BlockOffset::new(0), flags, words: words.into(), data };
+    let packet = Packet { sequence: 0, offset: BlockOffset::new(0), flags, words: checksums.into(), data };
     volume.append(block, GenStamp::FIRST, &[packet]).expect("finishes");
 }
 
@@ -49,7 +49,7 @@ fn digests_of(inodes: &[u64]) -> Vec<Digest> {
 #[test]
 fn digests_cover_exactly_the_complete_replicas() {
     let fixture = with_replicas(&[1, 300, 70_000]);
-    assert_eq!(fixture.volume.digests(), None, "nothing is known before all was counted");
+    assert_eq!(fixture.volume.digests(), None, "digests require a complete count");
     assert_eq!(count_all(&fixture.volume), []);
     assert_eq!(fixture.volume.digests(), Some(digests_of(&[1, 300, 70_000])));
     store_whole(&fixture.volume, 301, &content(100));
@@ -57,12 +57,16 @@ fn digests_cover_exactly_the_complete_replicas() {
     fixture.begin(1, None).expect("a replica that is being written does not count");
     let expected = Some(digests_of(&[300, 301, 70_000]));
     assert_eq!(fixture.volume.digests(), expected);
-    assert_eq!(count_all(&fixture.volume), [], "a walk finds nothing new");
+    assert_eq!(count_all(&fixture.volume), [], "a recount must find no differences");
     let usage = fixture.volume.usage();
     assert_eq!(usage.replicas, 3);
     fixture.volume.save_usage().expect("saves");
     let fixture = fixture.restart();
-    assert_eq!((fixture.volume.usage(), fixture.volume.digests()), (usage, None), "the size is known at once");
+    assert_eq!(
+        (fixture.volume.usage(), fixture.volume.digests()),
+        (usage, None),
+        "the saved usage is available before a recount"
+    );
     fixture.volume.delete(block_of(300), GenStamp::FIRST).expect("deletes");
     assert_eq!(fixture.volume.usage().replicas, 2);
     assert_eq!(count_all(&fixture.volume), []);
@@ -84,7 +88,7 @@ fn changes_are_reported_until_acknowledged() {
     assert_eq!(fixture.volume.deltas(9), (1, vec![changes[1], ReplicaChange::Deleted { block, generation }, bad]));
     assert_eq!(fixture.volume.deltas(1), (1, vec![changes[1]]));
     fixture.volume.acknowledge_deltas(99);
-    assert_eq!(fixture.volume.deltas(9), (4, vec![]), "numbers go on");
+    assert_eq!(fixture.volume.deltas(9), (4, vec![]), "sequence numbers must not be reset");
 }
 
 #[test]
@@ -94,7 +98,7 @@ fn recount_detects_missing_and_mismatched_files() {
     let path = |inode| final_path(fixture.directory.path(), block_of(inode), GenStamp::FIRST);
     fixture.volume.acknowledge_deltas(4);
     fs::remove_file(path(1)).expect("removes");
-    File::options().write(true).open(path(300)).expect("opens").set_len(8200).expect("cuts");
+    File::options().write(true).open(path(300)).expect("opens").set_len(8200).expect("truncates");
     fs::copy(path(900), path(600)).expect("copies");
     // A foreign file and a replica in the wrong directory are both ignored.
     fs::write(path(900).with_file_name("lost+found"), b"").expect("writes");
@@ -106,7 +110,10 @@ fn recount_detects_missing_and_mismatched_files() {
     assert_eq!(fixture.volume.digests(), Some(digests_of(&[900])));
     let mismatched = [1, 300, 600].map(|inode| ReplicaChange::BucketMismatch(Bucket::of(block_of(inode))));
     assert_eq!(fixture.volume.deltas(9), (4, mismatched.to_vec()));
-    assert!(count_all(&fixture.volume).iter().all(|counted| !counted.mismatched), "reported once");
+    assert!(
+        count_all(&fixture.volume).iter().all(|counted| !counted.mismatched),
+        "a mismatch must be reported only once"
+    );
 }
 
 /// An interrupted finalization can leave both generations.
@@ -137,16 +144,16 @@ fn volume_opens_with_unreadable_usage_file() {
 fn abandoned_replica_is_reported_until_deleted() {
     let fixture = VolumeFixture::written(&content(10));
     let bucket = Bucket::of(block());
-    assert!(!fixture.volume.report_abandoned(bucket), "it has a writer");
+    assert!(!fixture.volume.report_abandoned(bucket), "a replica with a writer is not abandoned");
     fixture.volume.detach_writer(block(), GenStamp::FIRST);
-    let left = ReplicaChange::Left { block: block(), generation: GenStamp::FIRST };
+    let abandoned = ReplicaChange::Left { block: block(), generation: GenStamp::FIRST };
     assert!(fixture.volume.report_abandoned(bucket) && fixture.volume.report_abandoned(bucket));
-    assert_eq!(fixture.volume.deltas(9), (0, vec![left]), "queued once until acknowledged");
+    assert_eq!(fixture.volume.deltas(9), (0, vec![abandoned]), "queued once until acknowledged");
     fixture.volume.acknowledge_deltas(1);
     assert!(fixture.volume.report_abandoned(bucket));
-    assert_eq!(fixture.volume.deltas(9), (1, vec![left]));
+    assert_eq!(fixture.volume.deltas(9), (1, vec![abandoned]));
     let fixture = fixture.restart();
-    assert!(fixture.volume.report_abandoned(bucket), "after a restart too");
+    assert!(fixture.volume.report_abandoned(bucket), "the replica must be reported after a restart");
     fixture.volume.delete(block(), GenStamp::FIRST).expect("deletes");
     assert!(!fixture.volume.report_abandoned(bucket));
 }

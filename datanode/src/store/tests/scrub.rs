@@ -22,7 +22,7 @@ fn complete() -> VolumeFixture {
 }
 
 /// Returns the offset of the first damaged piece, if a second read confirms the damage.
-fn damage(volume: &Volume) -> Option<u64> {
+fn find_damage(volume: &Volume) -> Option<u64> {
     let mut position = 0;
     let generation = GenStamp::FIRST;
     match volume.begin_verify(block(), generation) {
@@ -42,33 +42,34 @@ fn damage(volume: &Volume) -> Option<u64> {
 #[test]
 fn flipped_bit_is_detected_in_data_checksums_and_header() {
     let layout = ReplicaLayout::new(ByteSize::mib(2));
-    for (place, found) in [
+    for (position, expected) in [
         (layout.data(7), Some(0)),
         (layout.data(LENGTH as u64 - 1), Some(1 << 20)),
-        (layout.word(8192), Some(0)),
-        (layout.word(LENGTH as u64 - 1), Some(1 << 20)),
+        (layout.checksum_offset(8192), Some(0)),
+        (layout.checksum_offset(LENGTH as u64 - 1), Some(1 << 20)),
         (50, Some(0)),
         (4000, None),
     ] {
         let fixture = complete();
-        assert_eq!(damage(&fixture.volume), None);
-        flip(&fixture.complete(1), place);
-        assert_eq!(damage(&fixture.volume), found, "byte {place}");
+        assert_eq!(find_damage(&fixture.volume), None);
+        flip(&fixture.complete(1), position);
+        assert_eq!(find_damage(&fixture.volume), expected, "byte {position}");
     }
 }
 
 #[test]
 fn concurrent_truncation_or_deletion_is_not_damage() {
     let fixture = complete();
-    let mut verifier = fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("opens").expect("it is there");
+    let mut verifier =
+        fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("opens").expect("the replica exists");
     fixture.begin(2, Some((1, 5000))).expect("resumes");
     fixture.append(2, packet(4096, &[7; 4096], Flags::NONE)).expect("stores");
-    verifier.next_piece().expect_err("it is another replica by now");
+    verifier.next_piece().expect_err("the replica was truncated");
     assert!(!fixture.volume.is_damaged(block(), GenStamp::FIRST, 0).expect("no IO error"));
     assert!(fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("no IO error").is_none());
     assert!(
         fixture.volume.begin_verify(block(), GenStamp::new(2)).expect("no IO error").is_none(),
-        "it is being written"
+        "an incomplete replica must be skipped"
     );
     fixture.volume.delete(block(), GenStamp::new(2)).expect("deletes");
     assert!(!fixture.volume.is_damaged(block(), GenStamp::new(2), 0).expect("no IO error"));
@@ -77,11 +78,14 @@ fn concurrent_truncation_or_deletion_is_not_damage() {
 #[test]
 fn scrub_progress_survives_restart() {
     let fixture = complete();
-    let next = fixture.volume.scrub_next();
-    fixture.volume.scrub_passed(next.bucket, block());
+    let next = fixture.volume.scrub_cursor();
+    fixture.volume.advance_scrub(next.bucket, block());
     fixture.volume.save_scrub_record().expect("writes");
     let fixture = fixture.restart();
-    assert_eq!((fixture.volume.scrub_next().bucket, fixture.volume.scrub_next().after), (next.bucket, Some(block())));
+    assert_eq!(
+        (fixture.volume.scrub_cursor().bucket, fixture.volume.scrub_cursor().after),
+        (next.bucket, Some(block()))
+    );
     fixture.volume.scrub_now(5);
     fixture.volume.save_scrub_record().expect("writes");
     let fixture = fixture.restart();
@@ -90,7 +94,7 @@ fn scrub_progress_survives_restart() {
     fs::write(fixture.directory.path().join(SCRUB_FILE), b"rubbish").expect("writes");
     let fixture = fixture.restart();
     assert_eq!(fixture.volume.scrub_progress().requested, None);
-    assert_eq!(fixture.volume.scrub_next().after, None, "from the beginning");
+    assert_eq!(fixture.volume.scrub_cursor().after, None, "the scrub must restart from the beginning");
 }
 
 #[test]

@@ -22,33 +22,36 @@ fn offer_fences_writers_and_does_not_affect_readers() {
     let fixture = VolumeFixture::written(&bytes);
     assert_eq!(fixture.offer().expect("offers"), (bytes.len() as u64, true));
     assert_eq!(fixture.readable(1).expect("opens"), (bytes.clone(), false));
-    let stale = |result| matches!(result, Err(StoreError::Stale { have }) if have == RECOVERY);
+    let stale = |result| matches!(result, Err(StoreError::Stale { current }) if current == RECOVERY);
     let late = packet(CHUNK as u64, &content(CHUNK), Flags::NONE);
-    assert!(stale(fixture.append(1, late)), "the zombie's packet");
-    assert!(stale(fixture.begin(2, Some((1, 0))).map(|_| ())), "its new pipeline");
+    assert!(stale(fixture.append(1, late)), "the fenced writer must not append");
+    assert!(stale(fixture.begin(2, Some((1, 0))).map(|_| ())), "the fenced writer must not resume");
     assert!(stale(fixture.begin(4, None).map(|_| ())));
-    assert!(stale(fixture.volume.offer(block(), GenStamp::new(4)).map(|_| ())), "an attempt that was overtaken");
+    assert!(stale(fixture.volume.offer(block(), GenStamp::new(4)).map(|_| ())), "an older recovery must be rejected");
     assert!(stale(fixture.volume.end(block(), GenStamp::new(4), ByteSize::new(1))));
     assert_eq!(fixture.readable(1).expect("opens"), (bytes, false));
-    assert_eq!(fixture.offer().expect("again"), (CHUNK as u64 + 9, true));
+    assert_eq!(fixture.offer().expect("the offer is idempotent"), (CHUNK as u64 + 9, true));
 }
 
 #[test]
 fn replica_ends_at_agreed_length_and_survives_restart() {
-    for (have, length) in [(2 * CHUNK + 9, CHUNK + 5), (2 * CHUNK, CHUNK), (CHUNK + 9, CHUNK + 9), (77, 70)] {
-        let bytes = content(have);
+    for (written, length) in [(2 * CHUNK + 9, CHUNK + 5), (2 * CHUNK, CHUNK), (CHUNK + 9, CHUNK + 9), (77, 70)] {
+        let bytes = content(written);
         let fixture = VolumeFixture::written(&bytes);
         fixture.offer().expect("offers");
         fixture.end(length).expect("ends");
         assert_eq!(fixture.readable(5).expect("opens"), (bytes[..length].to_vec(), true));
         fixture.volume.verify(block(), RECOVERY, ByteSize::new(length as u64)).expect("verifies");
-        assert!(matches!(fixture.readable(1), Err(StoreError::Stale { have }) if have == RECOVERY));
-        fixture.end(length).expect("the order came twice");
-        assert!(matches!(fixture.end(length - 1), Err(StoreError::Short { .. })), "one attempt has one length");
+        assert!(matches!(fixture.readable(1), Err(StoreError::Stale { current: written }) if written == RECOVERY));
+        fixture.end(length).expect("finalization is idempotent");
+        assert!(
+            matches!(fixture.end(length - 1), Err(StoreError::Short { .. })),
+            "a repeated order must have the same length"
+        );
         let fixture = fixture.restart();
         assert!(!fixture.writing(1).exists() && !fixture.writing(5).exists() && !fixture.complete(1).exists());
         assert_eq!(fixture.readable(5).expect("opens"), (bytes[..length].to_vec(), true));
-        fixture.end(length).expect("and after a restart");
+        fixture.end(length).expect("finalization is idempotent after a restart");
     }
 }
 
@@ -64,7 +67,7 @@ fn torn_tail_is_not_offered() {
         .open(&path)
         .expect("opens")
         .set_len(ReplicaLayout::new(MAX).data(2 * CHUNK as u64 + 60))
-        .expect("cuts");
+        .expect("truncates");
     assert_eq!(fixture.offer().expect("offers"), (2 * CHUNK as u64, false));
     assert!(matches!(fixture.end(2 * CHUNK + 1), Err(StoreError::Short { .. })));
     fixture.end(CHUNK + 3).expect("ends");
@@ -78,12 +81,12 @@ fn offer_stops_at_first_damaged_chunk() {
     flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(CHUNK as u64 + 7));
     assert_eq!(fixture.offer().expect("offers"), (CHUNK as u64, false));
     assert!(matches!(fixture.end(2 * CHUNK), Err(StoreError::Short { available, .. }) if available == CHUNK as u64));
-    fixture.end(CHUNK).expect("ends before it");
+    fixture.end(CHUNK).expect("finalizes before the damaged chunk");
     assert_eq!(fixture.readable(5).expect("opens"), (bytes[..CHUNK].to_vec(), true));
 
     let fixture = VolumeFixture::written(&bytes);
-    flip(&fixture.writing(1), ReplicaLayout::new(MAX).word(0));
-    assert_eq!(fixture.offer().expect("offers"), (0, false), "a flipped word is as bad");
+    flip(&fixture.writing(1), ReplicaLayout::new(MAX).checksum_offset(0));
+    assert_eq!(fixture.offer().expect("offers"), (0, false), "a corrupt checksum must count as damage");
 }
 
 #[test]
@@ -104,7 +107,10 @@ fn complete_replica_is_offered_in_full() {
     let fixture = fixture.restart();
     assert_eq!(fixture.offer().expect("offers"), (bytes.len() as u64, true));
     assert_eq!(fixture.readable(1).expect("opens"), (bytes.clone(), true));
-    assert!(matches!(fixture.begin(2, Some((1, 0))), Err(StoreError::Stale { .. })), "not reopened by its old writer");
+    assert!(
+        matches!(fixture.begin(2, Some((1, 0))), Err(StoreError::Stale { .. })),
+        "the fenced writer must not reopen the replica"
+    );
     fixture.end(CHUNK + 2).expect("ends");
     assert_eq!(fixture.readable(5).expect("opens"), (bytes[..CHUNK + 2].to_vec(), true));
     assert!(!fixture.complete(1).exists());
@@ -116,7 +122,7 @@ fn end_can_be_repeated_after_crash() {
     let fixture = VolumeFixture::written(&bytes);
     fixture.offer().expect("offers");
     // This is the state after truncation: header and name have the new generation, but the replica is not final.
-    fixture.begin(5, Some((1, CHUNK as u64 + 1))).expect("cuts");
+    fixture.begin(5, Some((1, CHUNK as u64 + 1))).expect("truncates");
     let fixture = fixture.restart();
     assert_eq!(fixture.offer().expect("offers"), (CHUNK as u64 + 1, false));
     fixture.end(CHUNK + 1).expect("ends");
@@ -133,5 +139,5 @@ fn missing_replica_is_refused_and_deletion_lifts_fence() {
     fixture.volume.delete(block(), RECOVERY).expect("deletes");
     assert!(!fixture.writing(1).exists());
     fixture.volume.forget_deleted(block());
-    fixture.begin(2, None).expect("no fence is left");
+    fixture.begin(2, None).expect("the fence was removed");
 }

@@ -1,4 +1,4 @@
-//! A power cut keeps any subset of the writes since the last sync. No subset may cost a synced byte.
+//! Tests that synced bytes survive a power cut, which may persist any subset of the writes since the last sync.
 
 use std::ops::Range;
 
@@ -17,10 +17,11 @@ pub(super) fn extension(from: usize, to: usize, flags: Flags) -> Packet {
     packet(start as u64, &content(to)[start..], flags)
 }
 
-/// The numbers of syncs after which the next one has plain marks, the first digest, the first zeros, and zeros already.
+/// Sync counts that cover each state of the next sync: no digest, first digest, first preallocation, and already
+/// preallocated.
 const HISTORIES: [u32; 4] = [1, SYNCS_BEFORE_DIGEST, SYNCS_BEFORE_DIGEST + 1, SYNCS_BEFORE_DIGEST + 2];
 
-/// Writes `length` bytes in so many syncs that the replica gets zeros ahead where they are allowed.
+/// Writes `length` bytes with enough syncs to trigger the preallocation of zeros, if it is enabled.
 pub(super) fn sync_in_steps(volume: &Volume, length: usize) {
     sync_times(volume, length, SYNCS_BEFORE_DIGEST + 2);
 }
@@ -42,7 +43,7 @@ fn synced_replica(length: usize, syncs: u32) -> VolumeFixture {
 /// Returns every file that a power cut can leave on the way from `old` to `new`.
 fn crash_states(old: &[u8], new: &[u8]) -> Vec<Vec<u8>> {
     let layout = ReplicaLayout::new(MAX);
-    let table = layout.word(0) as usize;
+    let table = layout.checksum_offset(0) as usize;
     let data = layout.data(CHUNK as u64) as usize;
     let units: [Range<usize>; 5] =
         [0..512, 512..1024, table..table + 512, data..data + CHUNK, data + CHUNK..data + 2 * CHUNK];
@@ -83,12 +84,12 @@ fn assert_keeps_synced_bytes(old: &[u8], new: &[u8], synced: usize) {
             let offered = fixture.volume.offer(block(), recovery).expect("offers").length.get() as usize;
             assert!(offered >= synced, "{offered} of {synced} synced bytes are left");
             if has_digest(&state) {
-                let name_synced =
+                let header_generation =
                     ReplicaHeader::decode(state.first_chunk().expect("a header")).expect("a header").generation;
                 assert_eq!(
-                    fixture.readable(name_synced.get()).expect("opens").0,
+                    fixture.readable(header_generation.get()).expect("opens").0,
                     content(offered),
-                    "zeros are not data"
+                    "preallocated zeros must not be readable"
                 );
             }
             let length = if ends_at_offer { offered } else { synced };

@@ -1,4 +1,4 @@
-//! The zeros ahead of a replica are never data, and cost space only while it is written.
+//! Tests that preallocated zeros are never returned as data, and are removed when the replica is finalized.
 
 use super::torn_syncs::{extension, sync_in_steps};
 use super::*;
@@ -147,7 +147,7 @@ fn zeros_that_match_the_checksum_count_only_if_they_were_written() {
     assert_eq!(offered_after_restart(fixture), 4);
 }
 
-/// Without its marks, a replica looks as it does to a program that does not know them.
+/// Damaged marks leave the replica as an older version without support for marks would read it.
 #[test]
 fn zeros_are_not_offered_when_the_marks_are_damaged() {
     let fixture = padded_replica();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use tracing::warn;
 
-use crate::store::error::is_failing;
+use crate::store::error::is_disk_failure;
 use crate::store::volume::Volume;
 use crate::store::write_check::{CheckState, FILE, INTERVAL, write_and_remove};
 
@@ -16,7 +16,7 @@ impl Volume {
         self.write_check.state().due = Instant::now();
     }
 
-    /// Starts a test write if one is due. It has a thread of its own, which a hung disk may keep.
+    /// Starts a test write if one is due. It runs on a dedicated thread, because a hung disk may block it indefinitely.
     pub(crate) fn start_write_check(self: &Arc<Self>) {
         let mut state = self.write_check.state();
         if self.has_failed() || state.running_since.is_some() || Instant::now() < state.due {
@@ -34,7 +34,7 @@ impl Volume {
         // Free space is reported anyway, and a lack of descriptors or memory is not the disk's fault.
         let is_refused =
             |error: &io::Error| matches!(error.kind(), io::ErrorKind::QuotaExceeded | io::ErrorKind::PermissionDenied);
-        let error = written.err().filter(|error| is_refused(error) || is_failing(error));
+        let error = written.err().filter(|error| is_refused(error) || is_disk_failure(error));
         let error = error.map(|error| self.write_failed("a test write", error).to_string());
         let due = Instant::now() + if error.is_some() { Duration::ZERO } else { INTERVAL };
         *self.write_check.state() = CheckState { due, running_since: None, error };
