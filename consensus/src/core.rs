@@ -124,7 +124,7 @@ pub struct Core<P, R> {
     ticks: u64,
     progress: StageProgress,
     /// A snapshot message that is held back while its files are fetched.
-    held: Option<(Message, Manifest)>,
+    pending_snapshot: Option<(Message, Manifest)>,
     /// A fully fetched snapshot whose message Raft has not processed yet.
     staged: Option<Manifest>,
     /// A ready that is suspended until its snapshot is installed.
@@ -193,12 +193,12 @@ impl<P, R> Core<P, R> {
             contents.last,
             snapshots,
         );
-        let library = |error: raft::Error| CoreStartError::Library(error.to_string());
+        let library_error = |error: raft::Error| CoreStartError::Library(error.to_string());
         let config = config(settings.node, applied.index);
-        let mut node = RawNode::new(&config, storage, &crate::logger::logger()).map_err(library)?;
+        let mut node = RawNode::new(&config, storage, &crate::logger::logger()).map_err(library_error)?;
         if applied.group.voters == [settings.node] && applied.group.outgoing.is_empty() {
             // A sole voter with no outstanding writes need not wait for an election timeout.
-            node.campaign().map_err(library)?;
+            node.campaign().map_err(library_error)?;
         }
         let votes_from = now + settings.tick * ELECTION_TICKS as u32;
         Ok(Self {
@@ -210,7 +210,7 @@ impl<P, R> Core<P, R> {
             settings,
             ticks: 0,
             progress: StageProgress::default(),
-            held: None,
+            pending_snapshot: None,
             staged: None,
             installing: None,
             proposals: Vec::new(),
@@ -235,9 +235,9 @@ impl<P, R> Core<P, R> {
     /// the start of a term waits for them.
     pub fn awaits_apply(&self) -> bool {
         let raft = &self.node.raft;
-        let holds_up_leader = self.is_leader() && (!self.leadership().serving || raft.has_pending_conf());
+        let blocks_leader = self.is_leader() && (!self.leadership().serving || raft.has_pending_conf());
         // The library does not campaign while it counts a change of the group as unapplied.
-        holds_up_leader || self.reads.oldest_proven().is_some() || raft.raft_log.applied < self.last_change
+        blocks_leader || self.reads.oldest_confirmed().is_some() || raft.raft_log.applied < self.last_change
     }
 
     /// Moves the pending outputs to the end of `outputs`.
@@ -247,9 +247,9 @@ impl<P, R> Core<P, R> {
 
     /// Runs the protocol after new inputs or at the deadline. `persisted_by` returns the persisted index that a member
     /// has last reported, or 0 if it has reported none.
-    pub fn advance(&mut self, now: Duration, progressed: StageProgress, persisted_by: impl Fn(u64) -> u64) {
+    pub fn advance(&mut self, now: Duration, progress: StageProgress, persisted_by: impl Fn(u64) -> u64) {
         self.now = now;
-        self.progress = progressed;
+        self.progress = progress;
         self.skip_idle_ticks(now);
         if now >= self.next_tick {
             self.next_tick += self.settings.tick;
@@ -448,7 +448,7 @@ impl<P, R> Core<P, R> {
     /// Returns the expiry time of the leader's read lease, which may have passed, or `None` if there is none. No two
     /// members hold a valid lease at the same time.
     pub fn lease(&self) -> Option<Duration> {
-        self.lease.until().filter(|_| self.is_leader())
+        self.lease.expiry().filter(|_| self.is_leader())
     }
 
     /// Returns the known leadership as of the last [`advance`](Self::advance).

@@ -112,9 +112,9 @@ pub fn execute_watched<P, V: View>(
             (EntryType::EntryConfChangeV2, Some(group)) => {
                 state.group = group;
                 executed.regrouped = true;
-                let answers =
+                let replies =
                     waiters.into_iter().map(|Waiter { ticket, .. }| ProposalReplies { ticket, outcomes: vec![] });
-                executed.answers.extend(answers);
+                executed.answers.extend(replies);
                 continue;
             }
             (kind, _) => return Err(ExecuteError::Kind { index, kind: format!("{kind:?}") }),
@@ -190,7 +190,7 @@ mod tests {
         let by = Some("root".to_owned());
         let mut serve = |service| changed(SetService { node, service, only_if: None, by: by.clone() }.into());
         assert!(serve(ServiceState::Decommissioning));
-        assert!(!serve(ServiceState::Decommissioning), "it is decommissioning already");
+        assert!(!serve(ServiceState::Decommissioning), "a repeated command must not set the flag");
         let order = namespace::job::JobOrder::Cancel { job: types::JobId::new(1), by: "root".to_owned() };
         assert!(changed(Job { order }.into()), "the datanode returns to service");
         changed(SetService { node, service: ServiceState::Decommissioned, only_if: None, by: None }.into());
@@ -217,12 +217,15 @@ mod tests {
             let mut state = AppliedState::new(Group::of(&[1]));
             let mut overlay = Overlay::new(&view);
             execute(&mut overlay, &mut state, vec![Committed::<()> { entry, waiters: vec![], group: None }])?;
-            Ok((state.level.get(), namespace::query::level(&overlay).expect("memory").get()))
+            Ok((state.level.get(), namespace::query::level(&overlay).expect("the in-memory view is readable").get()))
         };
         assert_eq!(raise(&[]), Ok((1, 1)));
-        assert_eq!(raise(&[2, 1, 2]), Ok((2, 2)), "it never falls");
-        let beyond = ClusterLevel::HIGHEST.get() + 1;
-        assert_eq!(raise(&[2, beyond]), Err(ExecuteError::Level { index: 1, level: ClusterLevel::new(beyond) }));
+        assert_eq!(raise(&[2, 1, 2]), Ok((2, 2)), "the level must not decrease");
+        let unsupported = ClusterLevel::HIGHEST.get() + 1;
+        assert_eq!(
+            raise(&[2, unsupported]),
+            Err(ExecuteError::Level { index: 1, level: ClusterLevel::new(unsupported) })
+        );
     }
 
     /// The library may commit an empty entry in place of a membership change. Only the type distinguishes them.

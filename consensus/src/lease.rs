@@ -25,7 +25,7 @@ const RENEW_TICKS: u32 = LEASE_TICKS / 2;
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadLease {
-    until: Option<Duration>,
+    expiry: Option<Duration>,
     /// The start time of the round in progress.
     round_start: Option<Duration>,
     /// The term in which leases are disabled.
@@ -43,27 +43,27 @@ impl ReadLease {
         if let Some(round_start) = self.round_start.take()
             && term != self.disabled_term
         {
-            self.until = Some(round_start + tick * LEASE_TICKS);
+            self.expiry = Some(round_start + tick * LEASE_TICKS);
         }
     }
 
     pub(crate) fn is_valid(&self, now: Duration) -> bool {
-        self.until.is_some_and(|until| now < until)
+        self.expiry.is_some_and(|expiry| now < expiry)
     }
 
     /// Returns whether the lease is missing or close enough to its expiry to be renewed.
     pub(crate) fn needs_renewal(&self, now: Duration, tick: Duration) -> bool {
-        self.until.is_none_or(|until| now + tick * RENEW_TICKS >= until)
+        self.expiry.is_none_or(|expiry| now + tick * RENEW_TICKS >= expiry)
     }
 
     /// Returns the expiry time, if a lease has been granted.
-    pub(crate) fn until(&self) -> Option<Duration> {
-        self.until
+    pub(crate) fn expiry(&self) -> Option<Duration> {
+        self.expiry
     }
 
     /// Revokes the lease and discards the round in progress, after a change of role or of the voters.
     pub(crate) fn end(&mut self) {
-        (self.until, self.round_start) = (None, None);
+        (self.expiry, self.round_start) = (None, None);
     }
 
     /// Revokes the lease and grants no other in `term`, because leadership is being transferred.

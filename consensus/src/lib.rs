@@ -1,7 +1,7 @@
 //! The Raft core of a namenode: a state machine that takes events and returns actions as data.
 //!
 //! [`Core`] wraps the library's `RawNode`. It has no threads, clock, randomness or IO: the time is an argument,
-//! election timeouts derive from a seed, the log is behind [`LogStore`], and every action is an [`CoreOutput`]. The
+//! election timeouts derive from a seed, the log is behind [`LogStore`], and every action is a [`CoreOutput`]. The
 //! namenode drives it with three threads, and the simulator runs many cores in one thread.
 //!
 //! Invariants, cited by tests and comments:

@@ -41,7 +41,7 @@ impl LogSizeEstimate {
     }
 
     /// Estimates the bytes that a truncation up to `index` frees.
-    pub(crate) fn up_to(&self, index: u64) -> u64 {
+    pub(crate) fn bytes_up_to(&self, index: u64) -> u64 {
         let first = self.marks.front().map_or(0, |(_, before)| *before);
         let count = self.marks.partition_point(|(marked, _)| *marked <= index + 1);
         count.checked_sub(1).map_or(0, |last| self.marks[last].1 - first)
@@ -55,16 +55,16 @@ mod tests {
     #[test]
     fn floor_leaves_requested_number_of_bytes() {
         let mut length = LogSizeEstimate::default();
-        assert_eq!((length.floor(0), length.up_to(9)), (0, 0));
+        assert_eq!((length.floor(0), length.bytes_up_to(9)), (0, 0));
         for index in 1..=100 {
             length.add(index, MARK_INTERVAL);
         }
         assert_eq!((length.floor(u64::MAX), length.floor(100 * MARK_INTERVAL)), (0, 0));
         assert_eq!(length.floor(10 * MARK_INTERVAL), 90);
         assert_eq!(length.floor(0), 99);
-        assert_eq!(length.up_to(40), 40 * MARK_INTERVAL);
+        assert_eq!(length.bytes_up_to(40), 40 * MARK_INTERVAL);
         length.truncate(40);
-        assert_eq!((length.floor(10 * MARK_INTERVAL), length.up_to(90)), (90, 50 * MARK_INTERVAL));
+        assert_eq!((length.floor(10 * MARK_INTERVAL), length.bytes_up_to(90)), (90, 50 * MARK_INTERVAL));
         // An entry of a new leader replaces the tail.
         length.add(95, MARK_INTERVAL);
         assert_eq!(length.floor(10 * MARK_INTERVAL), 85);

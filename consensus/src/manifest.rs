@@ -117,7 +117,7 @@ struct Manifest1 {
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ManifestFile {
-    /// A plain name, without a directory.
+    /// The file name, without a directory.
     #[n(0)]
     pub name: String,
     #[n(1)]
@@ -189,8 +189,8 @@ impl Manifest {
 
 /// Returns whether an untrusted name can safely be joined to a directory path.
 fn is_safe_file_name(name: &str) -> bool {
-    let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-    !name.is_empty() && name.len() <= 255 && !name.starts_with('.') && name.bytes().all(legal)
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    !name.is_empty() && name.len() <= 255 && !name.starts_with('.') && name.bytes().all(is_allowed)
 }
 
 #[cfg(test)]
@@ -210,11 +210,11 @@ mod tests {
         let golden = [b"\x02\x84\x05\x02", &group[..], b"\x81\x83\x67CURRENT\x09\x07"].concat();
         assert_eq!(bytes[..bytes.len() - 4], golden);
         assert_eq!(Manifest::decode(&bytes), Ok(manifest("CURRENT")));
-        for at in 0..bytes.len() {
+        for offset in 0..bytes.len() {
             let mut damaged = bytes.clone();
-            damaged[at] ^= 1;
-            assert!(Manifest::decode(&damaged).is_err(), "byte {at}");
-            assert!(Manifest::decode(&bytes[..at]).is_err(), "length {at}");
+            damaged[offset] ^= 1;
+            assert!(Manifest::decode(&damaged).is_err(), "byte {offset}");
+            assert!(Manifest::decode(&bytes[..offset]).is_err(), "length {offset}");
         }
     }
 
@@ -233,19 +233,19 @@ mod tests {
     /// Programs that predate levels reject these golden bytes by their version, and later programs check the level.
     #[test]
     fn higher_level_is_encoded_as_version_3() {
-        let at = |level| AppliedState { index: 5, term: 2, level, ..AppliedState::new(Group::of(&[1, 2])) };
+        let state_at = |level| AppliedState { index: 5, term: 2, level, ..AppliedState::new(Group::of(&[1, 2])) };
         let second = ClusterLevel::new(2);
-        let beyond = ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1);
+        let unsupported = ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1);
         assert_eq!(
-            at(second).encode(),
+            state_at(second).encode(),
             b"\x03\x84\x05\x02\x88\x82\x01\x02\x80\x80\x80\xf4\x82\x82\x01\x60\x82\x02\x60\x80\x00\x02"
         );
-        assert_eq!(AppliedState::decode(&at(second).encode()), Ok(at(second)));
-        let refused = AppliedState::decode(&at(beyond).encode()).expect_err("beyond what is supported");
+        assert_eq!(AppliedState::decode(&state_at(second).encode()), Ok(state_at(second)));
+        let refused = AppliedState::decode(&state_at(unsupported).encode()).expect_err("the level is unsupported");
         assert!(refused.contains("run a later version"), "{refused}");
-        let manifest = Manifest::new(at(second), vec![]);
+        let manifest = Manifest::new(state_at(second), vec![]);
         assert_eq!((manifest.encode()[0], Manifest::decode(&manifest.encode())), (3, Ok(manifest)));
-        assert!(Manifest::decode(&Manifest::new(at(beyond), vec![]).encode()).is_err());
+        assert!(Manifest::decode(&Manifest::new(state_at(unsupported), vec![]).encode()).is_err());
     }
 
     #[test]

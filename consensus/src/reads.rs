@@ -25,13 +25,13 @@ pub(crate) struct PendingReads<R> {
     prefix: [u8; 16],
     rounds: u64,
     /// The reads that wait for the state to reach their index, in the order of their rounds.
-    proven: VecDeque<ConfirmedReads<R>>,
+    confirmed: VecDeque<ConfirmedReads<R>>,
 }
 
 struct ConfirmedReads<R> {
     index: u64,
     /// The tick at which the index was confirmed.
-    at: u64,
+    confirmed_at: u64,
     reads: Vec<R>,
 }
 
@@ -49,8 +49,8 @@ impl<R> PendingReads<R> {
         prefix[8..].copy_from_slice(&seed.to_be_bytes());
         let waiting = Vec::new();
         let requesters = Requesters::new();
-        let proven = VecDeque::new();
-        Self { waiting, requesters, round: None, prefix, rounds: 0, proven }
+        let confirmed = VecDeque::new();
+        Self { waiting, requesters, round: None, prefix, rounds: 0, confirmed }
     }
 
     pub(crate) fn add(&mut self, ticket: R) {
@@ -65,13 +65,13 @@ impl<R> PendingReads<R> {
         }
     }
 
-    /// Assigns `index` to all waiting reads under a lease, at the tick `at`. Returns the members to respond to, or
-    /// `None` if nothing was waiting.
-    pub(crate) fn grant(&mut self, index: u64, at: u64) -> Option<Requesters> {
+    /// Assigns `index` to all waiting reads under a lease, at the tick `confirmed_at`. Returns the members to respond
+    /// to, or `None` if nothing was waiting.
+    pub(crate) fn grant(&mut self, index: u64, confirmed_at: u64) -> Option<Requesters> {
         if self.waiting.is_empty() && self.requesters.is_empty() {
             return None;
         }
-        self.proven.push_back(ConfirmedReads { index, at, reads: std::mem::take(&mut self.waiting) });
+        self.confirmed.push_back(ConfirmedReads { index, confirmed_at, reads: std::mem::take(&mut self.waiting) });
         Some(std::mem::take(&mut self.requesters))
     }
 
@@ -100,29 +100,29 @@ impl<R> PendingReads<R> {
 
     /// Completes the round with `context` at the read index `index`, and returns the members to respond to. Returns
     /// `None` if that is not the round in progress.
-    pub(crate) fn prove(&mut self, context: &[u8], index: u64, at: u64) -> Option<Requesters> {
+    pub(crate) fn confirm_round(&mut self, context: &[u8], index: u64, confirmed_at: u64) -> Option<Requesters> {
         let ReadRound { reads, requesters, .. } = self.round.take_if(|round| round.context == context)?;
-        self.proven.push_back(ConfirmedReads { index, at, reads });
+        self.confirmed.push_back(ConfirmedReads { index, confirmed_at, reads });
         Some(requesters)
     }
 
     /// Takes the oldest batch of reads if a state at `applied` can serve it.
     pub(crate) fn release(&mut self, applied: u64) -> Option<Vec<R>> {
-        self.proven.pop_front_if(|proven| proven.index <= applied).map(|proven| proven.reads)
+        self.confirmed.pop_front_if(|confirmed| confirmed.index <= applied).map(|confirmed| confirmed.reads)
     }
 
     /// Returns the confirmation tick of the oldest reads that wait for the state, if any.
-    pub(crate) fn oldest_proven(&self) -> Option<u64> {
-        self.proven.front().map(|proven| proven.at)
+    pub(crate) fn oldest_confirmed(&self) -> Option<u64> {
+        self.confirmed.front().map(|confirmed| confirmed.confirmed_at)
     }
 
     /// Returns whether any read or request is pending.
     pub(crate) fn are_pending(&self) -> bool {
-        self.is_unproven() || !self.requesters.is_empty() || !self.proven.is_empty()
+        self.has_unconfirmed() || !self.requesters.is_empty() || !self.confirmed.is_empty()
     }
 
     /// Returns whether a read waits for its index, or a round is in progress.
-    pub(crate) fn is_unproven(&self) -> bool {
+    pub(crate) fn has_unconfirmed(&self) -> bool {
         !self.waiting.is_empty() || self.round.is_some()
     }
 
@@ -130,8 +130,8 @@ impl<R> PendingReads<R> {
     /// leader.
     pub(crate) fn refuse(&mut self) -> impl Iterator<Item = R> {
         self.requesters.clear();
-        let proven = std::mem::take(&mut self.proven).into_iter().flat_map(|proven| proven.reads);
+        let confirmed = std::mem::take(&mut self.confirmed).into_iter().flat_map(|confirmed| confirmed.reads);
         let round = self.round.take().into_iter().flat_map(|round| round.reads);
-        std::mem::take(&mut self.waiting).into_iter().chain(round).chain(proven)
+        std::mem::take(&mut self.waiting).into_iter().chain(round).chain(confirmed)
     }
 }

@@ -64,9 +64,12 @@ impl Storage {
     /// Caches entries that are about to be written to the log (invariants 1 and 2).
     pub(crate) fn append_unstable(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        assert!(first.index > self.truncated.0 && first.index <= self.last + 1, "entries follow the log");
+        assert!(
+            first.index > self.truncated.0 && first.index <= self.last + 1,
+            "new entries must be contiguous with the log"
+        );
         while self.cache.back().is_some_and(|entry| entry.index >= first.index) {
-            let entry = self.cache.pop_back().expect("just seen");
+            let entry = self.cache.pop_back().expect("the cache is not empty");
             self.cached_bytes -= size(&entry);
         }
         assert!(self.cache.back().is_none_or(|entry| entry.index + 1 == first.index), "the cache has no holes");
@@ -81,7 +84,7 @@ impl Storage {
     /// Evicts entries up to `durable` while the cache exceeds its size (invariant 3).
     pub(crate) fn shrink(&mut self, durable: u64) {
         while self.cached_bytes > CACHE_BYTES && self.cache.front().is_some_and(|entry| entry.index <= durable) {
-            let entry = self.cache.pop_front().expect("just seen");
+            let entry = self.cache.pop_front().expect("the cache is not empty");
             self.cached_bytes -= size(&entry);
         }
     }
@@ -93,7 +96,7 @@ impl Storage {
         self.truncated = (index, term);
         self.length.truncate(index);
         while self.cache.front().is_some_and(|entry| entry.index <= index) {
-            let entry = self.cache.pop_front().expect("just seen");
+            let entry = self.cache.pop_front().expect("the cache is not empty");
             self.cached_bytes -= size(&entry);
         }
         Ok(term)
@@ -125,7 +128,7 @@ impl Storage {
     }
 
     /// Returns the index after which the log must be retained for a snapshot, if any.
-    pub(crate) fn hold(&self) -> Option<u64> {
+    pub(crate) fn retention_index(&self) -> Option<u64> {
         self.snapshots.hold(self.truncated.0)
     }
 
@@ -246,7 +249,7 @@ mod tests {
     }
 
     fn read(storage: &Storage, low: u64, high: u64, budget: u64) -> Vec<(u64, u64)> {
-        indexes(&storage.entries(low, high, budget, GetEntriesContext::empty(false)).expect("there"))
+        indexes(&storage.entries(low, high, budget, GetEntriesContext::empty(false)).expect("the entries exist"))
     }
 
     /// Checks invariants 1 and 2.

@@ -35,13 +35,13 @@ impl LogStore for FixedLog {
     }
 
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
-        let mut left = budget;
+        let mut remaining = budget;
         let all = self.0.lock();
         let range = all[low as usize - 1..high as usize - 1].iter().enumerate();
-        let fitting = range.take_while(|(at, entry)| {
+        let fitting = range.take_while(|(index, entry)| {
             let size = u64::from(entry.compute_size());
-            let fits = *at == 0 || size <= left;
-            left = left.saturating_sub(size);
+            let fits = *index == 0 || size <= remaining;
+            remaining = remaining.saturating_sub(size);
             fits
         });
         Ok(fitting.map(|(_, entry)| entry.clone()).collect())

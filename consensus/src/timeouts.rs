@@ -25,8 +25,8 @@ mod tests {
     fn timeouts_fill_the_range_and_members_differ() {
         let drawn: BTreeSet<usize> = (0..1000).map(|term| election_timeout(7, term, 16)).collect();
         assert_eq!(drawn, (16..32).collect());
-        let together =
+        let collisions =
             (0..1000).filter(|term| election_timeout(1, *term, 16) == election_timeout(2, *term, 16)).count();
-        assert!(together < 120, "{together} of 1000 terms");
+        assert!(collisions < 120, "{collisions} of 1000 terms");
     }
 }

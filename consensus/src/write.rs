@@ -64,7 +64,11 @@ mod tests {
         merged.add(write(3, vec![], Some(HardState { term: 4, commit: 2, ..HardState::default() }), false));
         assert_eq!(merged.append.entries, [entry(1, 1), entry(2, 4)]);
         assert_eq!((merged.number, merged.sync), (3, true));
-        let hard_state = merged.append.hard_state.expect("it must be durable");
-        assert_eq!((hard_state.term, hard_state.commit), (4, 0), "the commit index alone is not worth a write");
+        let hard_state = merged.append.hard_state.expect("the batch has a hard state");
+        assert_eq!(
+            (hard_state.term, hard_state.commit),
+            (4, 0),
+            "a change of only the commit index must not be written"
+        );
     }
 }

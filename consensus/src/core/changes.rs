@@ -78,9 +78,9 @@ impl<P, R> Core<P, R> {
             // After a snapshot, a member stays in the probe state until the next entry, which may take a long time.
             self.is_alive(self.now, *node)
                 && progress.is_some_and(|progress| {
-                    let follows =
+                    let is_caught_up =
                         progress.state == ProgressState::Replicate && progress.matched + MAX_LEARNER_LAG >= last;
-                    follows || progress.matched == last
+                    is_caught_up || progress.matched == last
                 })
         });
         if let Some(node) = ready {

@@ -103,7 +103,7 @@ impl<P, R> Core<P, R> {
         let is_change = entry.get_entry_type() == EntryType::EntryConfChangeV2;
         let mut waiters = Vec::new();
         while self.waiting.front().is_some_and(|waiting| waiting.index <= entry.index) {
-            let waiting = self.waiting.pop_front().expect("just seen");
+            let waiting = self.waiting.pop_front().expect("the queue is not empty");
             self.waiting_requests -= waiting.requests;
             let refusal = if (waiting.index, waiting.term) != (entry.index, entry.term) {
                 RaftRefusal::Unknown

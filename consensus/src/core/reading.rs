@@ -65,7 +65,7 @@ impl<P, R> Core<P, R> {
 
     /// Completes a confirmation round of this leader: extends the lease and responds to the followers that wait for it.
     pub(super) fn handle_read_state(&mut self, context: &[u8], index: u64) {
-        if let Some(requesters) = self.reads.prove(context, index, self.ticks) {
+        if let Some(requesters) = self.reads.confirm_round(context, index, self.ticks) {
             self.lease.complete_round(self.node.raft.term, self.settings.tick);
             self.send_read_index(requesters, index);
         }
@@ -96,7 +96,7 @@ impl<P, R> Core<P, R> {
 
     /// Handles a read index response. The index is valid even if the leader has changed since the round began.
     pub(super) fn handle_read_response(&mut self, message: &Message) {
-        if !self.is_leader() && self.reads.prove(&message.context, message.index, self.ticks).is_some() {
+        if !self.is_leader() && self.reads.confirm_round(&message.context, message.index, self.ticks).is_some() {
             self.forwarded = None;
         }
     }
@@ -104,16 +104,16 @@ impl<P, R> Core<P, R> {
     fn request_read_index(&mut self) {
         let ticks = self.ticks;
         let target = (self.node.raft.leader_id, self.node.raft.term);
-        let previous = self.forwarded.filter(|_| self.reads.is_unproven());
+        let previous = self.forwarded.filter(|_| self.reads.has_unconfirmed());
         let since =
-            previous.map_or(ticks, |forwarded| forwarded.since).min(self.reads.oldest_proven().unwrap_or(ticks));
+            previous.map_or(ticks, |forwarded| forwarded.since).min(self.reads.oldest_confirmed().unwrap_or(ticks));
         if ticks - since >= READ_TIMEOUT_TICKS {
             debug!(leader = target.0, "timed out waiting for a read index, or for the state to reach it");
             self.forwarded = None;
             self.refuse_reads();
             return;
         }
-        if !self.reads.is_unproven() {
+        if !self.reads.has_unconfirmed() {
             self.forwarded = None;
             return;
         }

@@ -27,17 +27,17 @@ impl<P, R> Core<P, R> {
             }
             return;
         }
-        if let Some((held, manifest)) = &mut self.held
-            && (held.from, manifest.at()) == (message.from, (index, term))
+        if let Some((pending_snapshot, manifest)) = &mut self.pending_snapshot
+            && (pending_snapshot.from, manifest.at()) == (message.from, (index, term))
         {
-            *held = message;
+            *pending_snapshot = message;
             return;
         }
         match Manifest::decode(&message.get_snapshot().data) {
             Ok(manifest) if manifest.at() == (index, term) => {
                 info!(from = message.from, index, bytes = manifest.bytes(), "fetching a snapshot");
                 self.outputs.push(CoreOutput::Fetch { from: message.from, manifest: manifest.clone() });
-                self.held = Some((message, manifest));
+                self.pending_snapshot = Some((message, manifest));
             }
             Ok(manifest) => warn!(index, told = ?manifest.at(), "manifest belongs to another snapshot"),
             Err(reason) => warn!(index, reason, "cannot read a snapshot manifest"),
@@ -45,8 +45,10 @@ impl<P, R> Core<P, R> {
     }
 
     /// Reports that the fetch of the snapshot at this index and term has ended, and whether it has succeeded.
-    pub fn fetched(&mut self, at: (u64, u64), succeeded: bool) {
-        let Some((message, manifest)) = self.held.take_if(|(_, manifest)| manifest.at() == at) else { return };
+    pub fn fetched(&mut self, position: (u64, u64), succeeded: bool) {
+        let Some((message, manifest)) = self.pending_snapshot.take_if(|(_, manifest)| manifest.at() == position) else {
+            return;
+        };
         // After a failure, the leader gets no response and resends the message.
         if succeeded {
             self.staged = Some(manifest);
@@ -60,8 +62,12 @@ impl<P, R> Core<P, R> {
     /// serves nothing anyway.
     pub(super) fn install(&mut self, ready: Ready) {
         let metadata = ready.snapshot().get_metadata();
-        let at = (metadata.index, metadata.term);
-        let manifest = self.staged.take().filter(|manifest| manifest.at() == at).expect("invariant 8");
+        let position = (metadata.index, metadata.term);
+        let manifest = self
+            .staged
+            .take()
+            .filter(|manifest| manifest.at() == position)
+            .expect("the snapshot is staged (invariant 8)");
         self.outputs.push(CoreOutput::Install(manifest.clone()));
         self.installing = Some((ready, manifest));
     }
@@ -81,10 +87,10 @@ impl<P, R> Core<P, R> {
         if !self.is_leader() || idle.is_some_and(|idle| idle < self.settings.tick * PULL_TICKS) {
             return;
         }
-        let pulls =
+        let in_snapshot_state =
             |(node, progress): (&u64, &raft::Progress)| (progress.state == ProgressState::Snapshot).then_some(*node);
-        let silent: Vec<u64> = self.node.raft.prs().iter().filter_map(pulls).collect();
-        for node in silent {
+        let stalled: Vec<u64> = self.node.raft.prs().iter().filter_map(in_snapshot_state).collect();
+        for node in stalled {
             debug!(node, "member is not fetching its snapshot");
             self.node.report_snapshot(node, SnapshotStatus::Failure);
         }

@@ -14,7 +14,7 @@ const TICK: Duration = Duration::from_millis(50);
 pub(super) struct CoreFixture {
     pub(super) core: Core<u64, u64>,
     pub(super) now: Duration,
-    pub(super) progressed: StageProgress,
+    pub(super) progress: StageProgress,
     outputs: Vec<CoreOutput<u64, u64>>,
 }
 
@@ -33,29 +33,29 @@ impl CoreFixture {
         let applied = AppliedState::new(Group::of(voters));
         let now = Duration::from_secs(9);
         let core = Core::new(settings, now, &applied, &log, Arc::new(NoSnapshots)).expect("starts");
-        Self { core, now, progressed: StageProgress::default(), outputs: Vec::new() }
+        Self { core, now, progress: StageProgress::default(), outputs: Vec::new() }
     }
 
     /// Advances the core and collects its outputs, as the Raft thread does after an input.
-    pub(super) fn turn(&mut self) {
-        self.core.advance(self.now, self.progressed, |_| 0);
+    pub(super) fn advance(&mut self) {
+        self.core.advance(self.now, self.progress, |_| 0);
         self.core.take_outputs(&mut self.outputs);
     }
 
     pub(super) fn tick(&mut self) {
         self.now = self.core.next_tick;
-        self.turn();
+        self.advance();
     }
 
     /// Advances the clock to the deadline of the core.
     pub(super) fn sleep(&mut self) {
         self.now = self.core.deadline();
-        self.turn();
+        self.advance();
     }
 
     pub(super) fn receive(&mut self, message: &Message) {
         self.core.step(self.now, message.clone());
-        self.turn();
+        self.advance();
     }
 
     pub(super) fn extract<T>(&mut self, take: impl Fn(&mut CoreOutput<u64, u64>) -> Option<Vec<T>>) -> Vec<T> {
@@ -72,7 +72,7 @@ impl CoreFixture {
     }
 
     /// Takes the messages that wait for a log write, and returns their types.
-    fn waiting(&mut self) -> Vec<MessageType> {
+    fn deferred_messages(&mut self) -> Vec<MessageType> {
         let messages = self.extract(|output| match output {
             CoreOutput::Write(write) => Some(std::mem::take(&mut write.messages)),
             _ => None,
@@ -81,23 +81,23 @@ impl CoreFixture {
     }
 
     /// Reports all submitted writes as durable.
-    pub(super) fn written(&mut self) {
-        self.progressed.written = self.core.last_submitted;
-        self.turn();
+    pub(super) fn complete_writes(&mut self) {
+        self.progress.written = self.core.last_submitted;
+        self.advance();
     }
 
     /// Wins an election with the vote of member 2, and commits the first entry.
-    pub(super) fn lead(&mut self) {
+    pub(super) fn become_leader(&mut self) {
         self.core.node.campaign().expect("campaigns");
         for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
-            self.written();
+            self.complete_writes();
             self.receive(&message(kind, 1));
         }
         assert!(self.core.is_leader());
-        self.written();
+        self.complete_writes();
         self.receive(&Message { index: 1, ..message(MessageType::MsgAppendResponse, 1) });
-        self.progressed.applied = 1;
-        self.turn();
+        self.progress.applied = 1;
+        self.advance();
     }
 
     /// Returns the reads that have become readable since the last call.
@@ -112,7 +112,7 @@ impl CoreFixture {
     }
 
     /// Returns the reads that were refused since the last call.
-    pub(super) fn unreadable(&mut self) -> Vec<u64> {
+    pub(super) fn refused_reads(&mut self) -> Vec<u64> {
         self.extract(|output| match output {
             CoreOutput::ReadRefused(ticket, RaftRefusal::NotLeader) => Some(vec![std::mem::take(ticket)]),
             _ => None,
@@ -136,16 +136,16 @@ impl CoreFixture {
     /// Submits a read.
     pub(super) fn read(&mut self, ticket: u64) {
         self.core.read(ticket);
-        self.turn();
+        self.advance();
     }
 
     /// Confirms the leader's current read round as member 2.
-    pub(super) fn prove(&mut self) {
+    pub(super) fn confirm_round(&mut self) {
         let sent = self.extract(|output| match output {
             CoreOutput::Send(messages) => Some(messages.extract_if(.., |message| message.to == 2).collect()),
             _ => None,
         });
-        let round = sent.iter().rfind(|message| !message.context.is_empty()).expect("a round is under way");
+        let round = sent.iter().rfind(|message| !message.context.is_empty()).expect("a read round is in progress");
         let context = round.context.clone();
         self.receive(&Message { context, ..message(MessageType::MsgHeartbeatResponse, 1) });
     }
@@ -177,7 +177,7 @@ fn follower_acknowledges_entries_and_votes_after_sync() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
     fixture.receive(&Message { entries: vec![entry(1, 1)].into(), ..message(MessageType::MsgAppend, 1) });
     assert_eq!(fixture.sent(2), []);
-    assert_eq!(fixture.waiting(), [MessageType::MsgAppendResponse]);
+    assert_eq!(fixture.deferred_messages(), [MessageType::MsgAppendResponse]);
     fixture.receive(&message(MessageType::MsgHeartbeat, 1));
     assert_eq!(fixture.sent(2), [MessageType::MsgHeartbeatResponse]);
     // The vote itself is for a later term, which must be durable first.
@@ -185,14 +185,14 @@ fn follower_acknowledges_entries_and_votes_after_sync() {
     let vote = Message { index: 1, log_term: 1, context: context.into(), ..message(MessageType::MsgRequestVote, 2) };
     fixture.receive(&vote);
     assert_eq!(fixture.sent(2), []);
-    assert_eq!(fixture.waiting(), [MessageType::MsgRequestVoteResponse]);
+    assert_eq!(fixture.deferred_messages(), [MessageType::MsgRequestVoteResponse]);
 }
 
 /// The library panics if a single member wins while entries are not durable.
 #[test]
 fn sole_voter_waits_for_durability_to_campaign() {
     let mut fixture = CoreFixture::start(&[1]);
-    fixture.turn();
+    fixture.advance();
     assert!(fixture.core.is_leader() && fixture.core.last_submitted > 0);
     // A message from a later term makes it step down.
     fixture.receive(&message(MessageType::MsgHeartbeat, 9));
@@ -202,10 +202,10 @@ fn sole_voter_waits_for_durability_to_campaign() {
         fixture.tick();
     }
     assert!(!fixture.core.is_leader());
-    fixture.written();
+    fixture.complete_writes();
     for _ in 0..ticks {
         fixture.tick();
-        fixture.written();
+        fixture.complete_writes();
     }
     assert!(fixture.core.is_leader());
 }
@@ -219,16 +219,16 @@ fn campaign(mut wake: impl FnMut(&mut CoreFixture), seed: u64) -> (Duration, usi
             return (fixture.now, wakes);
         }
     }
-    panic!("it never does");
+    panic!("the member did not campaign");
 }
 
 #[test]
 fn skipping_idle_ticks_keeps_campaign_time() {
     for seed in 0..20 {
-        let (ticked, all) = campaign(CoreFixture::tick, seed);
-        let (slept, few) = campaign(CoreFixture::sleep, seed);
+        let (ticked, tick_wakeups) = campaign(CoreFixture::tick, seed);
+        let (slept, sleep_wakeups) = campaign(CoreFixture::sleep, seed);
         assert_eq!(ticked, slept, "seed {seed}");
-        assert!(3 * few <= all + 3, "{few} wakes instead of {all}");
+        assert!(3 * sleep_wakeups <= tick_wakeups + 3, "{sleep_wakeups} wakes instead of {tick_wakeups}");
     }
 }
 
@@ -244,13 +244,13 @@ fn heartbeat_during_sleep_resets_timeout_on_arrival() {
             fixture.now += TICK / 2;
         }
         fixture.receive(&message(MessageType::MsgHeartbeat, 9));
-        fixture.written();
+        fixture.complete_writes();
         let wake = if sleeps { CoreFixture::sleep } else { CoreFixture::tick };
         let requests_votes = |fixture: &mut CoreFixture| {
             wake(fixture);
             fixture.sent(2).contains(&MessageType::MsgRequestPreVote)
         };
-        assert!((0..2 * ELECTION_TICKS).any(|_| requests_votes(&mut fixture)), "it never campaigns");
+        assert!((0..2 * ELECTION_TICKS).any(|_| requests_votes(&mut fixture)), "the member did not campaign");
         fixture.now
     });
     assert_eq!(campaigned[0], campaigned[1]);
@@ -302,19 +302,22 @@ fn snapshot_waits_for_its_files_unless_obsolete() {
     assert_eq!((fixture.core.node.raft.raft_log.committed, fixture.core.node.snap().is_some()), (0, false));
     // Neither the result of another fetch nor a failure stages the snapshot.
     fixture.core.fetched((69, 1), true);
-    assert!(fixture.core.held.is_some());
+    assert!(fixture.core.pending_snapshot.is_some());
     fixture.core.fetched((70, 1), false);
-    assert!(fixture.core.held.is_none() && fixture.core.staged.is_none());
+    assert!(fixture.core.pending_snapshot.is_none() && fixture.core.staged.is_none());
 
     // Meanwhile the entries have arrived through the log.
     let entries: Vec<Entry> = (1..=80).map(|index| entry(index, 1)).collect();
     fixture.receive(&Message { entries: entries.into(), commit: 75, ..message(MessageType::MsgAppend, 1) });
-    fixture.written();
-    assert!(fixture.outputs.iter().any(|output| matches!(output, CoreOutput::Apply(_))), "committed");
-    fixture.waiting();
+    fixture.complete_writes();
+    assert!(
+        fixture.outputs.iter().any(|output| matches!(output, CoreOutput::Apply(_))),
+        "the entries must be committed"
+    );
+    fixture.deferred_messages();
     fixture.receive(&snapshot(70, 1));
-    assert!(fixture.core.held.is_none());
-    assert_eq!([fixture.sent(2), fixture.waiting()].concat(), [MessageType::MsgAppendResponse]);
+    assert!(fixture.core.pending_snapshot.is_none());
+    assert_eq!([fixture.sent(2), fixture.deferred_messages()].concat(), [MessageType::MsgAppendResponse]);
 }
 
 /// A member acknowledges only durable state.
@@ -331,22 +334,26 @@ fn snapshot_is_installed_before_it_is_acknowledged() {
     offer.set_snapshot(snapshot);
     fixture.receive(&offer);
     fixture.core.fetched((70, 1), true);
-    fixture.turn();
+    fixture.advance();
     assert!(matches!(fixture.outputs.pop(), Some(CoreOutput::Install(manifest)) if manifest.at() == (70, 1)));
-    assert_eq!(fixture.waiting(), []);
+    assert_eq!(fixture.deferred_messages(), []);
     // Act as the apply thread.
-    fixture.progressed.applied = 70;
+    fixture.progress.applied = 70;
     fixture.core.installed();
-    fixture.turn();
+    fixture.advance();
     assert_eq!(fixture.sent(2), []);
-    assert_eq!(fixture.waiting(), [MessageType::MsgAppendResponse]);
+    assert_eq!(fixture.deferred_messages(), [MessageType::MsgAppendResponse]);
     // The write takes longer than an election timeout, and the leader attempts a transfer.
     for _ in 0..2 * ELECTION_TICKS {
         fixture.tick();
     }
     fixture.receive(&message(MessageType::MsgTimeoutNow, 1));
-    assert_eq!([fixture.sent(2), fixture.waiting()].concat(), [], "it does not campaign");
-    fixture.written();
+    assert_eq!(
+        [fixture.sent(2), fixture.deferred_messages()].concat(),
+        [],
+        "the member must not campaign before the snapshot is durable"
+    );
+    fixture.complete_writes();
     let log = &fixture.core.node.raft.raft_log;
     assert_eq!((log.first_index(), log.last_index(), log.committed, log.applied), (71, 70, 70, 70));
     fixture.receive(&Message {
@@ -362,16 +369,16 @@ fn snapshot_is_installed_before_it_is_acknowledged() {
 #[test]
 fn transfer_targets_only_recently_active_members() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.lead();
+    fixture.become_leader();
     for node in [2, 3] {
         fixture.core.node.raft.mut_prs().get_mut(node).expect("a member").recent_active = false;
         fixture.sent(node);
     }
     fixture.core.transfer(fixture.now, Some(3));
-    fixture.turn();
+    fixture.advance();
     assert_eq!(fixture.sent(3), [], "member 3 has sent nothing");
     fixture.core.transfer(fixture.now, None);
-    fixture.turn();
+    fixture.advance();
     assert_eq!(fixture.sent(2), [MessageType::MsgTimeoutNow]);
 }
 
@@ -380,15 +387,15 @@ fn campaigns(fixture: &mut CoreFixture) -> Vec<u32> {
     let mut ticks = Vec::new();
     for term in 1..60 {
         let mut waited = 0;
-        while ![fixture.sent(2), fixture.waiting()].concat().contains(&MessageType::MsgRequestPreVote) {
+        while ![fixture.sent(2), fixture.deferred_messages()].concat().contains(&MessageType::MsgRequestPreVote) {
             fixture.tick();
-            fixture.written();
+            fixture.complete_writes();
             waited += 1;
         }
         ticks.push(waited);
         // Another member wins the term and then falls silent.
         fixture.receive(&message(MessageType::MsgHeartbeat, term));
-        fixture.written();
+        fixture.complete_writes();
     }
     ticks
 }
@@ -406,15 +413,15 @@ fn election_timeouts_come_from_the_seed_alone() {
 #[test]
 fn reads_need_no_messages_until_lease_expires() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.lead();
+    fixture.become_leader();
     fixture.read(5);
-    assert_eq!(fixture.readable(), [], "nothing is proven yet");
+    assert_eq!(fixture.readable(), [], "the read must wait for a confirmation round");
     let round_start = fixture.now;
     // The lease counts from the start of the round, even if the response is late.
     fixture.now += TICK / 2;
-    fixture.prove();
+    fixture.confirm_round();
     assert_eq!(fixture.readable(), [5]);
-    let until = fixture.core.lease().expect("the round gave one");
+    let until = fixture.core.lease().expect("the round grants a lease");
     assert_eq!(until, round_start + TICK * 6);
     fixture.sent(2);
     fixture.read(6);
@@ -423,13 +430,13 @@ fn reads_need_no_messages_until_lease_expires() {
     fixture.now = round_start + TICK * 3;
     fixture.read(7);
     assert_eq!(fixture.readable(), [7]);
-    fixture.prove();
+    fixture.confirm_round();
     assert_eq!(fixture.core.lease(), Some(round_start + TICK * 9));
     // After a pause that outlasts the lease, a read needs a new round.
     fixture.now = round_start + TICK * 9;
     fixture.read(8);
     assert_eq!(fixture.readable(), []);
-    fixture.prove();
+    fixture.confirm_round();
     assert_eq!(fixture.readable(), [8]);
 }
 
@@ -437,9 +444,9 @@ fn reads_need_no_messages_until_lease_expires() {
 #[test]
 fn transfer_disables_lease_for_rest_of_term() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.lead();
+    fixture.become_leader();
     fixture.read(5);
-    fixture.prove();
+    fixture.confirm_round();
     assert!(fixture.core.lease().is_some());
     fixture.core.transfer(fixture.now, None);
     assert_eq!(fixture.core.lease(), None);
@@ -449,8 +456,8 @@ fn transfer_disables_lease_for_rest_of_term() {
     fixture.core.node.raft.abort_leader_transfer();
     for ticket in [6, 7] {
         fixture.read(ticket);
-        assert_eq!(fixture.readable(), [], "it needs a round of its own");
-        fixture.prove();
+        assert_eq!(fixture.readable(), [], "each read must need a confirmation round");
+        fixture.confirm_round();
         assert_eq!((fixture.readable(), fixture.core.lease()), (vec![ticket], None));
     }
 }
@@ -461,7 +468,7 @@ fn paused_member_does_not_vote_right_after_heartbeat() {
     for late in 0..40 {
         let mut fixture = CoreFixture::start(&[1, 2, 3]);
         fixture.now += TICK * ELECTION_TICKS as u32;
-        fixture.turn();
+        fixture.advance();
         fixture.receive(&message(MessageType::MsgHeartbeat, 9));
         fixture.now += TICK * late / 2;
         // Deliver the queued messages before the core catches up on its ticks.
@@ -469,12 +476,12 @@ fn paused_member_does_not_vote_right_after_heartbeat() {
         fixture.core.step(fixture.now, message(MessageType::MsgHeartbeat, 9));
         (0..8).for_each(|_| fixture.core.step(fixture.now, vote.clone()));
         for _ in 1..LEASE_TICKS {
-            fixture.turn();
+            fixture.advance();
             fixture.now += TICK;
             fixture.receive(&vote);
         }
-        fixture.written();
-        let sent = [fixture.sent(2), fixture.waiting()].concat();
+        fixture.complete_writes();
+        let sent = [fixture.sent(2), fixture.deferred_messages()].concat();
         assert!(!sent.contains(&MessageType::MsgRequestVoteResponse), "{late} half ticks late");
     }
 }
@@ -486,11 +493,11 @@ fn restarted_member_withholds_its_vote() {
     let votes = |kind, term| Message { index: 1, log_term: 1, ..message(kind, term) };
     for kind in [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote] {
         fixture.receive(&votes(kind, 2));
-        assert_eq!([fixture.sent(2), fixture.waiting()].concat(), []);
+        assert_eq!([fixture.sent(2), fixture.deferred_messages()].concat(), []);
     }
     fixture.now += TICK * ELECTION_TICKS as u32;
     fixture.receive(&votes(MessageType::MsgRequestVote, 2));
-    assert_eq!(fixture.waiting(), [MessageType::MsgRequestVoteResponse]);
+    assert_eq!(fixture.deferred_messages(), [MessageType::MsgRequestVoteResponse]);
 }
 
 /// With `batch_append`, the library adds entries to a queued message for the same member. If that message is empty, it
@@ -500,23 +507,23 @@ fn resent_entries_keep_their_indexes() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
     fixture.core.node.campaign().expect("campaigns");
     for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
-        fixture.written();
+        fixture.complete_writes();
         fixture.receive(&message(kind, 1));
     }
     assert!(fixture.core.is_leader());
-    fixture.written();
+    fixture.complete_writes();
     let response = |from, index| Message { from, index, ..message(MessageType::MsgAppendResponse, 1) };
     fixture.receive(&response(2, 1));
     for _ in 0..2 {
-        fixture.core.node.propose(Vec::new(), vec![1]).expect("it leads");
-        fixture.turn();
-        fixture.written();
+        fixture.core.node.propose(Vec::new(), vec![1]).expect("the leader accepts the proposal");
+        fixture.advance();
+        fixture.complete_writes();
     }
     fixture.sent(2);
     // In a single turn, member 3 advances the commit index, which is broadcast, and member 2 rejects the entries.
     fixture.core.step(fixture.now, response(3, 3));
     fixture.core.step(fixture.now, Message { reject: true, reject_hint: 1, ..response(2, 2) });
-    fixture.turn();
+    fixture.advance();
     let appends = fixture.extract(|output| match output {
         CoreOutput::Send(messages) => Some(messages.iter().filter(|message| message.to == 2).cloned().collect()),
         _ => None,
@@ -540,17 +547,17 @@ fn membership_change_is_written_with_commit_index() {
     };
     // On the leader, whose hard state is otherwise unchanged.
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.lead();
-    fixture.written();
+    fixture.become_leader();
+    fixture.complete_writes();
     let change = MembershipChange::Record(vec![(2, "elsewhere".to_owned())]);
     assert_eq!(fixture.core.change(fixture.now, &change, || 7), Ok(()));
-    fixture.turn();
+    fixture.advance();
     assert_eq!(changes(&mut fixture), [Some((1, 1))]);
     // On a follower that already knows the term and the commit index.
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
     fixture.receive(&Message { entries: vec![entry(1, 1)].into(), ..message(MessageType::MsgAppend, 1) });
     fixture.receive(&Message { commit: 1, ..message(MessageType::MsgHeartbeat, 1) });
-    fixture.written();
+    fixture.complete_writes();
     let change = Entry { entry_type: EntryType::EntryConfChangeV2, ..entry(2, 1) };
     let append = message(MessageType::MsgAppend, 1);
     fixture.receive(&Message { index: 1, log_term: 1, commit: 1, entries: vec![change].into(), ..append });
@@ -565,14 +572,14 @@ fn truncation_stops_at_applied_index_of_library() {
     let entries: Vec<Entry> = (1..=30).map(|index| entry(index, 1)).collect();
     fixture.receive(&Message { entries: entries.into(), commit: 30, ..message(MessageType::MsgAppend, 1) });
     // The state contains all entries although the log write is still pending.
-    (fixture.progressed.applied, fixture.progressed.persisted, fixture.progressed.truncatable) = (30, 30, 30);
-    fixture.core.truncate_now(fixture.progressed, |_| 30);
-    fixture.turn();
+    (fixture.progress.applied, fixture.progress.persisted, fixture.progress.truncatable) = (30, 30, 30);
+    fixture.core.truncate_now(fixture.progress, |_| 30);
+    fixture.advance();
     for _ in 0..2 * ELECTION_TICKS {
         fixture.tick();
     }
-    assert!(fixture.waiting().contains(&MessageType::MsgRequestPreVote), "it campaigns");
-    fixture.written();
-    fixture.core.truncate_now(fixture.progressed, |_| 30);
+    assert!(fixture.deferred_messages().contains(&MessageType::MsgRequestPreVote), "the member must campaign");
+    fixture.complete_writes();
+    fixture.core.truncate_now(fixture.progress, |_| 30);
     assert_eq!(fixture.core.node.raft.raft_log.first_index(), 31);
 }

@@ -24,17 +24,17 @@ impl<P, R> Core<P, R> {
     /// Returns the number of upcoming ticks that only advance counters.
     fn idle_ticks(&self) -> u32 {
         let raft = &self.node.raft;
-        let waits = self.held.is_some() || self.installing.is_some() || self.reads.are_pending();
-        if self.stalled || self.active_transfer.is_some() || waits {
+        let is_waiting = self.pending_snapshot.is_some() || self.installing.is_some() || self.reads.are_pending();
+        if self.stalled || self.active_transfer.is_some() || is_waiting {
             return 0;
         }
-        let until = |every: u64| every - self.ticks % every;
+        let ticks_until = |interval: u64| interval - self.ticks % interval;
         let due = if self.is_leader() {
-            until(CHANGE_TICKS).min(HEARTBEAT_TICKS.saturating_sub(raft.heartbeat_elapsed()) as u64)
+            ticks_until(CHANGE_TICKS).min(HEARTBEAT_TICKS.saturating_sub(raft.heartbeat_elapsed()) as u64)
         } else {
             (self.election_timeout().saturating_sub(raft.election_elapsed) as u64).min(IDLE_TICKS)
         };
-        due.min(until(TRUNCATE_TICKS)).saturating_sub(1) as u32
+        due.min(ticks_until(TRUNCATE_TICKS)).saturating_sub(1) as u32
     }
 
     /// Counts the idle ticks that have elapsed. Other ticks wait for [`advance`](Self::advance), so that a queued

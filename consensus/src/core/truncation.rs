@@ -11,8 +11,8 @@ impl<P, R> Core<P, R> {
     }
 
     /// Truncates the log as far as permitted, even if that frees only one entry.
-    pub fn truncate_now(&mut self, progressed: StageProgress, persisted_by: impl Fn(u64) -> u64) {
-        self.progress = progressed;
+    pub fn truncate_now(&mut self, progress: StageProgress, persisted_by: impl Fn(u64) -> u64) {
+        self.progress = progress;
         self.apply_progress();
         self.truncate(persisted_by, 1);
     }
@@ -29,13 +29,15 @@ impl<P, R> Core<P, R> {
             let others = self.node.raft.prs().iter().map(|(node, _)| *node).filter(|node| *node != self.settings.node);
             let min_persisted = min_persisted(own, others.map(persisted_by));
             let index = min_persisted.max(storage.length().floor(self.settings.log_keep)).min(own);
-            truncatable = truncatable.max(storage.hold().map_or(index, |hold| index.min(hold)));
+            truncatable = truncatable.max(storage.retention_index().map_or(index, |retained| index.min(retained)));
             self.outputs.push(CoreOutput::Truncatable(truncatable));
         }
         let storage = self.node.store();
         let index = truncatable.min(own);
-        let few = index < storage.truncated() + min_entries;
-        if index <= storage.truncated() || (few && storage.length().up_to(index) <= self.settings.log_keep / 16) {
+        let is_below_minimum = index < storage.truncated() + min_entries;
+        if index <= storage.truncated()
+            || (is_below_minimum && storage.length().bytes_up_to(index) <= self.settings.log_keep / 16)
+        {
             return;
         }
         match self.node.mut_store().truncate(index) {

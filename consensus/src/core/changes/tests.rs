@@ -16,16 +16,16 @@ const TICK: Duration = Duration::from_millis(50);
 
 struct TestMember {
     core: Core<u64, u64>,
-    progressed: StageProgress,
+    progress: StageProgress,
     /// The index of the last entry that was output to be applied.
     committed: u64,
     group: Group,
 }
 
-/// A group whose messages are delivered instantly, except to and from the members in `cut_off`.
+/// A group whose messages are delivered instantly, except to and from the members in `partitioned`.
 struct TestRaftGroup {
     nodes: BTreeMap<u64, TestMember>,
-    cut_off: Vec<u64>,
+    partitioned: Vec<u64>,
     /// The members that do not apply entries.
     slow: Vec<u64>,
     now: Duration,
@@ -43,14 +43,14 @@ impl TestRaftGroup {
         let founders = Group::founding(voters.iter().map(|node| member(*node)).collect());
         let mut cluster = Self {
             nodes: BTreeMap::new(),
-            cut_off: Vec::new(),
+            partitioned: Vec::new(),
             slow: Vec::new(),
             now: Duration::from_secs(1),
             replies: Vec::new(),
             kinds: Vec::new(),
         };
         voters.iter().for_each(|node| cluster.join(*node, &founders));
-        cluster.until(|cluster| cluster.leader().is_some());
+        cluster.run_until(|cluster| cluster.leader().is_some());
         cluster
     }
 
@@ -62,16 +62,17 @@ impl TestRaftGroup {
         let core = Core::new(settings, self.now, &applied, &log, Arc::new(NoSnapshots)).expect("starts");
         self.nodes.insert(
             node,
-            TestMember { core, progressed: StageProgress::default(), committed: 0, group: founders.clone() },
+            TestMember { core, progress: StageProgress::default(), committed: 0, group: founders.clone() },
         );
     }
 
     fn leader(&self) -> Option<u64> {
-        let leads = |(node, member): (&u64, &TestMember)| {
+        let active_leader = |(node, member): (&u64, &TestMember)| {
             let raft = &member.core.node.raft;
-            (member.core.is_leader() && raft.apply_to_current_term() && !self.cut_off.contains(node)).then_some(*node)
+            (member.core.is_leader() && raft.apply_to_current_term() && !self.partitioned.contains(node))
+                .then_some(*node)
         };
-        self.nodes.iter().find_map(leads)
+        self.nodes.iter().find_map(active_leader)
     }
 
     /// Advances every member by one tick and delivers the resulting messages.
@@ -80,23 +81,23 @@ impl TestRaftGroup {
         let mut messages: Vec<Message> = Vec::new();
         for _ in 0..20 {
             for message in std::mem::take(&mut messages) {
-                let silent = self.cut_off.contains(&message.to) || self.cut_off.contains(&message.from);
-                if let Some(node) = self.nodes.get_mut(&message.to).filter(|_| !silent) {
+                let is_dropped = self.partitioned.contains(&message.to) || self.partitioned.contains(&message.from);
+                if let Some(node) = self.nodes.get_mut(&message.to).filter(|_| !is_dropped) {
                     node.core.step(self.now, message);
                 }
             }
             for (id, node) in &mut self.nodes {
                 if !self.slow.contains(id) {
-                    node.progressed.applied = node.committed;
+                    node.progress.applied = node.committed;
                 }
-                node.core.advance(self.now, node.progressed, |_| 0);
+                node.core.advance(self.now, node.progress, |_| 0);
                 let mut outputs = Vec::new();
                 node.core.take_outputs(&mut outputs);
                 for output in outputs {
                     match output {
                         CoreOutput::Send(sent) => messages.extend(sent),
                         CoreOutput::Write(write) => {
-                            node.progressed.written = write.number;
+                            node.progress.written = write.number;
                             messages.extend(write.messages);
                         }
                         CoreOutput::Apply(entries) => {
@@ -121,14 +122,14 @@ impl TestRaftGroup {
         }
     }
 
-    fn until(&mut self, condition: impl Fn(&Self) -> bool) {
+    fn run_until(&mut self, condition: impl Fn(&Self) -> bool) {
         for _ in 0..2000 {
             if condition(self) {
                 return;
             }
             self.tick();
         }
-        panic!("not within 2000 ticks");
+        panic!("the condition did not hold within 2000 ticks");
     }
 
     fn change(&mut self, change: &MembershipChange, ticket: u64) -> Result<(), ChangeError> {
@@ -137,7 +138,7 @@ impl TestRaftGroup {
         self.nodes.get_mut(&leader).expect("the member exists").core.change(now, change, || ticket)
     }
 
-    fn all_vote(&self, voters: &[u64]) -> bool {
+    fn has_voters(&self, voters: &[u64]) -> bool {
         let agree = |node: &TestMember| node.group.voters == voters && node.group.outgoing.is_empty();
         voters.iter().all(|node| self.nodes.get(node).is_some_and(agree))
     }
@@ -148,20 +149,20 @@ impl TestRaftGroup {
 fn added_member_is_promoted_after_catching_up() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
-    cluster.cut_off = vec![4];
+    cluster.partitioned = vec![4];
     cluster.join(4, &founders);
     assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
-    cluster.until(|cluster| cluster.replies.contains(&(7, Ok(()))));
+    cluster.run_until(|cluster| cluster.replies.contains(&(7, Ok(()))));
     (0..50).for_each(|_| cluster.tick());
-    assert_eq!(cluster.nodes[&1].group.learners, [4], "it has not got the log");
+    assert_eq!(cluster.nodes[&1].group.learners, [4], "a learner without the log must not be promoted");
     assert_eq!(cluster.nodes[&1].group.member(4), Some(&member(4)));
-    cluster.cut_off.clear();
-    cluster.until(|cluster| cluster.all_vote(&[1, 2, 3, 4]));
+    cluster.partitioned.clear();
+    cluster.run_until(|cluster| cluster.has_voters(&[1, 2, 3, 4]));
     // Adding the same member again is harmless, but its id cannot be used with another directory.
     assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 8), Ok(()));
     let other = GroupMember { disk: Some(DiskId::from_bytes([99; 16])), ..member(4) };
     assert_eq!(cluster.change(&MembershipChange::Add(other), 9), Err(ChangeError::Taken(4)));
-    cluster.until(|cluster| cluster.replies.contains(&(8, Ok(()))));
+    cluster.run_until(|cluster| cluster.replies.contains(&(8, Ok(()))));
 }
 
 /// After a snapshot the leader probes a member until it has an entry to send, and a cluster may be idle for days.
@@ -179,7 +180,7 @@ fn probed_learner_with_full_log_is_promoted() {
             progress.state = ProgressState::Probe;
         }
     }
-    assert!(cluster.all_vote(&[1, 2, 3, 4]));
+    assert!(cluster.has_voters(&[1, 2, 3, 4]));
 }
 
 /// Checks invariant 2 of `group`, and that a member can be removed while it is down.
@@ -187,11 +188,11 @@ fn probed_learner_with_full_log_is_promoted() {
 fn dead_member_is_removed_and_its_id_is_not_reused() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let dead = cluster.leader().expect("a leader") % 3 + 1;
-    cluster.cut_off = vec![dead];
+    cluster.partitioned = vec![dead];
     (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
     assert_eq!(cluster.change(&MembershipChange::Remove(dead), 7), Ok(()));
     let remaining: Vec<u64> = (1..=3).filter(|node| *node != dead).collect();
-    cluster.until(|cluster| cluster.all_vote(&remaining));
+    cluster.run_until(|cluster| cluster.has_voters(&remaining));
     assert_eq!(cluster.nodes[&remaining[0]].group.removed, [dead]);
     assert_eq!(cluster.nodes[&remaining[0]].group.member(dead), None);
     assert_eq!(cluster.change(&MembershipChange::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
@@ -207,13 +208,13 @@ fn change_that_would_lose_quorum_is_refused() {
     let leader = cluster.leader().expect("a leader");
     let live = leader % 3 + 1;
     let dead = (leader + 1) % 3 + 1;
-    cluster.cut_off = vec![dead];
+    cluster.partitioned = vec![dead];
     (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
     let mut voters = vec![leader, dead];
     voters.sort_unstable();
     let refused = ChangeError::NoQuorum { voters, live: vec![leader], needed: 2 };
     assert_eq!(cluster.change(&MembershipChange::Remove(live), 7), Err(refused));
-    assert!(cluster.all_vote(&[1, 2, 3]), "nothing has happened");
+    assert!(cluster.has_voters(&[1, 2, 3]), "a refused change must have no effect");
 }
 
 /// The library turns a concurrent change into an empty entry, which must not be reported as a success.
@@ -224,14 +225,14 @@ fn concurrent_change_is_refused() {
     assert_eq!(cluster.change(&MembershipChange::Add(member(3)), 8), Err(ChangeError::Pending));
     // Bypass the check, like a leader that does not know of the first change.
     let core = &mut cluster.nodes.get_mut(&1).expect("the member exists").core;
-    let second = Group::of(&[1]).propose(1, &MembershipChange::Add(member(3))).expect("legal by itself");
-    core.node.propose_conf_change(Vec::new(), second).expect("taken");
+    let second = Group::of(&[1]).propose(1, &MembershipChange::Add(member(3))).expect("the change is valid");
+    core.node.propose_conf_change(Vec::new(), second).expect("the library accepts the proposal");
     let index = core.node.raft.raft_log.last_index();
     let term = core.node.raft.term;
     let waiters = vec![Waiter { requests: 0, ticket: 8 }];
     core.waiting.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
     cluster.kinds.clear();
-    cluster.until(|cluster| cluster.replies.len() == 2);
+    cluster.run_until(|cluster| cluster.replies.len() == 2);
     assert_eq!(cluster.replies, [(8, Err(RaftRefusal::Busy)), (7, Ok(()))]);
     assert_eq!(cluster.kinds, [(EntryType::EntryConfChangeV2, false), (EntryType::EntryNormal, true)]);
     assert_eq!(cluster.nodes[&1].group.learners, [2]);
@@ -246,7 +247,7 @@ fn empty_entry_that_leaves_joint_consensus_is_applied() {
     let removed = leader % 3 + 1;
     assert_eq!(cluster.change(&MembershipChange::Remove(removed), 7), Ok(()));
     let remaining: Vec<u64> = (1..=3).filter(|node| *node != removed).collect();
-    cluster.until(|cluster| cluster.all_vote(&remaining));
+    cluster.run_until(|cluster| cluster.has_voters(&remaining));
     if removed != 1 {
         let changes = cluster.kinds.iter().filter(|(kind, _)| *kind == EntryType::EntryConfChangeV2);
         assert_eq!(changes.map(|(_, empty)| *empty).collect::<Vec<_>>(), [false, true]);
@@ -260,15 +261,15 @@ fn stalled_member_gives_up_and_avoids_leadership() {
     let stalled = cluster.leader().expect("a leader");
     let now = cluster.now;
     cluster.nodes.get_mut(&stalled).expect("the member exists").core.set_stalled(now, true);
-    cluster.until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled));
+    cluster.run_until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled));
     // Isolate the leader. Of the two remaining members, only the healthy one campaigns.
     for _ in 0..3 {
         let leader = cluster.leader().expect("a leader");
-        cluster.cut_off = vec![leader];
-        cluster.until(|cluster| cluster.leader().is_some());
+        cluster.partitioned = vec![leader];
+        cluster.run_until(|cluster| cluster.leader().is_some());
         assert_ne!(cluster.leader(), Some(stalled));
-        cluster.cut_off.clear();
-        cluster.until(|cluster| cluster.leader().is_some());
+        cluster.partitioned.clear();
+        cluster.run_until(|cluster| cluster.leader().is_some());
     }
 }
 
@@ -277,10 +278,10 @@ fn stalled_member_gives_up_and_avoids_leadership() {
 fn with_slow_target() -> (TestRaftGroup, u64, u64) {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let leader = cluster.leader().expect("a leader");
-    let target = (1..=3).rfind(|node| *node != leader).expect("there are others");
+    let target = (1..=3).rfind(|node| *node != leader).expect("the group has a follower");
     cluster.slow = vec![target];
     assert_eq!(cluster.change(&MembershipChange::Record(vec![(1, "elsewhere".to_owned())]), 7), Ok(()));
-    cluster.until(|cluster| {
+    cluster.run_until(|cluster| {
         cluster.replies.contains(&(7, Ok(()))) && cluster.nodes[&target].committed == cluster.nodes[&leader].committed
     });
     (cluster, leader, target)
@@ -291,7 +292,7 @@ fn transfer_falls_back_to_another_member() {
     let (mut cluster, leader, target) = with_slow_target();
     let now = cluster.now;
     cluster.nodes.get_mut(&leader).expect("the member exists").core.transfer(now, None);
-    cluster.until(|cluster| cluster.leader().is_some_and(|leads| leads != leader));
+    cluster.run_until(|cluster| cluster.leader().is_some_and(|current| current != leader));
     assert_ne!(cluster.leader(), Some(target));
 }
 
@@ -304,7 +305,7 @@ fn transfer_is_retried_until_target_is_ready() {
     (0..ELECTION_TICKS).for_each(|_| cluster.tick());
     assert_eq!(cluster.leader(), Some(leader));
     cluster.slow.clear();
-    cluster.until(|cluster| cluster.leader() == Some(target));
+    cluster.run_until(|cluster| cluster.leader() == Some(target));
 }
 
 /// After the timeout, the leader stays in office and accepts proposals again.
@@ -345,7 +346,7 @@ fn loss_of_acknowledged_entries_is_detected() {
 #[test]
 fn members_await_apply_during_a_change() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
-    cluster.nodes.values_mut().for_each(|node| node.progressed.formatted = true);
+    cluster.nodes.values_mut().for_each(|node| node.progress.formatted = true);
     cluster.tick();
     let awaiting = |cluster: &TestRaftGroup| cluster.nodes.values().filter(|node| node.core.awaits_apply()).count();
     assert_eq!(awaiting(&cluster), 0);

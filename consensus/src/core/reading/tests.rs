@@ -26,15 +26,15 @@ fn index_response(context: &[u8], index: u64) -> Message {
 fn follower_serves_read_once_it_reaches_read_index() {
     let mut fixture = follower();
     fixture.read(5);
-    let [first] = &sent_contexts(&mut fixture)[..] else { panic!("one round") };
+    let [first] = &sent_contexts(&mut fixture)[..] else { panic!("expected one read index request") };
     fixture.read(6);
     fixture.read(7);
-    assert_eq!(sent_contexts(&mut fixture), Vec::<Vec<u8>>::new(), "a round is under way, and proves nothing for them");
+    assert_eq!(sent_contexts(&mut fixture), Vec::<Vec<u8>>::new(), "new reads must wait for the next round");
     fixture.receive(&index_response(first, 3));
     assert_eq!(fixture.readable(), []);
-    let [second] = &sent_contexts(&mut fixture)[..] else { panic!("one round for both") };
-    fixture.progressed.applied = 3;
-    fixture.turn();
+    let [second] = &sent_contexts(&mut fixture)[..] else { panic!("expected one request for both reads") };
+    fixture.progress.applied = 3;
+    fixture.advance();
     assert_eq!(fixture.readable(), [5]);
     // A duplicate response for the earlier round releases nothing.
     fixture.receive(&index_response(first, 3));
@@ -68,7 +68,7 @@ fn follower_retries_and_then_refuses_read() {
     assert_eq!(rounds.len(), 2);
     assert_ne!(rounds[0], rounds[1]);
     // The leader's heartbeats arrive, but its responses are lost.
-    while fixture.unreadable() != [5] {
+    while fixture.refused_reads() != [5] {
         assert_eq!(fixture.readable(), []);
         fixture.tick();
         fixture.receive(&message(MessageType::MsgHeartbeat, 1));
@@ -76,7 +76,7 @@ fn follower_retries_and_then_refuses_read() {
     assert!((2..=4).contains(&sent_contexts(&mut fixture).len()));
     // The next read gets a new timeout.
     fixture.read(6);
-    assert_eq!((fixture.unreadable(), sent_contexts(&mut fixture).len()), (vec![], 1));
+    assert_eq!((fixture.refused_reads(), sent_contexts(&mut fixture).len()), (vec![], 1));
 }
 
 #[test]
@@ -98,19 +98,19 @@ fn lagging_follower_refuses_read() {
     for _ in 0..READ_TIMEOUT_TICKS - 1 {
         fixture.tick();
     }
-    assert_eq!((fixture.readable(), fixture.unreadable()), (vec![], vec![]));
+    assert_eq!((fixture.readable(), fixture.refused_reads()), (vec![], vec![]));
     fixture.tick();
-    assert_eq!((fixture.readable(), fixture.unreadable()), (vec![], vec![5]));
-    fixture.progressed.applied = 9;
-    fixture.turn();
-    assert_eq!(fixture.readable(), [], "it was answered");
+    assert_eq!((fixture.readable(), fixture.refused_reads()), (vec![], vec![5]));
+    fixture.progress.applied = 9;
+    fixture.advance();
+    assert_eq!(fixture.readable(), [], "a refused read must not become readable");
 }
 
 /// One confirmation round serves both local reads and the requests of followers.
 #[test]
 fn leader_shares_its_read_index_with_followers() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.lead();
+    fixture.become_leader();
     let request =
         |context: &[u8]| Message { context: context.to_vec().into(), ..message(MessageType::MsgReadIndex, 1) };
     let responses = |fixture: &mut CoreFixture| {
@@ -120,10 +120,10 @@ fn leader_shares_its_read_index_with_followers() {
     fixture.receive(&request(&[7; 24]));
     fixture.read(5);
     assert_eq!((responses(&mut fixture), fixture.readable()), (vec![], vec![]));
-    fixture.prove();
+    fixture.confirm_round();
     assert_eq!(responses(&mut fixture), [(vec![7; 24], 1)]);
     // The round has granted a lease, so further reads need no round.
-    fixture.turn();
+    fixture.advance();
     assert_eq!(fixture.readable(), [5]);
     fixture.receive(&request(&[8; 24]));
     assert_eq!(responses(&mut fixture), [(vec![8; 24], 1)]);
@@ -142,24 +142,24 @@ fn follower_ignores_read_index_request() {
 }
 
 #[test]
-fn follower_awaits_apply_only_for_a_proven_read() {
+fn follower_awaits_apply_only_for_confirmed_read() {
     let mut fixture = follower();
     fixture.read(5);
     assert!(!fixture.core.awaits_apply());
     let context = sent_contexts(&mut fixture).remove(0);
     fixture.receive(&index_response(&context, 3));
     assert!(fixture.core.awaits_apply());
-    fixture.progressed.applied = 3;
-    fixture.turn();
+    fixture.progress.applied = 3;
+    fixture.advance();
     assert!(!fixture.core.awaits_apply());
 }
 
 #[test]
 fn leader_awaits_apply_until_it_serves() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.lead();
+    fixture.become_leader();
     assert!(fixture.core.awaits_apply());
-    fixture.progressed.formatted = true;
-    fixture.turn();
+    fixture.progress.formatted = true;
+    fixture.advance();
     assert!(!fixture.core.awaits_apply());
 }
