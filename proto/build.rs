@@ -25,7 +25,7 @@ fn main() -> std::io::Result<()> {
         "versions",
     ]
     .map(|name| root.join(format!("ashlar/v1/{name}.proto")));
-    let out = std::env::var_os("OUT_DIR").expect("cargo sets it");
+    let out = std::env::var_os("OUT_DIR").expect("cargo sets OUT_DIR");
     tonic_prost_build::configure()
         .file_descriptor_set_path(std::path::Path::new(&out).join("ashlar.bin"))
         .bytes(".ashlar.v1.PutInline.content")

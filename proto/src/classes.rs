@@ -1,4 +1,4 @@
-//! Conversions of storage classes, which both sides need.
+//! Wire conversions of storage classes, shared by clients and servers.
 
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn class_survives_the_wire_and_its_name_ignores_case() {
+    fn class_round_trips_with_case_insensitive_name() {
         let wire = v1::StorageClass { name: "Warm".to_owned(), ..warm().into() };
         assert_eq!(StorageClass::try_from(wire), Ok(warm()));
     }
@@ -111,13 +111,13 @@ mod tests {
     #[test]
     fn invalid_classes_name_the_field() {
         let field = |wire: v1::StorageClass| StorageClass::try_from(wire).expect_err("invalid").field;
-        let with = |stages| v1::StorageClass { stages, ..warm().into() };
+        let with_stages = |stages| v1::StorageClass { stages, ..warm().into() };
         assert_eq!(field(v1::StorageClass { name: "A".repeat(33), ..warm().into() }), "StorageClass.name");
-        assert_eq!(field(with(vec![v1::ClassStage::default(); 4])), "StorageClass.stages");
-        assert_eq!(field(with(vec![v1::ClassStage { medium: 9, ..Default::default() }])), "ClassStage.medium");
+        assert_eq!(field(with_stages(vec![v1::ClassStage::default(); 4])), "StorageClass.stages");
+        assert_eq!(field(with_stages(vec![v1::ClassStage { medium: 9, ..Default::default() }])), "ClassStage.medium");
         for (data, parity) in [(0, 0), (2, 3), (21, 4), (262, 3), (u32::MAX, u32::MAX)] {
             let code = Some(Code::Fixed(FixedCode { data, parity }));
-            assert_eq!(field(with(vec![v1::ClassStage { code, ..Default::default() }])), "ClassStage.fixed");
+            assert_eq!(field(with_stages(vec![v1::ClassStage { code, ..Default::default() }])), "ClassStage.fixed");
         }
     }
 }

@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn error_keeps_its_bytes() {
+    fn error_encoding_is_stable() {
         let rejection = Rejection::new(Reason::InodeQuota, "p").of("/a").remedy("r");
         let bytes = b"\x08\x1c\x12\x07/a p; r\x32\x0e\x08\x0c\x12\x02/a\x18\x01\x22\x01p\x2a\x01r";
         assert_eq!(v1::Error::from(rejection.clone()).encode_to_vec(), bytes);

@@ -1,4 +1,4 @@
-//! Recovers values from the texts of versions up to 0.3.0, which sent none.
+//! Parses the error messages of versions up to 0.3.0, which sent no structured fields.
 //!
 //! This is the only code that interprets a message. Its texts are those of the releases, so a new reason needs no entry here.
 
@@ -6,7 +6,8 @@ use types::{Code, ErrorClass, Reason, RejectedPlace, Rejection};
 
 use crate::v1;
 
-/// The ends of the released messages, with `#` for a number. Only the end is reliable, because names of any content precede it.
+/// The suffixes of the released messages, with `#` for a number. Only the suffix is reliable, because arbitrary file
+/// names precede it.
 const ENDINGS: &[(Reason, &str)] = &[
     (Reason::SafeMode, "an operator ends it with ashlar admin safemode leave"),
     (Reason::NotOwner, "is neither its owner nor the superuser"),
@@ -56,11 +57,13 @@ fn reason(code: Code, error: &v1::Error) -> Option<Reason> {
 }
 
 fn ends_with(message: &str, pattern: &str) -> bool {
-    let strip = |rest, piece| Some(str::strip_suffix(rest, piece)?.trim_end_matches(|at: char| at.is_ascii_digit()));
+    let strip = |rest, piece| {
+        Some(str::strip_suffix(rest, piece)?.trim_end_matches(|character: char| character.is_ascii_digit()))
+    };
     pattern.rsplit('#').try_fold(message, strip).is_some()
 }
 
-/// Splits off a leading path or inode. Of a path with spaces, the place is the part before the first.
+/// Splits off a leading path or inode. A path that contains spaces is cut at the first space.
 fn split_place(message: &str) -> (Option<RejectedPlace>, &str) {
     match message.split_once(' ') {
         Some((word, rest)) if word.starts_with('/') || word.starts_with("ino_") => {

@@ -1,4 +1,4 @@
-//! The conversions of versioning and object lock, which both sides need.
+//! Wire conversions of versioning and object lock, shared by clients and servers.
 
 use types::Timestamp;
 use types::versioning::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod, Versioning};

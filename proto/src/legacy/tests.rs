@@ -41,7 +41,7 @@ fn place_and_remedy_are_recovered() {
 }
 
 #[test]
-fn rubbish_keeps_its_text_and_has_no_reason() {
+fn unrecognized_message_keeps_text_without_reason() {
     for message in ["/", "/ ", "/: ", "; ", "ino_", "ino_: ; ; ", "#", "123", "/ü: ü; ü", "\0 \n"] {
         let rejection = decode(Code::NotPermitted, message);
         assert_eq!((rejection.class.reason(), rejection.to_string().as_str()), (None, message));
@@ -49,7 +49,7 @@ fn rubbish_keeps_its_text_and_has_no_reason() {
 }
 
 #[test]
-fn note_of_job_is_read_only_without_flag() {
+fn job_note_is_parsed_only_if_flag_is_absent() {
     let job = |blocked, note: &str| v1::Job { blocked, note: note.to_owned(), ..Default::default() };
     let released = "waits because repair is paused: ashlar admin job resume repair";
     assert_eq!(job(None, released).blocker(), Some(released));
@@ -59,7 +59,7 @@ fn note_of_job_is_read_only_without_flag() {
 }
 
 #[test]
-fn name_of_gateway_is_read_only_without_remedy() {
+fn gateway_name_is_parsed_only_if_remedy_is_absent() {
     let server = "the HDFS gateway on a (10.0.0.1:9820)".to_owned();
     let report = v1::ServerReport { server, ..Default::default() };
     assert!(report.gateway_remedy().contains("hdfs.key"));
