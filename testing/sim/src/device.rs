@@ -41,17 +41,20 @@ impl LogImage {
         match record {
             LogDeviceRecord::Append { entries, hard_state } => {
                 if let Some(first) = entries.first() {
-                    assert!(first.index > self.truncated.0 && first.index <= self.last() + 1, "a hole in a log");
+                    assert!(
+                        first.index > self.truncated.0 && first.index <= self.last() + 1,
+                        "the append leaves a gap in the log"
+                    );
                     self.entries.truncate((first.index - self.truncated.0 - 1) as usize);
                     self.entries.extend(entries);
                 }
                 if let Some(hard_state) = hard_state {
-                    assert!(hard_state.term >= self.hard_state.term, "a term runs backwards");
+                    assert!(hard_state.term >= self.hard_state.term, "the term decreased");
                     self.hard_state = hard_state;
                 }
             }
             LogDeviceRecord::Truncate { index, term } => {
-                assert!(self.holds(index, term) && index <= self.last(), "cut at {index}, which is not there");
+                assert!(self.holds(index, term) && index <= self.last(), "truncation index {index} is not in the log");
                 let count = index.saturating_sub(self.truncated.0) as usize;
                 self.entries.drain(..count);
                 if count > 0 {
@@ -126,15 +129,15 @@ impl LogStore for LogDevice {
     /// Reads durable entries only. The core must serve the others from its cache.
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
         let synced = &self.inner().synced;
-        let mut left = budget;
+        let mut remaining = budget;
         let mut entries = Vec::new();
         for index in low..high {
-            let entry = synced.entry(index).ok_or_else(|| LogError::Damaged(format!("{index} was asked for")))?;
+            let entry = synced.entry(index).ok_or_else(|| LogError::Damaged(format!("entry {index} is missing")))?;
             let size = entry.data.len() as u64;
-            if size > left && !entries.is_empty() {
+            if size > remaining && !entries.is_empty() {
                 break;
             }
-            left = left.saturating_sub(size);
+            remaining = remaining.saturating_sub(size);
             entries.push(entry.clone());
         }
         Ok(entries)

@@ -23,7 +23,7 @@ enum ExportPhase {
 struct ExportSlot {
     now: Duration,
     current: ExportPhase,
-    ordered: bool,
+    requested: bool,
 }
 
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl SimExports {
 
     /// Returns whether a checkpoint was requested since the last call.
     pub(crate) fn take_request(&self) -> bool {
-        std::mem::take(&mut self.inner().ordered)
+        std::mem::take(&mut self.inner().requested)
     }
 
     pub(crate) fn publish(&self, files: SimSnapshot) {
@@ -54,10 +54,10 @@ impl SimExports {
         inner.current = ExportPhase::Ready { files: Arc::new(files), last_used };
     }
 
-    pub(crate) fn get(&self, at: (u64, u64)) -> Option<Arc<SimSnapshot>> {
+    pub(crate) fn get(&self, position: (u64, u64)) -> Option<Arc<SimSnapshot>> {
         let inner = &mut *self.inner();
         match &mut inner.current {
-            ExportPhase::Ready { files, last_used } if files.manifest.at() == at => {
+            ExportPhase::Ready { files, last_used } if files.manifest.at() == position => {
                 *last_used = inner.now;
                 Some(files.clone())
             }
@@ -78,7 +78,7 @@ impl Snapshots for SimExports {
             ExportPhase::Ready { .. } | ExportPhase::None => {}
         }
         inner.current = ExportPhase::Creating;
-        inner.ordered = true;
+        inner.requested = true;
         None
     }
 

@@ -33,7 +33,7 @@ use world::Simulation;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub seed: u64,
-    pub what: String,
+    pub message: String,
 }
 
 thread_local! {
@@ -54,11 +54,11 @@ pub fn capture_panics() {
 pub fn run(seed: u64, verbose: bool) -> Result<RunStatistics, Violation> {
     let run = panic::catch_unwind(AssertUnwindSafe(|| Simulation::new(seed, verbose).run()));
     run.map_err(|panic| {
-        let kept = LAST_PANIC.with_borrow(Clone::clone);
+        let captured = LAST_PANIC.with_borrow(Clone::clone);
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        let what = if kept.is_empty() { text.unwrap_or_default() } else { kept };
-        Violation { seed, what }
+        let message = if captured.is_empty() { text.unwrap_or_default() } else { captured };
+        Violation { seed, message }
     })
 }
 

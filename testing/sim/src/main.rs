@@ -46,7 +46,7 @@ fn main() -> anyhow::Result<ExitCode> {
             }
             Err(violation) => {
                 failed += 1;
-                writeln!(out, "seed {seed} fails: {}", violation.what.replace('\n', " ")).context("print")?;
+                writeln!(out, "seed {seed} fails: {}", violation.message.replace('\n', " ")).context("print")?;
                 writeln!(out, "  again: cargo run -p sim -- --seeds {seed} --trace").context("print")?;
             }
         }

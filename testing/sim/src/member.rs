@@ -33,7 +33,7 @@ pub(crate) type MemberOutput = CoreOutput<SimCall, SimRead>;
 #[derive(Debug)]
 pub(crate) enum RaftThreadInput {
     NetworkMessage(SimAddress, Box<NetworkMessage>),
-    Fetched { at: (u64, u64), succeeded: bool },
+    Fetched { position: (u64, u64), succeeded: bool },
     Transfer,
     Change(MembershipChange),
 }
@@ -57,8 +57,8 @@ pub(crate) struct LogJob {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pull {
     pub(crate) from: u64,
-    pub(crate) at: (u64, u64),
-    pub(crate) tries: u64,
+    pub(crate) position: (u64, u64),
+    pub(crate) attempts: u64,
 }
 
 /// A snapshot installation, which waits until the log thread has reached its barrier.
@@ -66,14 +66,14 @@ pub(crate) struct Pull {
 pub(crate) struct Installation {
     pub(crate) manifest: Manifest,
     pub(crate) log_idle: bool,
-    pub(crate) begun: bool,
+    pub(crate) started: bool,
 }
 
 /// The volatile state of a member, which a crash discards.
 #[derive(Debug)]
 pub(crate) struct MemberProcess {
     pub(crate) core: Core<SimCall, SimRead>,
-    pub(crate) progressed: StageProgress,
+    pub(crate) progress: StageProgress,
     pub(crate) exports: Arc<SimExports>,
     pub(crate) inbox: VecDeque<RaftThreadInput>,
     /// The time of the next turn of the Raft thread.
@@ -170,8 +170,8 @@ impl SimMember {
         let manifest = self.marker.clone();
         match step {
             0 => {
-                let staged = self.staging.as_ref().expect("it was pulled");
-                assert!(staged.missing().is_none(), "it was pulled whole");
+                let staged = self.staging.as_ref().expect("a snapshot is staged");
+                assert!(staged.missing().is_none(), "the staged snapshot is incomplete");
                 self.marker = Some(staged.manifest.clone());
             }
             1 => {
@@ -180,7 +180,7 @@ impl SimMember {
                 }
             }
             2 => {
-                let (index, term) = manifest.expect("marked").at();
+                let (index, term) = manifest.expect("the installation marker is set").at();
                 self.device.write(LogDeviceRecord::Reset { index, term });
             }
             3 => self.device.sync(),
@@ -207,11 +207,11 @@ impl SimMember {
         let log: Arc<dyn LogStore> = self.device.clone();
         let snapshots: Arc<dyn Snapshots> = exports.clone();
         let core = Core::new(settings, now, self.store.applied(), &log, snapshots);
-        let core = core.expect("a member starts on what a crash leaves");
+        let core = core.expect("the core starts from the state after a crash");
         let applied = self.store.applied().index;
         self.running = Some(MemberProcess {
             core,
-            progressed: StageProgress {
+            progress: StageProgress {
                 applied,
                 persisted: applied,
                 formatted: self.formatted(),

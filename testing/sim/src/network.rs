@@ -42,12 +42,12 @@ pub(crate) enum NetworkMessage {
     },
     /// A request for a file of the snapshot at this index and term.
     Pull {
-        at: (u64, u64),
+        position: (u64, u64),
         file: usize,
     },
     /// A snapshot file. `bytes` is `None` if the snapshot no longer exists.
     File {
-        at: (u64, u64),
+        position: (u64, u64),
         file: usize,
         bytes: Option<Vec<u8>>,
     },
@@ -73,20 +73,20 @@ pub(crate) enum SimAddress {
 #[derive(Debug, Default)]
 pub(crate) struct SimNetwork {
     /// The blocked directions, as pairs of sender and receiver.
-    cut: BTreeSet<(SimAddress, SimAddress)>,
+    blocked: BTreeSet<(SimAddress, SimAddress)>,
 }
 
 impl SimNetwork {
-    pub(crate) fn cut(&mut self, from: u64, to: u64) {
-        self.cut.insert((SimAddress::Member(from), SimAddress::Member(to)));
+    pub(crate) fn block(&mut self, from: u64, to: u64) {
+        self.blocked.insert((SimAddress::Member(from), SimAddress::Member(to)));
     }
 
     pub(crate) fn is_open(&self, from: u64, to: u64) -> bool {
-        !self.cut.contains(&(SimAddress::Member(from), SimAddress::Member(to)))
+        !self.blocked.contains(&(SimAddress::Member(from), SimAddress::Member(to)))
     }
 
     pub(crate) fn heal(&mut self) {
-        self.cut.clear();
+        self.blocked.clear();
     }
 
     /// Returns the delays after which a message arrives: none if it is lost, and two if it is duplicated.
@@ -97,7 +97,7 @@ impl SimNetwork {
         from: SimAddress,
         to: SimAddress,
     ) -> Vec<Duration> {
-        if self.cut.contains(&(from, to)) || rng.happens(plan.loss) {
+        if self.blocked.contains(&(from, to)) || rng.happens(plan.loss) {
             return Vec::new();
         }
         let mut arrivals = vec![Self::delay(plan, rng)];
@@ -108,6 +108,6 @@ impl SimNetwork {
     }
 
     fn delay(plan: &SimPlan, rng: &mut SeededRng) -> Duration {
-        if rng.happens(plan.straggling) { rng.micros(5_000, 2_000_000) } else { rng.micros(100, 4_000) }
+        if rng.happens(plan.long_delay) { rng.micros(5_000, 2_000_000) } else { rng.micros(100, 4_000) }
     }
 }

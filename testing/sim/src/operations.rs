@@ -35,11 +35,11 @@ fn destination(rng: &mut SeededRng) -> FileDestination {
 
 fn targets(rng: &mut SeededRng) -> Vec<BlockLocation> {
     let first = rng.below(4) as u8;
-    let at = |number: u8| BlockLocation {
+    let location = |number: u8| BlockLocation {
         node: NodeId::new(100 + u64::from(number)),
         storage: StorageId::from_bytes([number + 1; 16]),
     };
-    vec![at(first), at((first + 1) % 4)]
+    vec![location(first), location((first + 1) % 4)]
 }
 
 fn finished_block(rng: &mut SeededRng, block: &NewBlock) -> BlockDone {

@@ -44,12 +44,12 @@ pub(crate) struct RaftOracle {
     committed: Vec<CommittedDigest>,
     /// Each group, with the index from which it applies.
     groups: Vec<(u64, Group)>,
-    answers: BTreeMap<(SessionId, Sequence), (u64, Outcome)>,
+    replies: BTreeMap<(SessionId, Sequence), (u64, Outcome)>,
     leaders: BTreeMap<u64, u64>,
     /// The content hash and the predecessor's term of each written entry, by index and term.
     written: BTreeMap<(u64, u64), (u64, Option<u64>)>,
     /// The highest applied index at which a client was sent a reply.
-    answered: u64,
+    acknowledged: u64,
     pub(crate) commands: u64,
     pub(crate) repeated: u64,
 }
@@ -71,10 +71,10 @@ impl RaftOracle {
             state: HashedState::default(),
             committed: Vec::new(),
             groups: vec![(0, Group::of(founders))],
-            answers: BTreeMap::new(),
+            replies: BTreeMap::new(),
             leaders: BTreeMap::new(),
             written: BTreeMap::new(),
-            answered: 0,
+            acknowledged: 0,
             commands: 0,
             repeated: 0,
         }
@@ -82,7 +82,7 @@ impl RaftOracle {
 
     /// Returns the group as of the last committed entry.
     pub(crate) fn group(&self) -> &Group {
-        &self.groups.last().expect("it began with one").1
+        &self.groups.last().expect("the initial group is always present").1
     }
 
     pub(crate) const fn state(&self) -> &HashedState {
@@ -93,8 +93,8 @@ impl RaftOracle {
         self.committed.len() as u64
     }
 
-    pub(crate) const fn answered(&self) -> u64 {
-        self.answered
+    pub(crate) const fn acknowledged(&self) -> u64 {
+        self.acknowledged
     }
 
     /// Records that `node` is the leader of `term`, and checks invariant 1.
@@ -125,19 +125,23 @@ impl RaftOracle {
     /// Records that a member applies `entry`, and checks invariants 3 to 6 and 9. `group` is the new group if the entry
     /// changes it. `holds` returns whether the entry is on a member's disk, or was when that disk was lost.
     pub(crate) fn commit(&mut self, entry: &Entry, group: Option<&Group>, holds: impl Fn(u64) -> bool) {
-        let at = entry.index as usize;
+        let position = entry.index as usize;
         let digest = (entry.term, hash_of(&entry.data));
-        if let Some(known) = self.committed.get(at - 1) {
-            assert_eq!((known.term, known.data), digest, "another entry is committed at {at}");
+        if let Some(known) = self.committed.get(position - 1) {
+            assert_eq!((known.term, known.data), digest, "another entry is committed at {position}");
             let known = self.groups.iter().find(|(index, _)| *index == entry.index).map(|(_, group)| group);
-            assert_eq!(known, group, "other members from {at} on");
+            assert_eq!(known, group, "the membership differs at index {position}");
             return;
         }
-        assert_eq!(at, self.committed.len() + 1, "committed with a hole");
-        assert!(self.may_commit(entry, holds), "{at} is committed, and not on most disks of {:?}", self.group());
+        assert_eq!(position, self.committed.len() + 1, "the committed log has a gap");
+        assert!(
+            self.may_commit(entry, holds),
+            "entry {position} is committed but not durable on a majority of {:?}",
+            self.group()
+        );
         if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
-            let batch = LogEntryBatch::decode(&entry.data).expect("a member made it");
-            batch.requests.iter().for_each(|request| self.apply(at as u64, request));
+            let batch = LogEntryBatch::decode(&entry.data).expect("the entry is a valid batch");
+            batch.requests.iter().for_each(|request| self.apply(position as u64, request));
         }
         self.committed.push(CommittedDigest { term: digest.0, data: digest.1, state: self.state.hash() });
         self.groups.extend(group.map(|group| (entry.index, group.clone())));
@@ -159,16 +163,16 @@ impl RaftOracle {
         let applied = namespace::apply(&self.state, request).expect("the state is readable");
         self.commands += 1;
         if let Some(CommandOrigin { session, sequence }) = request.origin {
-            if let Some((_, first)) = self.answers.get(&(session, sequence)) {
+            if let Some((_, first)) = self.replies.get(&(session, sequence)) {
                 self.repeated += 1;
                 assert!(applied.writes.is_empty(), "{sequence} of {session} is applied twice");
                 let is_expired = matches!(
                     applied.reply,
                     Err(namespace::Error::SessionExpired { .. } | namespace::Error::BadSequence { .. })
                 );
-                assert!(is_expired || applied.reply == *first, "{sequence} of {session} has two answers");
+                assert!(is_expired || applied.reply == *first, "{sequence} of {session} has two different replies");
             } else {
-                self.answers.insert((session, sequence), (index, applied.reply.clone()));
+                self.replies.insert((session, sequence), (index, applied.reply.clone()));
             }
         }
         self.state.store(applied.writes);
@@ -183,21 +187,23 @@ impl RaftOracle {
 
     /// Checks the hash of a member's state at `index` (invariant 4).
     pub(crate) fn check_state(&self, index: u64, state: u64) {
-        let known = index.checked_sub(1).map_or(HashedState::default().hash(), |at| self.committed[at as usize].state);
-        assert_eq!(known, state, "another state at {index}");
+        let known = index
+            .checked_sub(1)
+            .map_or(HashedState::default().hash(), |position| self.committed[position as usize].state);
+        assert_eq!(known, state, "the state differs from the reference at index {index}");
     }
 
     /// Checks that a reply to a client is committed and equals earlier replies (invariants 3 and 6).
     pub(crate) fn check_reply(&mut self, origin: Option<CommandOrigin>, applied: u64, outcome: &Outcome) {
-        assert!(applied <= self.committed(), "answered before it was committed");
-        self.answered = self.answered.max(applied);
+        assert!(applied <= self.committed(), "a reply was sent before its entry was committed");
+        self.acknowledged = self.acknowledged.max(applied);
         if let Some(CommandOrigin { session, sequence }) = origin {
-            let known = self.answers.get(&(session, sequence));
-            let (index, first) = known.expect("answered, and never applied");
-            assert!(*index <= applied, "answered at {applied}, applied at {index}");
+            let known = self.replies.get(&(session, sequence));
+            let (index, first) = known.expect("an acknowledged operation has been applied");
+            assert!(*index <= applied, "the reply at index {applied} precedes the application at {index}");
             let is_expired =
                 matches!(outcome, Err(namespace::Error::SessionExpired { .. } | namespace::Error::BadSequence { .. }));
-            assert!(is_expired || outcome == first, "{sequence} of {session}: {outcome:?}, and it was {first:?}");
+            assert!(is_expired || outcome == first, "{sequence} of {session}: expected {first:?}, got {outcome:?}");
         }
     }
 
@@ -208,6 +214,6 @@ impl RaftOracle {
 
     /// Checks that a read is not stale (invariant 8).
     pub(crate) fn check_read(&self, min_index: u64, state: u64) {
-        assert!(min_index <= state, "a stale read: {min_index} had been answered before, and this state is at {state}");
+        assert!(min_index <= state, "stale read: index {min_index} was acknowledged, but the state is at {state}");
     }
 }

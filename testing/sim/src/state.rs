@@ -120,8 +120,8 @@ impl SimSnapshot {
     pub(crate) fn begin(manifest: &Manifest, earlier: Option<&Self>) -> Self {
         let known = |file: &ManifestFile| {
             let earlier = earlier?;
-            let at = earlier.manifest.files.iter().position(|known| known == file)?;
-            earlier.files[at].clone()
+            let index = earlier.manifest.files.iter().position(|known| known == file)?;
+            earlier.files[index].clone()
         };
         Self { manifest: manifest.clone(), files: manifest.files.iter().map(known).collect() }
     }
@@ -131,7 +131,7 @@ impl SimSnapshot {
     }
 
     /// Stores a file if it matches the manifest, and returns whether it does.
-    pub(crate) fn take(&mut self, number: usize, bytes: Vec<u8>) -> bool {
+    pub(crate) fn store_file(&mut self, number: usize, bytes: Vec<u8>) -> bool {
         let Some(expected) = self.manifest.files.get(number) else { return false };
         let is_valid = expected.length == bytes.len() as u64 && expected.crc == crc32fast::hash(&bytes);
         if is_valid {

@@ -27,14 +27,14 @@ enum ProcessStep {
     Turn,
     LogWritten,
     LogSynced,
-    LogCut,
+    LogTruncated,
     Applied,
     FlushBegins,
     FlushEnds { batches: usize, generation: u64 },
     Checkpoint,
     InstallStep(u8),
-    PullAgain { at: (u64, u64), tries: u64 },
-    Duties,
+    RetryFetch { position: (u64, u64), attempts: u64 },
+    BackgroundTasks,
 }
 
 #[derive(Debug)]
@@ -57,7 +57,7 @@ pub struct RunStatistics {
     pub entries: u64,
     pub commands: u64,
     pub repeated: u64,
-    pub answered: u64,
+    pub acknowledged: u64,
     pub reads: u64,
     pub terms: u64,
     pub crashes: u64,
@@ -78,7 +78,7 @@ impl RunStatistics {
         self.entries += other.entries;
         self.commands += other.commands;
         self.repeated += other.repeated;
-        self.answered += other.answered;
+        self.acknowledged += other.acknowledged;
         self.reads += other.reads;
         self.terms += other.terms;
         self.crashes += other.crashes;
@@ -90,7 +90,7 @@ impl RunStatistics {
 
 impl std::fmt::Display for RunStatistics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { members, events, entries, commands, repeated, answered, .. } = self;
+        let Self { members, events, entries, commands, repeated, acknowledged, .. } = self;
         let Self { reads, terms, crashes, snapshots, joined, retired, .. } = self;
         write!(
             f,
@@ -98,7 +98,7 @@ impl std::fmt::Display for RunStatistics {
         )?;
         write!(
             f,
-            "{answered} answers, {reads} reads, {terms} terms, {crashes} crashes, {snapshots} snapshots installed, "
+            "{acknowledged} answers, {reads} reads, {terms} terms, {crashes} crashes, {snapshots} snapshots installed, "
         )?;
         write!(f, "{joined} members came and {retired} went")
     }
@@ -126,7 +126,7 @@ pub(crate) struct Simulation {
 impl Simulation {
     pub(crate) fn new(seed: u64, verbose: bool) -> Self {
         let mut rng = SeededRng::new(seed);
-        let plan = SimPlan::of(&mut rng);
+        let plan = SimPlan::generate(&mut rng);
         let voters: Vec<u64> = (1..=plan.members).collect();
         let members = voters.iter().map(|id| SimMember::new(*id, &voters)).collect();
         let clients = (0..plan.clients).map(|_| SimClient::new()).collect();
@@ -153,22 +153,22 @@ impl Simulation {
             world.start(member);
         }
         for client in 0..world.plan.clients {
-            world.after(Duration::from_millis(300), SimEvent::ClientTurn { client });
+            world.schedule_after(Duration::from_millis(300), SimEvent::ClientTurn { client });
         }
-        world.after(Duration::from_secs(1), SimEvent::Fault);
+        world.schedule_after(Duration::from_secs(1), SimEvent::Fault);
         if world.operator.is_enabled() {
-            world.after(Duration::from_secs(1), SimEvent::Churn);
+            world.schedule_after(Duration::from_secs(1), SimEvent::Churn);
         }
         world
     }
 
     /// Runs the phase with faults, and then checks that the cluster recovers.
     pub(crate) fn run(mut self) -> RunStatistics {
-        let end = self.now + self.plan.faults_for;
+        let end = self.now + self.plan.fault_duration;
         while self.step(end) {}
         self.heal();
         self.stats.entries = self.oracle.committed();
-        self.stats.answered = self.clients.iter().map(|client| client.answered).sum();
+        self.stats.acknowledged = self.clients.iter().map(|client| client.acknowledged).sum();
         self.stats.reads = self.clients.iter().map(|client| client.reads).sum();
         (self.stats.commands, self.stats.repeated) = (self.oracle.commands, self.oracle.repeated);
         self.stats.terms = self.oracle.terms() as u64;
@@ -183,7 +183,7 @@ impl Simulation {
             return false;
         };
         let ((now, _), event) = entry.remove_entry();
-        assert!(now >= self.now, "time runs backwards");
+        assert!(now >= self.now, "virtual time must not decrease");
         self.now = now;
         self.stats.events += 1;
         match event {
@@ -194,11 +194,11 @@ impl Simulation {
                 }
                 if node.paused_until > now {
                     let until = node.paused_until;
-                    self.at(until, SimEvent::Process { member, incarnation, work });
+                    self.schedule_at(until, SimEvent::Process { member, incarnation, work });
                     return true;
                 }
                 self.record_step(member, &work);
-                self.work(member, work);
+                self.run_step(member, work);
             }
             SimEvent::Restart { member } => self.restart(member),
             SimEvent::Arrival { from, to, payload } => self.arrive(from, to, *payload),
@@ -211,19 +211,19 @@ impl Simulation {
         true
     }
 
-    fn work(&mut self, member: u64, work: ProcessStep) {
+    fn run_step(&mut self, member: u64, work: ProcessStep) {
         match work {
             ProcessStep::Turn => self.turn(member),
             ProcessStep::LogWritten => self.log_written(member),
             ProcessStep::LogSynced => self.log_synced(member),
-            ProcessStep::LogCut => self.log_cut(member),
+            ProcessStep::LogTruncated => self.log_truncated(member),
             ProcessStep::Applied => self.applied(member),
             ProcessStep::FlushBegins => self.flush_begins(member),
             ProcessStep::FlushEnds { batches, generation } => self.flush_ends(member, batches, generation),
             ProcessStep::Checkpoint => self.checkpoint(member),
             ProcessStep::InstallStep(step) => self.install_step(member, step),
-            ProcessStep::PullAgain { at, tries } => self.pull_again(member, at, tries),
-            ProcessStep::Duties => self.run_background_tasks(member),
+            ProcessStep::RetryFetch { position, attempts } => self.retry_fetch(member, position, attempts),
+            ProcessStep::BackgroundTasks => self.run_background_tasks(member),
         }
     }
 
@@ -242,13 +242,13 @@ impl Simulation {
         }
     }
 
-    fn at(&mut self, time: Duration, event: SimEvent) {
+    fn schedule_at(&mut self, time: Duration, event: SimEvent) {
         self.scheduled += 1;
         self.events.insert((time, self.scheduled), event);
     }
 
-    fn after(&mut self, delay: Duration, event: SimEvent) {
-        self.at(self.now + delay, event);
+    fn schedule_after(&mut self, delay: Duration, event: SimEvent) {
+        self.schedule_at(self.now + delay, event);
     }
 
     fn member(&mut self, member: u64) -> &mut SimMember {
@@ -258,12 +258,12 @@ impl Simulation {
     /// Schedules a step for the current process of a member.
     fn schedule_step(&mut self, member: u64, delay: Duration, work: ProcessStep) {
         let incarnation = self.member(member).incarnation;
-        self.after(delay, SimEvent::Process { member, incarnation, work });
+        self.schedule_after(delay, SimEvent::Process { member, incarnation, work });
     }
 
     fn send(&mut self, from: SimAddress, to: SimAddress, payload: NetworkMessage) {
         for delay in self.network.arrivals(&self.plan, &mut self.rng, from, to) {
-            self.after(delay, SimEvent::Arrival { from, to, payload: Box::new(payload.clone()) });
+            self.schedule_after(delay, SimEvent::Arrival { from, to, payload: Box::new(payload.clone()) });
         }
     }
 

@@ -11,7 +11,7 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> sim::RunStatistics {
         match sim::run(seed, false) {
             Ok(stats) => sum.add(&stats),
             Err(violation) => {
-                panic!("seed {seed}: {}; again: cargo run -p sim -- --seeds {seed} --trace", violation.what)
+                panic!("seed {seed}: {}; again: cargo run -p sim -- --seeds {seed} --trace", violation.message)
             }
         }
     }
@@ -21,7 +21,7 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> sim::RunStatistics {
 fn run_with_coverage(seeds: Range<u64>) -> sim::RunStatistics {
     let sum = run_seeds(seeds);
     // A run in which nothing happened would prove nothing.
-    assert!(sum.answered > 5_000 && sum.reads > 1_000, "{sum}");
+    assert!(sum.acknowledged > 5_000 && sum.reads > 1_000, "{sum}");
     assert!(sum.crashes > 100 && sum.repeated > 100 && sum.terms > 100, "{sum}");
     assert!(sum.snapshots > 5 && sum.joined > 20 && sum.retired > 20, "{sum}");
     sum

@@ -31,15 +31,15 @@ impl Simulation {
         let waiting = self.member(member).running().apply_queue.len() as u64;
         let count = self.rng.between(1, waiting + 1) as usize;
         let node = &mut self.members[member as usize - 1];
-        let running = node.running.as_mut().expect("alive");
+        let running = node.running.as_mut().expect("the member is running");
         let entries: Vec<Committed<SimCall>> = running.apply_queue.drain(..count).collect();
         let mut applied = node.store.applied().clone();
         let mut overlay = Overlay::new(node.store.state());
-        let executed = execute(&mut overlay, &mut applied, entries).expect("what is committed can be executed");
+        let executed = execute(&mut overlay, &mut applied, entries).expect("committed entries can be executed");
         let writes = overlay.into_writes();
         node.store.commit(writes, applied.clone());
-        running.progressed.applied = applied.index;
-        running.progressed.formatted |= executed.formatted;
+        running.progress.applied = applied.index;
+        running.progress.formatted |= executed.formatted;
         running.applying = false;
         self.oracle.check_state(applied.index, node.store.state().hash());
         for ProposalReplies { ticket, mut outcomes } in executed.answers {
@@ -71,11 +71,11 @@ impl Simulation {
         let batches = batches.min(node.store.unflushed());
         if node.running().store_generation == generation {
             node.store.flushed(batches);
-            node.running.as_mut().expect("alive").progressed.persisted = node.store.persisted();
+            node.running.as_mut().expect("the member is running").progress.persisted = node.store.persisted();
         }
         if !self.maybe_crash(member) {
             self.wake(member);
-            let delay = self.plan.flush_every;
+            let delay = self.plan.flush_interval;
             self.schedule_step(member, delay, ProcessStep::FlushBegins);
         }
     }

@@ -49,7 +49,7 @@ impl SimOperator {
         self.joining.is_empty() && self.leaving.is_empty()
     }
 
-    pub(super) fn waits_for(&self) -> String {
+    pub(super) fn describe_pending(&self) -> String {
         format!("joining {:?}, leaving {:?}", self.joining, self.leaving)
     }
 
@@ -63,7 +63,7 @@ impl SimOperator {
 impl Simulation {
     pub(super) fn churn(&mut self) {
         let delay = self.operator.rng.micros(ACTION_INTERVAL.0, ACTION_INTERVAL.1);
-        self.after(delay, SimEvent::Churn);
+        self.schedule_after(delay, SimEvent::Churn);
         let group = self.oracle.group().clone();
         self.operator.drop_finished(&group);
         if self.operator.is_idle() {
@@ -115,7 +115,7 @@ impl Simulation {
     /// Submits a change to the current leader, if there is one. The result shows in the committed group.
     fn request_change(&mut self, change: MembershipChange) {
         let Some(leader) = self.current_leader() else { return };
-        self.trace(|_| format!("member {leader} is asked for {change:?}"));
+        self.trace(|_| format!("member {leader} receives the request {change:?}"));
         let input = if change == MembershipChange::Remove(leader) {
             RaftThreadInput::Transfer
         } else {
@@ -130,7 +130,7 @@ impl Simulation {
         node.running = None;
         node.retired = true;
         self.stats.retired += 1;
-        self.trace(|_| format!("member {member} is gone for good"));
+        self.trace(|_| format!("member {member} is retired"));
     }
 
     /// Returns whether `member` rejects messages from `from` as removed. If the rejection can reach `from`, that member

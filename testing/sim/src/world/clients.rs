@@ -41,10 +41,10 @@ pub(super) struct SimClient {
     outstanding: BTreeMap<u64, PendingSimRequest>,
     leader: u64,
     open: Vec<SimOpenFile>,
-    pub(super) answered: u64,
+    pub(super) acknowledged: u64,
     pub(super) reads: u64,
     /// The number of successful operations.
-    pub(super) done: u64,
+    pub(super) succeeded: u64,
     /// Whether the client has stopped starting operations.
     pub(super) leaving: bool,
 }
@@ -58,9 +58,9 @@ impl SimClient {
             outstanding: BTreeMap::new(),
             leader: 1,
             open: Vec::new(),
-            answered: 0,
+            acknowledged: 0,
             reads: 0,
-            done: 0,
+            succeeded: 0,
             leaving: false,
         }
     }
@@ -86,7 +86,7 @@ impl SimClient {
 
     /// Updates the session and the open files from a successful reply.
     fn apply_reply(&mut self, request: &Request, reply: Reply) {
-        self.done += 1;
+        self.succeeded += 1;
         match (&request.command, reply) {
             (Command::OpenSession(_), Reply::Session { session }) => self.session = Some(session),
             (Command::Create(_), Reply::Created { attributes, block }) if self.open.len() < MAX_OPEN_FILES => {
@@ -114,9 +114,9 @@ impl Simulation {
     }
 
     pub(super) fn client_turn(&mut self, client: u64) {
-        let think = self.plan.think.as_micros() as u64;
-        let delay = self.rng.micros(think / 4 + 1, think + 2);
-        self.after(delay, SimEvent::ClientTurn { client });
+        let think_time = self.plan.think_time.as_micros() as u64;
+        let delay = self.rng.micros(think_time / 4 + 1, think_time + 2);
+        self.schedule_after(delay, SimEvent::ClientTurn { client });
         let limit = self.plan.outstanding;
         let state = self.client(client);
         let is_window_full = state.oldest().is_some_and(|oldest| state.sequence - oldest >= WINDOW);
@@ -171,7 +171,7 @@ impl Simulation {
         };
         self.send(SimAddress::Client(client), SimAddress::Member(to), payload);
         let delay = self.rng.micros(RETRY.0, RETRY.1);
-        self.after(delay, SimEvent::ClientRetry { client, token, attempt });
+        self.schedule_after(delay, SimEvent::ClientRetry { client, token, attempt });
     }
 
     /// Retries at a random member after a timeout. The outcome is unknown, but the sequence number prevents a second
@@ -199,13 +199,15 @@ impl Simulation {
             (SimReply::Done { outcome }, SimRequest::Operation(request)) => {
                 let state = self.client(client);
                 state.outstanding.remove(&token);
-                state.answered += 1;
+                state.acknowledged += 1;
                 match outcome {
                     Ok(reply) => state.apply_reply(&request, reply),
                     Err(Error::SessionExpired { session }) if state.session == Some(session) => {
                         state.forget_session();
                     }
-                    Err(Error::BadSequence { .. }) => panic!("{:?} was not repeated beyond its window", request.origin),
+                    Err(Error::BadSequence { .. }) => {
+                        panic!("unexpected BadSequence for {:?} within its window", request.origin)
+                    }
                     Err(_) => {}
                 }
             }
@@ -220,7 +222,7 @@ impl Simulation {
             self.client(client).leader = if leader == 0 { self.any_member() } else { leader };
         }
         // The timeout of this attempt is still scheduled. The first of the two events makes the other a no-op.
-        self.after(delay, SimEvent::ClientRedirect { client, token, attempt });
+        self.schedule_after(delay, SimEvent::ClientRedirect { client, token, attempt });
     }
 
     pub(super) fn client_redirect(&mut self, client: u64, token: u64, attempt: u64) {
@@ -233,7 +235,7 @@ impl Simulation {
     pub(super) fn fresh_client(&mut self) -> u64 {
         let client = self.clients.len() as u64;
         self.clients.push(SimClient::new());
-        self.after(Duration::from_millis(1), SimEvent::ClientTurn { client });
+        self.schedule_after(Duration::from_millis(1), SimEvent::ClientTurn { client });
         client
     }
 }

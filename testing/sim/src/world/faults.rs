@@ -13,7 +13,7 @@ const EXPIRE_STEP: u32 = 2;
 impl Simulation {
     /// Crashes the member with the probability for an IO step, and returns whether it did.
     pub(super) fn maybe_crash(&mut self, member: u64) -> bool {
-        let crashes = self.rng.happens(self.plan.death_at_io);
+        let crashes = self.rng.happens(self.plan.crash_at_io);
         if crashes {
             self.crash(member);
         }
@@ -30,10 +30,10 @@ impl Simulation {
         node.store.crash();
         node.paused_until = Duration::ZERO;
         self.stats.crashes += 1;
-        self.trace(|_| format!("member {member} dies"));
+        self.trace(|_| format!("member {member} crashes"));
         let max_micros = self.rng.one_of(&[100_000, 1_000_000, 6_000_000, 6_000_000]);
         let delay = self.rng.micros(20_000, max_micros);
-        self.after(delay, SimEvent::Restart { member });
+        self.schedule_after(delay, SimEvent::Restart { member });
     }
 
     pub(super) fn restart(&mut self, member: u64) {
@@ -64,9 +64,9 @@ impl Simulation {
         if !self.injects_faults {
             return;
         }
-        let max_micros = self.plan.fault_every.as_micros() as u64;
+        let max_micros = self.plan.fault_interval.as_micros() as u64;
         let delay = self.rng.micros(max_micros / 10 + 1, max_micros + 2);
-        self.after(delay, SimEvent::Fault);
+        self.schedule_after(delay, SimEvent::Fault);
         // Prefer the leader, whose faults have the most effect.
         let random_member = self.any_member();
         let member =
@@ -102,7 +102,7 @@ impl Simulation {
             12 => self.expire_random_session(),
             _ => {
                 if self.member(member).running.is_some() {
-                    self.trace(|_| format!("member {member} is to hand over the lead"));
+                    self.trace(|_| format!("member {member} starts a leadership transfer"));
                     self.input(member, RaftThreadInput::Transfer);
                 }
             }
@@ -121,10 +121,10 @@ impl Simulation {
         self.trace(|_| format!("member {member} is cut off, inward {inward}, outward {outward}"));
         for other in self.ids().filter(|other| *other != member) {
             if inward {
-                self.network.cut(other, member);
+                self.network.block(other, member);
             }
             if outward {
-                self.network.cut(member, other);
+                self.network.block(member, other);
             }
         }
     }
@@ -135,7 +135,7 @@ impl Simulation {
         for one in self.ids() {
             for other in self.ids() {
                 if (sides >> one ^ sides >> other) & 1 == 1 {
-                    self.network.cut(one, other);
+                    self.network.block(one, other);
                 }
             }
         }

@@ -14,23 +14,27 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Simulation {
     pub(super) fn heal(&mut self) {
-        self.trace(|_| "nothing fails any more".to_owned());
+        self.trace(|_| "fault injection stopped".to_owned());
         self.injects_faults = false;
         self.plan.heal();
         self.network.heal();
         for member in self.ids() {
             let node = self.member(member);
             (node.paused_until, node.slow_until) = (Duration::ZERO, Duration::ZERO);
-            self.at(self.now, SimEvent::Restart { member });
+            self.schedule_at(self.now, SimEvent::Restart { member });
         }
         let end = self.now + DRAIN_TIME;
         while self.step(end) {}
         self.clients.iter_mut().for_each(|client| client.leaving = true);
         let fresh = self.fresh_client() as usize;
         let deadline = self.now + RECOVERY_LIMIT;
-        while !(self.clients[fresh].done >= 2 && self.converged(fresh)) {
-            assert!(self.now < deadline, "after {RECOVERY_LIMIT:?} of calm: {}", self.describe_state(fresh));
-            if self.clients[fresh].done >= 2 {
+        while !(self.clients[fresh].succeeded >= 2 && self.converged(fresh)) {
+            assert!(
+                self.now < deadline,
+                "no convergence {RECOVERY_LIMIT:?} after the last fault: {}",
+                self.describe_state(fresh)
+            );
+            if self.clients[fresh].succeeded >= 2 {
                 self.clients[fresh].leaving = true;
             }
             let next = self.now + CHECK_INTERVAL;
@@ -46,7 +50,7 @@ impl Simulation {
         let members = || self.members.iter().filter(|member| group.member(member.id).is_some());
         let mut leaders =
             members().map(|member| member.running.as_ref().map_or(0, |running| running.core.leadership().leader));
-        let leader = leaders.next().expect("there are members");
+        let leader = leaders.next().expect("the group is not empty");
         let agreed = leader != 0 && leaders.all(|other| other == leader);
         let serving =
             members().filter(|member| member.running.as_ref().is_some_and(|running| running.core.leadership().serving));
@@ -74,13 +78,13 @@ impl Simulation {
             })
             .collect();
         let waiting = self.clients[..fresh].iter().filter(|client| !client.idle()).count();
-        let done = self.clients[fresh].done;
+        let succeeded = self.clients[fresh].succeeded;
         let committed = self.oracle.committed();
         let garbage = query::garbage_pending(self.oracle.state());
         let group = self.oracle.group();
-        let operator = self.operator.waits_for();
+        let operator = self.operator.describe_pending();
         format!(
-            "{members:?}, {committed} committed, {waiting} clients wait, {done} fresh, garbage {garbage:?}, {group:?}, {operator}"
+            "{members:?}, {committed} committed, {waiting} clients wait, {succeeded} fresh, garbage {garbage:?}, {group:?}, {operator}"
         )
     }
 }

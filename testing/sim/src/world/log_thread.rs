@@ -37,8 +37,8 @@ impl Simulation {
             return;
         }
         let node = &mut self.members[member as usize - 1];
-        let running = node.running.as_mut().expect("alive");
-        let append = &running.log_job.as_ref().expect("it is in progress").merged.append;
+        let running = node.running.as_mut().expect("the member is running");
+        let append = &running.log_job.as_ref().expect("a log job is in progress").merged.append;
         if let Some(first) = append.entries.first() {
             self.oracle.check_written(&append.entries, node.device.term(first.index - 1));
         }
@@ -59,9 +59,9 @@ impl Simulation {
             return;
         }
         let running = self.member(member).running();
-        let merged = &mut running.log_job.as_mut().expect("it is in progress").merged;
+        let merged = &mut running.log_job.as_mut().expect("a log job is in progress").merged;
         let messages = std::mem::take(&mut merged.messages);
-        running.progressed.written = running.progressed.written.max(merged.number);
+        running.progress.written = running.progress.written.max(merged.number);
         self.send_messages(member, messages);
         self.wake(member);
         self.truncate_or_finish(member);
@@ -69,23 +69,23 @@ impl Simulation {
 
     fn truncate_or_finish(&mut self, member: u64) {
         let node = self.member(member);
-        let truncate = node.running().log_job.as_mut().expect("it is in progress").truncate.take();
+        let truncate = node.running().log_job.as_mut().expect("a log job is in progress").truncate.take();
         if let Some((index, term)) = truncate {
             node.device.write(LogDeviceRecord::Truncate { index, term });
             let delay = self.disk_time(member);
-            self.schedule_step(member, delay, ProcessStep::LogCut);
+            self.schedule_step(member, delay, ProcessStep::LogTruncated);
         } else {
             self.end_log_job(member);
         }
     }
 
-    pub(super) fn log_cut(&mut self, member: u64) {
+    pub(super) fn log_truncated(&mut self, member: u64) {
         if self.maybe_crash(member) {
             return;
         }
         self.member(member).device.sync();
         let truncated = self.member(member).device.contents().expect("readable").truncated.0;
-        self.trace(|_| format!("member {member} has cut its log at {truncated}"));
+        self.trace(|_| format!("member {member} truncated its log at {truncated}"));
         if !self.maybe_crash(member) {
             self.end_log_job(member);
         }
@@ -93,7 +93,7 @@ impl Simulation {
 
     fn end_log_job(&mut self, member: u64) {
         let running = self.member(member).running();
-        let job = running.log_job.take().expect("it is in progress");
+        let job = running.log_job.take().expect("a log job is in progress");
         if job.barrier
             && let Some(installation) = &mut running.installation
         {

@@ -34,9 +34,9 @@ impl Simulation {
         self.oracle.check_state(applied, hash);
         self.trace(|_| format!("member {member} starts at {applied}"));
         self.turn_at(member, now);
-        let flush = self.plan.flush_every;
+        let flush = self.plan.flush_interval;
         self.schedule_step(member, flush, ProcessStep::FlushBegins);
-        self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::Duties);
+        self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::BackgroundTasks);
     }
 
     pub(super) fn arrive(&mut self, from: SimAddress, to: SimAddress, payload: NetworkMessage) {
@@ -44,7 +44,7 @@ impl Simulation {
             (SimAddress::Client(client), NetworkMessage::Reply { token, reply }) => {
                 self.handle_reply(client, token, *reply)
             }
-            (SimAddress::Client(_), _) => unreachable!("clients get answers"),
+            (SimAddress::Client(_), _) => unreachable!("clients receive only replies"),
             (SimAddress::Member(member), payload) => {
                 let node = self.member(member);
                 if node.running.is_none() {
@@ -52,7 +52,7 @@ impl Simulation {
                 }
                 let until = node.paused_until;
                 if until > self.now {
-                    self.at(until, SimEvent::Arrival { from, to, payload: Box::new(payload) });
+                    self.schedule_at(until, SimEvent::Arrival { from, to, payload: Box::new(payload) });
                     return;
                 }
                 if let (SimAddress::Member(from), NetworkMessage::Raft { .. } | NetworkMessage::Pull { .. }) =
@@ -62,8 +62,8 @@ impl Simulation {
                     return;
                 }
                 match payload {
-                    NetworkMessage::Pull { at, file } => self.serve_file(member, from, at, file),
-                    NetworkMessage::File { at, file, bytes } => self.receive_file(member, at, file, bytes),
+                    NetworkMessage::Pull { position, file } => self.serve_file(member, from, position, file),
+                    NetworkMessage::File { position, file, bytes } => self.receive_file(member, position, file, bytes),
                     payload => self.input(member, RaftThreadInput::NetworkMessage(from, Box::new(payload))),
                 }
             }
@@ -76,15 +76,15 @@ impl Simulation {
     }
 
     pub(super) fn wake(&mut self, member: u64) {
-        let at = self.now + self.rng.micros(5, 60);
-        self.turn_at(member, at);
+        let time = self.now + self.rng.micros(5, 60);
+        self.turn_at(member, time);
     }
 
-    fn turn_at(&mut self, member: u64, at: Duration) {
+    fn turn_at(&mut self, member: u64, time: Duration) {
         let running = self.member(member).running();
-        if running.turn_at.is_none_or(|known| at < known) {
-            running.turn_at = Some(at);
-            let delay = at.saturating_sub(self.now);
+        if running.turn_at.is_none_or(|known| time < known) {
+            running.turn_at = Some(time);
+            let delay = time.saturating_sub(self.now);
             self.schedule_step(member, delay, ProcessStep::Turn);
         }
     }
@@ -94,7 +94,7 @@ impl Simulation {
         let expiry = self.plan.snapshot_expiry;
         let running = self.member(member).running();
         // Skip a turn that an earlier one has superseded. That of a paused process is late, and still runs.
-        if running.turn_at.is_none_or(|at| at > now) {
+        if running.turn_at.is_none_or(|time| time > now) {
             return;
         }
         running.turn_at = None;
@@ -123,13 +123,13 @@ impl Simulation {
 
     fn handle_input(&mut self, member: u64, input: RaftThreadInput) {
         let now = self.now;
-        let answered = self.oracle.answered();
+        let acknowledged = self.oracle.acknowledged();
         let time = self.member(member).wall_clock(now);
         let running = self.member(member).running();
         let leadership = running.core.leadership();
         let refusal = consensus::RaftRefusal::NotLeader;
         let (from, payload) = match input {
-            RaftThreadInput::Fetched { at, succeeded } => return running.core.fetched(at, succeeded),
+            RaftThreadInput::Fetched { position, succeeded } => return running.core.fetched(position, succeeded),
             RaftThreadInput::Transfer => return running.core.transfer(now, None),
             RaftThreadInput::Change(change) => {
                 // The operator retries a refused change.
@@ -144,7 +144,7 @@ impl Simulation {
                     let known = running.persisted_by.entry(from).or_default();
                     *known = persisted.max(*known);
                 }
-                running.progressed.truncatable = running.progressed.truncatable.max(truncatable);
+                running.progress.truncatable = running.progress.truncatable.max(truncatable);
                 messages.into_iter().for_each(|message| running.core.step(now, message));
             }
             NetworkMessage::Operation { call, .. } if !leadership.serving => {
@@ -154,9 +154,9 @@ impl Simulation {
                 let request = Request { time, ..*request };
                 running.core.submit(Proposal { requests: vec![request], ticket: call });
             }
-            NetworkMessage::Read { call } => running.core.read(SimRead { call, min_index: answered }),
+            NetworkMessage::Read { call } => running.core.read(SimRead { call, min_index: acknowledged }),
             NetworkMessage::Pull { .. } | NetworkMessage::File { .. } | NetworkMessage::Reply { .. } => {
-                unreachable!("not for this thread")
+                unreachable!("the message is not for the Raft thread")
             }
         }
     }
@@ -172,9 +172,9 @@ impl Simulation {
     fn advance(&mut self, member: u64) {
         let now = self.now;
         let running = self.member(member).running();
-        let progressed = running.progressed;
+        let progress = running.progress;
         let persisted_by = &running.persisted_by;
-        running.core.advance(now, progressed, |node| persisted_by.get(&node).copied().unwrap_or_default());
+        running.core.advance(now, progress, |node| persisted_by.get(&node).copied().unwrap_or_default());
     }
 
     pub(super) fn perform_outputs(&mut self, member: u64) {
@@ -200,14 +200,14 @@ impl Simulation {
             CoreOutput::Fetch { from, manifest } => self.pull(member, from, &manifest),
             CoreOutput::Install(manifest) => {
                 self.member(member).running().installation =
-                    Some(Installation { manifest, log_idle: false, begun: false });
+                    Some(Installation { manifest, log_idle: false, started: false });
                 self.submit_to_log(member, SimLogTask::Barrier);
             }
             CoreOutput::Lost { last, acknowledged } => {
-                panic!("member {member} ends at {last} and has had {acknowledged}")
+                panic!("the log of member {member} ends at {last}, but {acknowledged} was acknowledged")
             }
             CoreOutput::Truncatable(index) => {
-                let known = &mut self.member(member).running().progressed.truncatable;
+                let known = &mut self.member(member).running().progress.truncatable;
                 *known = index.max(*known);
             }
             CoreOutput::Refused(call, refusal) => {
@@ -215,7 +215,10 @@ impl Simulation {
                 self.send_reply(member, call, SimReply::Refused { refusal, leader });
             }
             CoreOutput::Readable(SimRead { call, min_index }, applied) => {
-                assert!(applied <= self.member(member).store.applied().index, "a read of what is not there");
+                assert!(
+                    applied <= self.member(member).store.applied().index,
+                    "the read index exceeds the applied index"
+                );
                 self.oracle.check_read(min_index, applied);
                 self.send_reply(member, call, SimReply::Read);
             }
@@ -235,9 +238,9 @@ impl Simulation {
 
     /// Sends one batch to each member. As on a real connection, its messages are lost together.
     pub(super) fn send_messages(&mut self, member: u64, messages: Vec<Message>) {
-        let progressed = self.member(member).running().progressed;
-        let persisted = progressed.persisted;
-        let truncatable = progressed.truncatable;
+        let progress = self.member(member).running().progress;
+        let persisted = progress.persisted;
+        let truncatable = progress.truncatable;
         for to in self.ids() {
             let messages: Vec<Message> = messages.iter().filter(|message| message.to == to).cloned().collect();
             if !messages.is_empty() {
@@ -250,7 +253,7 @@ impl Simulation {
 
     /// Runs the leader's background tasks: trash expiry, garbage collection and the deletion of replicas.
     pub(super) fn run_background_tasks(&mut self, member: u64) {
-        self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::Duties);
+        self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::BackgroundTasks);
         let node = self.member(member);
         if node.running().installation.is_some() || !node.running().core.leadership().serving {
             return;
@@ -277,11 +280,11 @@ impl Simulation {
 
 /// Formats messages for one line of the trace.
 fn summarize(messages: &[Message]) -> String {
-    let one = |message: &Message| {
+    let describe = |message: &Message| {
         let Message { msg_type, term, index, commit, reject, .. } = message;
         let entries = message.entries.len();
         let suffix = if *reject { ", refused" } else { "" };
         format!("{msg_type:?} {index}+{entries} of term {term}, commit {commit}{suffix}")
     };
-    messages.iter().map(one).collect::<Vec<_>>().join("; ")
+    messages.iter().map(describe).collect::<Vec<_>>().join("; ")
 }

@@ -23,66 +23,66 @@ impl Simulation {
         let persisted = node.store.persisted();
         let running = node.running();
         running.exports.publish(files);
-        running.progressed.persisted = running.progressed.persisted.max(persisted);
+        running.progress.persisted = running.progress.persisted.max(persisted);
         self.wake(member);
     }
 
     pub(super) fn pull(&mut self, member: u64, from: u64, manifest: &Manifest) {
-        let at = manifest.at();
-        self.trace(|_| format!("member {member} pulls the snapshot {at:?} of member {from}"));
+        let position = manifest.at();
+        self.trace(|_| format!("member {member} pulls the snapshot {position:?} of member {from}"));
         let node = self.member(member);
         node.staging = Some(SimSnapshot::begin(manifest, node.staging.as_ref()));
-        node.running().pull = Some(Pull { from, at, tries: 0 });
+        node.running().pull = Some(Pull { from, position, attempts: 0 });
         self.continue_fetch(member);
     }
 
     fn continue_fetch(&mut self, member: u64) {
         let node = self.member(member);
-        let Some(pull) = &mut node.running.as_mut().expect("alive").pull else { return };
-        let missing = node.staging.as_ref().expect("it is being pulled").missing();
-        let Some(file) = missing.filter(|_| pull.tries < MAX_ATTEMPTS) else {
-            let at = pull.at;
+        let Some(pull) = &mut node.running.as_mut().expect("the member is running").pull else { return };
+        let missing = node.staging.as_ref().expect("a snapshot is being staged").missing();
+        let Some(file) = missing.filter(|_| pull.attempts < MAX_ATTEMPTS) else {
+            let position = pull.position;
             let succeeded = missing.is_none();
             node.running().pull = None;
-            self.input(member, RaftThreadInput::Fetched { at, succeeded });
+            self.input(member, RaftThreadInput::Fetched { position, succeeded });
             return;
         };
-        pull.tries += 1;
-        let Pull { from, at, tries } = *pull;
-        self.send(SimAddress::Member(member), SimAddress::Member(from), NetworkMessage::Pull { at, file });
-        self.schedule_step(member, RETRY_INTERVAL, ProcessStep::PullAgain { at, tries });
+        pull.attempts += 1;
+        let Pull { from, position, attempts } = *pull;
+        self.send(SimAddress::Member(member), SimAddress::Member(from), NetworkMessage::Pull { position, file });
+        self.schedule_step(member, RETRY_INTERVAL, ProcessStep::RetryFetch { position, attempts });
     }
 
-    pub(super) fn pull_again(&mut self, member: u64, at: (u64, u64), tries: u64) {
+    pub(super) fn retry_fetch(&mut self, member: u64, position: (u64, u64), attempts: u64) {
         let pull = self.member(member).running().pull;
-        if pull.is_some_and(|pull| (pull.at, pull.tries) == (at, tries)) {
+        if pull.is_some_and(|pull| (pull.position, pull.attempts) == (position, attempts)) {
             self.continue_fetch(member);
         }
     }
 
-    pub(super) fn serve_file(&mut self, member: u64, from: SimAddress, at: (u64, u64), file: usize) {
-        let export = self.member(member).running().exports.get(at);
+    pub(super) fn serve_file(&mut self, member: u64, from: SimAddress, position: (u64, u64), file: usize) {
+        let export = self.member(member).running().exports.get(position);
         let bytes = export.and_then(|files| files.files[file].clone());
-        self.send(SimAddress::Member(member), from, NetworkMessage::File { at, file, bytes });
+        self.send(SimAddress::Member(member), from, NetworkMessage::File { position, file, bytes });
     }
 
     /// Handles the response to a file request. The file may be corrupted, or missing if the snapshot has expired.
-    pub(super) fn receive_file(&mut self, member: u64, at: (u64, u64), file: usize, bytes: Option<Vec<u8>>) {
-        if self.member(member).running().pull.is_none_or(|pull| pull.at != at) || self.maybe_crash(member) {
+    pub(super) fn receive_file(&mut self, member: u64, position: (u64, u64), file: usize, bytes: Option<Vec<u8>>) {
+        if self.member(member).running().pull.is_none_or(|pull| pull.position != position) || self.maybe_crash(member) {
             return;
         }
         let Some(mut bytes) = bytes else {
             self.member(member).running().pull = None;
-            self.input(member, RaftThreadInput::Fetched { at, succeeded: false });
+            self.input(member, RaftThreadInput::Fetched { position, succeeded: false });
             return;
         };
         if !bytes.is_empty() && self.rng.happens(self.plan.corruption) {
-            let position = self.rng.below(bytes.len() as u64) as usize;
-            bytes[position] ^= 0x10;
+            let offset = self.rng.below(bytes.len() as u64) as usize;
+            bytes[offset] ^= 0x10;
         }
         let node = self.member(member);
-        if node.staging.as_mut().expect("it is being pulled").take(file, bytes) {
-            node.running().pull.as_mut().expect("just seen").tries = 0;
+        if node.staging.as_mut().expect("a snapshot is being staged").store_file(file, bytes) {
+            node.running().pull.as_mut().expect("a fetch is in progress").attempts = 0;
         }
         self.continue_fetch(member);
     }
@@ -94,9 +94,9 @@ impl Simulation {
         if let Some(installation) = &mut running.installation
             && installation.log_idle
             && idle
-            && !installation.begun
+            && !installation.started
         {
-            installation.begun = true;
+            installation.started = true;
             let delay = self.disk_time(member);
             self.schedule_step(member, delay, ProcessStep::InstallStep(0));
         }
@@ -123,10 +123,10 @@ impl Simulation {
         let hash = node.store.state().hash();
         let formatted = node.formatted();
         let running = node.running();
-        let installation = running.installation.take().expect("it is in progress");
-        assert_eq!(applied, installation.manifest.applied(), "another state was installed");
-        (running.progressed.applied, running.progressed.persisted) = (applied.index, applied.index);
-        running.progressed.formatted = formatted;
+        let installation = running.installation.take().expect("an installation is in progress");
+        assert_eq!(applied, installation.manifest.applied(), "the installed state differs from the manifest");
+        (running.progress.applied, running.progress.persisted) = (applied.index, applied.index);
+        running.progress.formatted = formatted;
         running.core.installed();
         self.stats.snapshots += 1;
         self.trace(|_| format!("member {member} has installed the snapshot at {}", applied.index));
