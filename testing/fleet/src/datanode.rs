@@ -93,17 +93,17 @@ impl SimulatedDatanode {
                     has_leader |= self.send_heartbeat(member).await?;
                 }
             }
-            if let Some(news) = self.next_news().filter(|_| has_leader) {
-                wake = wake.min(news.max(Instant::now() + RESULT_PAUSE));
+            if let Some(report_time) = self.next_report_time().filter(|_| has_leader) {
+                wake = wake.min(report_time.max(Instant::now() + RESULT_PAUSE));
             }
         }
     }
 
     /// Returns the time at which there is something to report.
-    fn next_news(&self) -> Option<Instant> {
+    fn next_report_time(&self) -> Option<Instant> {
         let PendingWork { copies, results, digests, pages, .. } = &self.work;
         match results.len() + digests.len() + pages.len() {
-            0 => copies.keys().next().map(|(end, _)| *end).filter(|_| !self.table.lock().holds_copies),
+            0 => copies.keys().next().map(|(end, _)| *end).filter(|_| !self.table.lock().copies_paused),
             _ => Some(Instant::now()),
         }
     }
@@ -155,7 +155,7 @@ impl SimulatedDatanode {
         true
     }
 
-    fn heartbeat(&mut self, with_news: bool) -> v1::HeartbeatRequest {
+    fn heartbeat(&mut self, with_reports: bool) -> v1::HeartbeatRequest {
         let mut request = v1::HeartbeatRequest {
             cluster: self.model.cluster.clone(),
             node: self.id,
@@ -180,14 +180,14 @@ impl SimulatedDatanode {
                 failed: volume.is_failed,
                 ..Default::default()
             });
-            if with_news && !volume.is_failed {
+            if with_reports && !volume.is_failed {
                 let deltas = volume.deltas.iter().take(MAX_DELTAS).copied().collect();
                 request.deltas.push(v1::StorageDeltas { storage: storage.clone(), first: volume.first_delta, deltas });
             }
             let path = format!("/srv/disk{}/ashlar", number % table.volumes_per_node).into_bytes();
             request.volumes.push(v1::VolumeDetails { storage, path, disk: number as u64 + 1, ..Default::default() });
         }
-        if with_news {
+        if with_reports {
             request.results = self.work.results.iter().take(MAX_RESULTS).cloned().collect();
             request.digests = std::mem::take(&mut self.work.digests);
             request.pages = std::mem::take(&mut self.work.pages);
@@ -195,13 +195,13 @@ impl SimulatedDatanode {
         request
     }
 
-    fn accept(&mut self, reply: v1::HeartbeatReply, took: Duration) -> Result<()> {
+    fn accept(&mut self, reply: v1::HeartbeatReply, latency: Duration) -> Result<()> {
         let table = &mut *self.table.lock();
         if table.nodes[self.index].is_down {
             return Ok(());
         }
         table.nodes[self.index].id = self.id;
-        table.activity.heartbeats.push(took);
+        table.activity.heartbeats.push(latency);
         for receipt in reply.heard {
             let volume = &mut table.volumes[volume_of(&receipt.storage)];
             volume.deltas.drain(..(receipt.next - volume.first_delta) as usize);
@@ -223,7 +223,7 @@ impl SimulatedDatanode {
             };
             // The leader repeats an order until it has recorded the result.
             if self.work.copying.insert(block) {
-                let is_last = table.wanted(block) == REPLICAS && table.live_volumes(block).count() == 1;
+                let is_last = table.target_replicas(block) == REPLICAS && table.live_volumes(block).count() == 1;
                 let is_new = !table.holds(volume, block);
                 table.activity.copies.extend(is_new.then(|| (Instant::now(), is_last)));
                 let end = self.work.occupy(volume, self.model.speedup);
@@ -236,7 +236,7 @@ impl SimulatedDatanode {
     fn finish_copies(&mut self) -> Result<()> {
         let table = &mut *self.table.lock();
         while let Some(copy) =
-            self.work.copies.first_entry().filter(|copy| !table.holds_copies && copy.key().0 <= Instant::now())
+            self.work.copies.first_entry().filter(|copy| !table.copies_paused && copy.key().0 <= Instant::now())
         {
             self.work.copying.remove(&copy.key().1);
             self.work.results.push(orders::execute(table, copy.remove())?);

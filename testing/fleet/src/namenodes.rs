@@ -25,7 +25,7 @@ pub(crate) struct NamenodeGroup {
     program: PathBuf,
     settings: Vec<String>,
     processes: Vec<Child>,
-    /// The processor time of those that were killed.
+    /// The CPU time of the processes that were killed, in seconds.
     former_seconds: f64,
     pub(crate) endpoints: Vec<Endpoint>,
     web_addresses: Vec<String>,
@@ -48,9 +48,9 @@ impl NamenodeGroup {
         let mut settings = Vec::from(
             ["dead_after", "repair_after", "rebuild_delay"].map(|name| format!("{name}={}s", options.dead_after)),
         );
-        // Of datanodes that stop together, the last is suspect before the first is dead.
+        // If datanodes stop together, all must be suspect before the first is declared dead.
         settings.push(format!("suspect_after={}s", options.dead_after * 3 / 5));
-        // No scenario waits for a grace period, and a busy machine does not end a namenode.
+        // Disable the grace periods, and keep a slow machine from aborting a namenode.
         let fixed = [
             "delete_grace=0s",
             "delete_holdoff=0s",
@@ -108,11 +108,11 @@ impl NamenodeGroup {
         (0..self.processes.len()).try_for_each(|member| self.restart(member))
     }
 
-    /// Stops the only member in order, calls `change` with the directory of its state, and starts it again.
+    /// Shuts down the only member cleanly, calls `change` with its state directory, and restarts it.
     pub(crate) fn change_state(&mut self, change: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         let [process] = &mut self.processes[..] else { bail!("old blocks need a single namenode") };
         kill_process(Pid::from_child(process), Signal::TERM)?;
-        ensure!(process.wait()?.success(), "the namenode has not stopped in order");
+        ensure!(process.wait()?.success(), "the namenode did not shut down cleanly");
         change(&self.state_directory()?)?;
         self.processes[0] = self.spawn(0)?;
         Ok(())
@@ -144,7 +144,7 @@ impl NamenodeGroup {
                 return Ok((member, status));
             }
         }
-        bail!("no namenode leads")
+        bail!("no namenode is the leader")
     }
 
     /// Runs `ashlar` with arguments that contain no spaces.
@@ -159,7 +159,7 @@ impl NamenodeGroup {
         Ok(self.metrics(name).await?.values().sum())
     }
 
-    /// Returns the values of those metrics, by the rest of their names and labels.
+    /// Returns the leader's metrics with the prefix `name`, keyed by the rest of their names and labels.
     pub(crate) async fn metrics(&self, name: &str) -> Result<BTreeMap<String, f64>> {
         let address = &self.web_addresses[self.leader().await?.0];
         let mut connection = TcpStream::connect(address).await?;
@@ -184,7 +184,7 @@ impl NamenodeGroup {
         self.processes.iter().try_fold(0.0, |peak: f64, process| {
             let status = fs::read_to_string(format!("/proc/{}/status", process.id()))?;
             let kib = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.strip_suffix("kB"));
-            Ok(peak.max(kib.context("a namenode has ended")?.trim().parse::<f64>()? / 1024.0))
+            Ok(peak.max(kib.context("a namenode has exited")?.trim().parse::<f64>()? / 1024.0))
         })
     }
 }
@@ -199,7 +199,7 @@ fn cpu_seconds(process: &Child) -> Result<f64> {
 impl Drop for NamenodeGroup {
     fn drop(&mut self) {
         for process in &mut self.processes {
-            // It may have ended already.
+            // The process may have exited already.
             let _ = process.kill().and_then(|()| process.wait());
         }
     }

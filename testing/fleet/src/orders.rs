@@ -54,7 +54,7 @@ pub(crate) fn execute(table: &mut ReplicaTable, mut order: Kind) -> Result<v1::T
             let layout = check.layout.take().context("no layout")?;
             let blocks = layout.data.iter().flat_map(|column| &column.blocks).chain(&layout.parity);
             let blocks = blocks.map(|block| block_id(block.block)).collect::<Result<Vec<_>>>()?;
-            blocks.iter().for_each(|block| table.set_wanted(*block, 1));
+            blocks.iter().for_each(|block| table.set_target_replicas(*block, 1));
             table.stripes.insert(InodeId::new(layout.stripe), blocks);
             stripe = Some(v1::StripeOutcome::default());
         }
@@ -79,7 +79,10 @@ pub(crate) fn page(table: &ReplicaTable, request: v1::PageRequest) -> Result<v1:
     let start = if after.is_some() { block_id(after)? } else { BlockId::new(InodeId::new(0), 0) };
     let following =
         table.volumes[volume_of(&storage)].replicas.range((Bound::Excluded((bucket, start)), Bound::Unbounded));
-    let stored = following.take_while(|(of, _)| *of == bucket).take(PAGE).map(|(_, block)| table.stored(*block));
+    let stored = following
+        .take_while(|(replica_bucket, _)| *replica_bucket == bucket)
+        .take(PAGE)
+        .map(|(_, block)| table.stored(*block));
     let replicas: Vec<_> = stored
         .map(|stored| v1::StoredReplica {
             block: Some(stored.block.into()),

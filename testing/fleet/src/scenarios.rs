@@ -43,11 +43,11 @@ impl Fleet {
             Scenario::Disk => self.lose_disk().await,
             Scenario::Datanode => self.lose_datanodes(1).await,
             Scenario::Rack => self.lose_datanodes(self.options.rack).await,
-            Scenario::MassFailure => self.fail_massively().await,
+            Scenario::MassFailure => self.mass_failure().await,
             Scenario::Expansion => self.expand().await,
             Scenario::Removal => self.remove().await,
             Scenario::Drain => self.drain().await,
-            Scenario::ColdStart => self.start_cold().await,
+            Scenario::ColdStart => self.cold_start().await,
         };
         result.with_context(|| format!("{scenario:?}, after {:?}", self.measurements))?;
         self.finish().await
@@ -59,7 +59,7 @@ impl Fleet {
         first..first + count
     }
 
-    /// Returns the volumes of these datanodes.
+    /// Marks datanodes as down or up, and returns their volumes.
     fn set_down(&self, nodes: Range<usize>, is_down: bool) -> Range<usize> {
         let mut table = self.table.lock();
         table.nodes[nodes.clone()].iter_mut().for_each(|node| node.is_down = is_down);
@@ -81,45 +81,48 @@ impl Fleet {
         self.time_command("status", "admin status").await?;
         self.time_command("doctor", "admin doctor").await?;
         self.time_command("ok-to-stop", &format!("admin ok-to-stop {survivor}")).await?;
-        self.bring_back(nodes).await
+        self.restore_datanodes(nodes).await
     }
 
-    async fn bring_back(&mut self, nodes: Range<usize>) -> Result<()> {
+    async fn restore_datanodes(&mut self, nodes: Range<usize>) -> Result<()> {
         let started = Instant::now();
         let volumes = self.set_down(nodes, false);
         let blocks = self.table.lock().blocks_on(volumes);
-        self.until_settled(blocks).await?;
+        self.wait_until_settled(blocks).await?;
         self.record("return: seconds", started.elapsed().as_secs_f64());
-        self.until_counts(0, 0).await
+        self.wait_for_counts(0, 0).await
     }
 
     /// Makes volumes fail, and follows their repair, which is due after `delay`.
     async fn repair(&mut self, volumes: Range<usize>, delay: Duration, fail: impl FnOnce(&Self)) -> Result<()> {
         let audited = self.namenodes.metric(AUDITED).await?;
         let watch = self.begin()?;
-        // The counts can be compared only while they stand still.
-        self.table.lock().holds_copies = true;
+        // Pause the copies, so that the counts are stable while they are compared.
+        self.table.lock().copies_paused = true;
         fail(self);
         let due = watch.0 + delay;
         let blocks = self.table.lock().blocks_on(volumes);
         let (lost, short, degraded) = {
             let table = self.table.lock();
-            let short = blocks.iter().filter(|block| table.wanted(**block) == REPLICAS && table.lacking(**block) > 0);
-            let degraded = table.stripes.values().filter(|stripe| stripe.iter().any(|block| table.lacking(*block) > 0));
-            (blocks.iter().map(|block| table.lacking(*block)).sum::<usize>(), short.count(), degraded.count())
+            let short = blocks
+                .iter()
+                .filter(|block| table.target_replicas(**block) == REPLICAS && table.missing_replicas(**block) > 0);
+            let degraded =
+                table.stripes.values().filter(|stripe| stripe.iter().any(|block| table.missing_replicas(*block) > 0));
+            (blocks.iter().map(|block| table.missing_replicas(*block)).sum::<usize>(), short.count(), degraded.count())
         };
-        self.until_counts(short, degraded).await?;
+        self.wait_for_counts(short, degraded).await?;
         self.record("lost replicas", lost as f64);
         self.record("seconds to correct counts", due.elapsed().as_secs_f64());
         self.change_leader().await?;
         let released = Instant::now();
-        self.table.lock().holds_copies = false;
-        self.until_settled(blocks).await?;
+        self.table.lock().copies_paused = false;
+        self.wait_until_settled(blocks).await?;
         let copies = self.table.lock().activity.copies.clone();
         self.record("copies: per second", copies.len() as f64 / released.elapsed().as_secs_f64());
         self.record_cost("copies", copies.len(), watch)?;
         self.record_order(&copies, due, released);
-        self.until_counts(0, 0).await?;
+        self.wait_for_counts(0, 0).await?;
         self.record("blocks read by audits", (self.namenodes.metric(AUDITED).await? - audited).max(0.0));
         Ok(())
     }
@@ -130,7 +133,8 @@ impl Fleet {
         }
         let pauses = copies.windows(2).map(|pair| pair[1].0 - pair[0].0.max(released));
         self.record("copies: longest pause in seconds", pauses.max().unwrap_or_default().as_secs_f64());
-        // Of all pairs of a last replica and another copy, the share that was ordered the wrong way round.
+        // Measure priority inversions: the share of pairs in which another copy was ordered before that of a last
+        // replica.
         let mut others = 0;
         let mut inversions = 0;
         for (_, is_last) in copies {
@@ -140,7 +144,7 @@ impl Fleet {
         self.record("% of other copies ahead of a last replica", 100.0 * inversions as f64 / pairs.max(1) as f64);
     }
 
-    async fn until_counts(&self, short: usize, degraded: usize) -> Result<()> {
+    async fn wait_for_counts(&self, short: usize, degraded: usize) -> Result<()> {
         let agrees = |counts: &v1::Redundancy| {
             let stripes =
                 counts.stripes.iter().flat_map(|summary| &summary.stripes).filter(|count| count.margin < PARITY as i32);
@@ -148,11 +152,11 @@ impl Fleet {
                 && counts.under_replicated == short as u64
                 && stripes.map(|count| count.count).sum::<u64>() == degraded as u64
         };
-        let what = format!("{short} short blocks and {degraded} degraded stripes");
-        self.until_status(&what, |status| status.redundancy.as_ref().is_some_and(agrees)).await
+        let description = format!("{short} short blocks and {degraded} degraded stripes");
+        self.wait_for_status(&description, |status| status.redundancy.as_ref().is_some_and(agrees)).await
     }
 
-    async fn fail_massively(&mut self) -> Result<()> {
+    async fn mass_failure(&mut self) -> Result<()> {
         let count = self.table.lock().nodes.len().div_ceil(10).max(self.options.rack + 1).max(10);
         ensure!(2 * count <= self.options.datanodes, "the site is too small for a mass failure");
         let nodes = self.choose(count);
@@ -162,10 +166,12 @@ impl Fleet {
         let with_replicas = |table: &ReplicaTable, live: usize| {
             blocks
                 .iter()
-                .filter(|block| table.wanted(**block) == REPLICAS && table.live_volumes(**block).count() == live)
+                .filter(|block| {
+                    table.target_replicas(**block) == REPLICAS && table.live_volumes(**block).count() == live
+                })
                 .count()
         };
-        self.until_none("last replicas are not copied", |table| with_replicas(table, 1)).await?;
+        self.wait_for_zero("last replicas are not copied", |table| with_replicas(table, 1)).await?;
         let waiting = with_replicas(&self.table.lock(), 2);
         self.record("blocks that wait for approval", waiting as f64);
         let repaired = with_replicas(&self.table.lock(), REPLICAS);
@@ -175,8 +181,8 @@ impl Fleet {
             .split_once("mass failure:")
             .and_then(|(_, finding)| finding.lines().find_map(|line| line.trim().strip_prefix("ashlar ")));
         self.command(approval.with_context(|| format!("doctor has no remedy: {advice}"))?).await?;
-        self.until_none("blocks are not repaired", |table| with_replicas(table, 2)).await?;
-        self.bring_back(nodes).await
+        self.wait_for_zero("blocks are not repaired", |table| with_replicas(table, 2)).await?;
+        self.restore_datanodes(nodes).await
     }
 
     async fn expand(&mut self) -> Result<()> {
@@ -185,13 +191,13 @@ impl Fleet {
         let watch = self.begin()?;
         self.command(&format!("admin balance --no-wait --bandwidth {}GiB", self.options.speedup)).await?;
         self.change_leader().await?;
-        self.until_jobs_succeed().await?;
+        self.wait_for_jobs().await?;
         let moves = self.table.lock().activity.copies.len();
         ensure!(moves > 0, "the balance has moved nothing");
         self.record_cost("moves", moves, watch)
     }
 
-    async fn until_jobs_succeed(&self) -> Result<()> {
+    async fn wait_for_jobs(&self) -> Result<()> {
         let ended = async || {
             let endpoint = &self.namenodes.endpoints[self.namenodes.leader().await?.0];
             let jobs = v1::admin_client::AdminClient::new(endpoint.connect_lazy())
@@ -200,7 +206,7 @@ impl Fleet {
                 .into_inner()
                 .jobs;
             let running = jobs.iter().find(|job| job.state() == v1::JobState::Running);
-            ensure!(running.is_none(), "a job has not ended: {running:?}");
+            ensure!(running.is_none(), "a job is still running: {running:?}");
             Ok(jobs)
         };
         let failed = self.until(ended).await?.into_iter().find(|job| job.state() == v1::JobState::Failed);
@@ -210,11 +216,11 @@ impl Fleet {
 
     async fn remove(&mut self) -> Result<()> {
         let blocks = std::mem::take(&mut self.removable);
-        blocks.iter().for_each(|block| self.table.lock().set_wanted(*block, 0));
+        blocks.iter().for_each(|block| self.table.lock().set_target_replicas(*block, 0));
         let watch = self.begin()?;
         self.command("fs rm --recursive --skip-trash --yes /data/0").await?;
         self.change_leader().await?;
-        self.until_settled(blocks).await?;
+        self.wait_until_settled(blocks).await?;
         let deletions = self.table.lock().activity.deletions;
         self.record_cost("deletions", deletions, watch)
     }
@@ -228,24 +234,24 @@ impl Fleet {
             self.command(&format!("admin decommission {id} --no-wait --yes")).await?;
         }
         self.change_leader().await?;
-        self.until_jobs_succeed().await?;
+        self.wait_for_jobs().await?;
         let volumes = self.set_down(nodes, true);
         let copies = {
             let table = self.table.lock();
-            let short = table.blocks_on(volumes).into_iter().find(|block| table.lacking(*block) > 0);
+            let short = table.blocks_on(volumes).into_iter().find(|block| table.missing_replicas(*block) > 0);
             ensure!(short.is_none(), "the drain has ended before {short:?} was copied");
             table.activity.copies.len()
         };
         self.record_cost("copies", copies, watch)
     }
 
-    async fn start_cold(&mut self) -> Result<()> {
+    async fn cold_start(&mut self) -> Result<()> {
         self.begin()?;
         (0..self.options.namenodes).try_for_each(|member| self.namenodes.restart(member))?;
-        self.follow_start().await?;
+        self.wait_for_startup().await?;
         let copies = self.table.lock().activity.copies.len();
         self.record("copies", copies as f64);
-        self.until_counts(0, 0).await
+        self.wait_for_counts(0, 0).await
     }
 
     async fn change_leader(&mut self) -> Result<()> {
@@ -253,7 +259,7 @@ impl Fleet {
             let (leader, before) = self.until(async || self.namenodes.leader().await).await?;
             self.namenodes.restart(leader)?;
             // A new leader lists jobs before it has replayed its log.
-            self.until_status("the earlier state", |status| status.applied > before.applied).await?;
+            self.wait_for_status("the earlier state", |status| status.applied > before.applied).await?;
         }
         Ok(())
     }

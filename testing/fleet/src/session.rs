@@ -8,7 +8,7 @@ use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::metadata_client::MetadataClient;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -56,21 +56,21 @@ impl SimulatedSession {
         Ok(session)
     }
 
-    async fn call(&mut self, sequence: u64, kind: Kind) -> Result<Answer> {
+    async fn call(&mut self, sequence: u64, kind: Kind) -> Result<ReplyResult> {
         let operation = v1::Op { tag: 1, sequence, kind: Some(kind), ..Default::default() };
         self.operations.send(v1::OpBatch { hello: None, ops: vec![operation] }).await?;
         loop {
             let mut batch = self.replies.message().await?.context("the stream has ended")?;
-            ensure!(batch.not_leader.is_none(), "the namenode does not lead");
+            ensure!(batch.not_leader.is_none(), "the namenode is not the leader");
             match batch.replies.pop().and_then(|reply| reply.result) {
-                Some(Answer::Error(error)) => bail!("{}", error.message),
-                Some(answer) => return Ok(answer),
+                Some(ReplyResult::Error(error)) => bail!("{}", error.message),
+                Some(result) => return Ok(result),
                 None => {}
             }
         }
     }
 
-    async fn update(&mut self, kind: Kind) -> Result<Answer> {
+    async fn update(&mut self, kind: Kind) -> Result<ReplyResult> {
         self.sequence += 1;
         self.call(self.sequence, kind).await
     }
@@ -78,14 +78,16 @@ impl SimulatedSession {
     /// Creates a file, and returns its blocks.
     pub(crate) async fn put(&mut self, path: &str, count: usize, table: &Mutex<ReplicaTable>) -> Result<Vec<BlockId>> {
         let allocate = v1::AllocateBlocks { count: count as u32, ..Default::default() };
-        let Answer::Blocks(allocated) = self.update(Kind::AllocateBlocks(allocate)).await? else { bail!("no blocks") };
+        let ReplyResult::Blocks(allocated) = self.update(Kind::AllocateBlocks(allocate)).await? else {
+            bail!("expected allocated blocks")
+        };
         let mut ids = Vec::new();
         let mut blocks = Vec::new();
         for v1::NewBlock { block, generation, targets, .. } in allocated.blocks {
             let id = block_id(block)?;
             let mut table = table.lock();
             targets.iter().for_each(|target| table.store(volume_of(&target.storage), id, BLOCK_LENGTH));
-            table.set_wanted(id, REPLICAS);
+            table.set_target_replicas(id, REPLICAS);
             let replicas = targets.into_iter().map(|target| target.storage).collect();
             blocks.push(v1::BlockDone { block, generation, length: BLOCK_LENGTH, replicas });
             ids.push(id);

@@ -25,7 +25,7 @@ use crate::table::{BLOCK_LENGTH, FleetActivity, PARITY, REPLICAS, ReplicaTable};
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The time over which the idle cost of the namenodes is measured.
 const IDLE_TIME: Duration = Duration::from_secs(5);
-/// Each writer fills one directory.
+/// The number of concurrent writers. Each fills one directory.
 const WRITERS: usize = 10;
 /// Up to this number of blocks, the leader reads all of them after every failure.
 const SMALL_CLUSTER: usize = 10_000;
@@ -118,16 +118,16 @@ impl Fleet {
         self.namenodes.change_state(|directory| {
             stored_state::generate(directory, self.options.old_blocks, &mut self.table.lock(), &mut self.random)
         })?;
-        self.follow_start().await
+        self.wait_for_startup().await
     }
 
     /// Waits until namenodes that have just started have counted all datanodes and blocks.
-    pub(crate) async fn follow_start(&mut self) -> Result<()> {
+    pub(crate) async fn wait_for_startup(&mut self) -> Result<()> {
         let started = Instant::now();
         let running = self.table.lock().nodes.iter().filter(|node| !node.is_down).count();
-        self.until_status("all datanodes", |status| status.datanodes_alive as usize == running).await?;
+        self.wait_for_status("all datanodes", |status| status.datanodes_alive as usize == running).await?;
         self.record("seconds to all datanodes", started.elapsed().as_secs_f64());
-        self.until_status("a complete audit", |status| {
+        self.wait_for_status("a complete audit", |status| {
             status.redundancy.as_ref().is_some_and(|counts| counts.scanned_blocks > 0)
         })
         .await?;
@@ -147,8 +147,10 @@ impl Fleet {
                 table.lock().violations.extend(failure.map(|error| format!("{error:#}")));
             });
         }
-        self.until_none("datanodes are not registered", |table| table.nodes.iter().filter(|node| node.id == 0).count())
-            .await
+        self.wait_for_zero("datanodes are not registered", |table| {
+            table.nodes.iter().filter(|node| node.id == 0).count()
+        })
+        .await
     }
 
     /// Writes the blocks, waits until the stripes are coded, and starts the sessions.
@@ -161,19 +163,21 @@ impl Fleet {
             let started = Instant::now();
             let coded = self.write("/coded", coded_blocks).await?.concat();
             // The last blocks may not fill a stripe.
-            self.until_none("stripes are not coded", |table| {
+            self.wait_for_zero("stripes are not coded", |table| {
                 (coded_blocks / DATA_COLUMNS).saturating_sub(table.stripes.len() + 2)
             })
             .await?;
-            self.until_settled(coded.into_iter().collect()).await?;
+            self.wait_until_settled(coded.into_iter().collect()).await?;
             self.record("seconds to code the stripes", started.elapsed().as_secs_f64());
         }
         self.measure_idle().await?;
         let searches = self.namenodes.metric("placement_searches").await?;
         let watch = self.begin()?;
         self.removable = self.write("/data", blocks).await?.swap_remove(0).into_iter().collect();
-        self.until_none("changes are unreported", |table| table.volumes.iter().map(|volume| volume.deltas.len()).sum())
-            .await?;
+        self.wait_for_zero("changes are unreported", |table| {
+            table.volumes.iter().map(|volume| volume.deltas.len()).sum()
+        })
+        .await?;
         self.record_cost("new blocks", blocks, watch)?;
         self.record(
             "placements that ranked all volumes",
@@ -188,8 +192,8 @@ impl Fleet {
         // A scenario should not share the leader with the audit that growth beyond a small cluster has started.
         let is_audited =
             |counts: &proto::v1::Redundancy| blocks <= SMALL_CLUSTER || counts.scanned_blocks > SMALL_CLUSTER as u64;
-        self.until_status("an audit", |status| status.redundancy.as_ref().is_some_and(is_audited)).await?;
-        self.until_status("all sessions", |status| status.sessions >= sessions as u64).await?;
+        self.wait_for_status("an audit", |status| status.redundancy.as_ref().is_some_and(is_audited)).await?;
+        self.wait_for_status("all sessions", |status| status.sessions >= sessions as u64).await?;
         self.finish().await
     }
 
@@ -231,36 +235,44 @@ impl Fleet {
         }
     }
 
-    pub(crate) async fn until_none(&self, what: &str, mut count: impl FnMut(&ReplicaTable) -> usize) -> Result<()> {
+    pub(crate) async fn wait_for_zero(
+        &self,
+        description: &str,
+        mut count: impl FnMut(&ReplicaTable) -> usize,
+    ) -> Result<()> {
         let check = async || {
-            let left = count(&self.table.lock());
-            ensure!(left == 0, "{left} {what}");
+            let remaining = count(&self.table.lock());
+            ensure!(remaining == 0, "{remaining} {description}");
             Ok(())
         };
         self.until(check).await
     }
 
-    pub(crate) async fn until_status(&self, what: &str, holds: impl Fn(&proto::v1::StatusReply) -> bool) -> Result<()> {
+    pub(crate) async fn wait_for_status(
+        &self,
+        description: &str,
+        condition: impl Fn(&proto::v1::StatusReply) -> bool,
+    ) -> Result<()> {
         let check = async || {
             let (_, status) = self.namenodes.leader().await?;
-            ensure!(holds(&status), "the leader does not report {what}: {status:?}");
+            ensure!(condition(&status), "the leader does not report {description}: {status:?}");
             Ok(())
         };
         self.until(check).await
     }
 
-    pub(crate) async fn until_settled(&self, mut blocks: BTreeSet<BlockId>) -> Result<()> {
+    pub(crate) async fn wait_until_settled(&self, mut blocks: BTreeSet<BlockId>) -> Result<()> {
         let unsettled = |table: &ReplicaTable| {
             while blocks.first().is_some_and(|block| table.is_settled(*block)) {
                 blocks.pop_first();
             }
             blocks.len()
         };
-        self.until_none("blocks or fewer have too few or too many replicas", unsettled).await
+        self.wait_for_zero("blocks or fewer have too few or too many replicas", unsettled).await
     }
 
     pub(crate) async fn measure_idle(&mut self) -> Result<()> {
-        // The quieter of two periods, since the first may include the end of earlier work.
+        // Use the lower of two measurements, because the first may include the end of earlier work.
         self.idle_share = f64::MAX;
         for _ in 0..2 {
             let Stopwatch(started, cpu) = self.begin()?;

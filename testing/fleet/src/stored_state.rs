@@ -81,7 +81,9 @@ fn add_files(
             rows.into_iter().try_for_each(|row| files.add(row))?;
             volumes.iter().for_each(|volume| contents[*volume].push((Bucket::of(block), block)));
             let volumes = volumes.map(|volume| volume as u32).into();
-            table.blocks.insert(block, SimulatedBlock { volumes, wanted: REPLICAS as u8, is_as_generated: true });
+            table
+                .blocks
+                .insert(block, SimulatedBlock { volumes, target_replicas: REPLICAS as u8, is_as_generated: true });
         }
     }
     for (volume, content) in table.volumes.iter_mut().zip(contents) {

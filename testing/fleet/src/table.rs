@@ -25,8 +25,8 @@ pub(crate) struct ReplicaTable {
     pub(crate) lengths: BTreeMap<BlockId, u64>,
     /// The members and the parity of each stripe that has passed its check.
     pub(crate) stripes: BTreeMap<InodeId, Vec<BlockId>>,
-    /// While it is set, no copy finishes.
-    pub(crate) holds_copies: bool,
+    /// Whether copies are prevented from finishing.
+    pub(crate) copies_paused: bool,
     pub(crate) activity: FleetActivity,
     /// The operations of busy sessions that have succeeded, and the streams that have failed.
     pub(crate) operations: [usize; 2],
@@ -35,7 +35,7 @@ pub(crate) struct ReplicaTable {
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct SimulatedNode {
-    /// Zero until the leader has accepted a heartbeat.
+    /// The node id, or 0 until the leader has accepted a heartbeat.
     pub(crate) id: u64,
     pub(crate) is_down: bool,
     pub(crate) is_leaving: bool,
@@ -53,8 +53,8 @@ pub(crate) struct SimulatedVolume {
 #[derive(Debug, Default)]
 pub(crate) struct SimulatedBlock {
     pub(crate) volumes: Vec<u32>,
-    /// Three, one in a stripe, or none after the removal of its file.
-    pub(crate) wanted: u8,
+    /// The target number of replicas: 3 if replicated, 1 in a stripe, and 0 once the file is removed.
+    pub(crate) target_replicas: u8,
     /// Set while no order has touched a block of the generated state. Its placement needs no check.
     pub(crate) is_as_generated: bool,
 }
@@ -102,16 +102,16 @@ impl ReplicaTable {
             .filter(|node| !self.nodes[*node].is_leaving)
     }
 
-    pub(crate) fn wanted(&self, block: BlockId) -> usize {
-        self.blocks.get(&block).map_or(0, |block| block.wanted.into())
+    pub(crate) fn target_replicas(&self, block: BlockId) -> usize {
+        self.blocks.get(&block).map_or(0, |block| block.target_replicas.into())
     }
 
-    pub(crate) fn lacking(&self, block: BlockId) -> usize {
-        self.wanted(block).saturating_sub(self.counted_nodes(block).count())
+    pub(crate) fn missing_replicas(&self, block: BlockId) -> usize {
+        self.target_replicas(block).saturating_sub(self.counted_nodes(block).count())
     }
 
     pub(crate) fn is_settled(&self, block: BlockId) -> bool {
-        self.counted_nodes(block).count() == self.wanted(block)
+        self.counted_nodes(block).count() == self.target_replicas(block)
     }
 
     pub(crate) fn blocks_on(&self, volumes: Range<usize>) -> BTreeSet<BlockId> {
@@ -128,30 +128,30 @@ impl ReplicaTable {
 
     pub(crate) fn store(&mut self, volume: usize, block: BlockId, length: u64) {
         if self.volumes[volume].replicas.insert((Bucket::of(block), block)) {
-            self.change(block).push(volume as u32);
+            self.volumes_mut(block).push(volume as u32);
             self.lengths.extend((length != BLOCK_LENGTH).then_some((block, length)));
             self.record(volume, Kind::Stored, block, length);
         }
     }
 
-    pub(crate) fn set_wanted(&mut self, block: BlockId, wanted: usize) {
-        self.blocks.entry(block).and_modify(|block| block.wanted = wanted as u8);
+    pub(crate) fn set_target_replicas(&mut self, block: BlockId, target_replicas: usize) {
+        self.blocks.entry(block).and_modify(|block| block.target_replicas = target_replicas as u8);
     }
 
     pub(crate) fn delete(&mut self, volume: usize, block: BlockId) {
         if !self.volumes[volume].replicas.remove(&(Bucket::of(block), block)) {
             return;
         }
-        self.change(block).retain(|other| *other as usize != volume);
+        self.volumes_mut(block).retain(|other| *other as usize != volume);
         self.record(volume, Kind::Deleted, block, 0);
         self.activity.deletions += 1;
-        if self.wanted(block) > 0 && self.live_volumes(block).next().is_none() {
+        if self.target_replicas(block) > 0 && self.live_volumes(block).next().is_none() {
             self.violations.push(format!("the last replica of {block} was deleted from volume {volume}"));
         }
     }
 
-    /// Returns the volumes of a block, for a change.
-    fn change(&mut self, block: BlockId) -> &mut Vec<u32> {
+    /// Marks a block as modified, and returns its volumes.
+    fn volumes_mut(&mut self, block: BlockId) -> &mut Vec<u32> {
         let block = self.blocks.entry(block).or_default();
         block.is_as_generated = false;
         &mut block.volumes
@@ -170,19 +170,21 @@ impl ReplicaTable {
 
     /// Checks that all data has its replicas on different hosts, and survives the loss of a rack.
     pub(crate) fn check_placement(&self) -> Result<()> {
-        let check = |blocks: &[BlockId], hosts: usize, most_in_rack: usize| {
+        let check = |blocks: &[BlockId], hosts: usize, max_per_rack: usize| {
             let mut nodes: Vec<usize> = blocks.iter().flat_map(|block| self.counted_nodes(*block)).collect();
             nodes.sort_unstable();
             nodes.dedup();
             let mut racks = nodes.chunk_by(|one, other| one / self.nodes_per_rack == other / self.nodes_per_rack);
             ensure!(
-                nodes.len() == hosts && racks.all(|rack| rack.len() <= most_in_rack),
-                "{blocks:?} lie on the datanodes {nodes:?}"
+                nodes.len() == hosts && racks.all(|rack| rack.len() <= max_per_rack),
+                "invalid placement: {blocks:?} are on the datanodes {nodes:?}"
             );
             Ok(())
         };
-        let mut replicated =
-            self.blocks.iter().filter(|(_, block)| usize::from(block.wanted) == REPLICAS && !block.is_as_generated);
+        let mut replicated = self
+            .blocks
+            .iter()
+            .filter(|(_, block)| usize::from(block.target_replicas) == REPLICAS && !block.is_as_generated);
         replicated.try_for_each(|(block, _)| check(&[*block], REPLICAS, REPLICAS - 1))?;
         self.stripes.values().try_for_each(|blocks| check(blocks, blocks.len(), PARITY))
     }
