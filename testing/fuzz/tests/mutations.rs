@@ -24,25 +24,25 @@ fn seeds(target: &FuzzTarget) -> Vec<Vec<u8>> {
     files.iter().map(|file| fs::read(file).expect("readable")).collect()
 }
 
-fn below(random: &mut ChaCha8Rng, end: usize) -> usize {
+fn random_below(random: &mut ChaCha8Rng, end: usize) -> usize {
     random.next_u64() as usize % end.max(1)
 }
 
 /// Applies one random mutation in the style of libFuzzer.
 fn mutate(input: &mut Vec<u8>, other: &[u8], random: &mut ChaCha8Rng) {
-    let offset = below(random, input.len());
-    let end = offset + below(random, (input.len() - offset).min(16) + 1);
-    match below(random, 8) {
+    let offset = random_below(random, input.len());
+    let end = offset + random_below(random, (input.len() - offset).min(16) + 1);
+    match random_below(random, 8) {
         _ if input.is_empty() => input.extend_from_slice(other),
-        0 => input[offset] ^= 1 << below(random, 8),
-        1 => input[offset] = INTERESTING_BYTES[below(random, INTERESTING_BYTES.len())],
-        2 => input.insert(offset, INTERESTING_BYTES[below(random, INTERESTING_BYTES.len())]),
+        0 => input[offset] ^= 1 << random_below(random, 8),
+        1 => input[offset] = INTERESTING_BYTES[random_below(random, INTERESTING_BYTES.len())],
+        2 => input.insert(offset, INTERESTING_BYTES[random_below(random, INTERESTING_BYTES.len())]),
         3 => drop(input.drain(offset..end)),
         4 => drop(input.splice(offset..offset, input[offset..end].to_vec())),
         5 => input.truncate(offset),
         6 => {
-            let from = below(random, other.len());
-            let to = from + below(random, (other.len() - from).min(64) + 1);
+            let from = random_below(random, other.len());
+            let to = from + random_below(random, (other.len() - from).min(64) + 1);
             drop(input.splice(offset..end, other[from..to].to_vec()));
         }
         _ => input[offset] = random.next_u64() as u8,
@@ -55,9 +55,9 @@ fn search(target: &FuzzTarget) -> Option<Vec<u8>> {
     let seeds = seeds(target);
     let mut random = ChaCha8Rng::seed_from_u64(1);
     let mut mutated = (0..INPUTS_PER_TARGET).map(|_| {
-        let mut input = seeds[below(&mut random, seeds.len())].clone();
-        for _ in 0..=below(&mut random, MAX_MUTATIONS) {
-            let other = &seeds[below(&mut random, seeds.len())];
+        let mut input = seeds[random_below(&mut random, seeds.len())].clone();
+        for _ in 0..=random_below(&mut random, MAX_MUTATIONS) {
+            let other = &seeds[random_below(&mut random, seeds.len())];
             mutate(&mut input, other, &mut random);
         }
         input
@@ -70,7 +70,11 @@ fn every_seed_is_accepted() {
     let folders =
         fs::read_dir(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("seeds")).expect("the seeds directory exists");
     let folders: BTreeSet<_> = folders.map(|folder| folder.expect("readable").file_name()).collect();
-    assert_eq!(folders, TARGETS.iter().map(|target| target.name.into()).collect(), "a folder for each target");
+    assert_eq!(
+        folders,
+        TARGETS.iter().map(|target| target.name.into()).collect(),
+        "each target must have a seed directory"
+    );
     for target in TARGETS {
         for seed in seeds(target) {
             assert!((target.run)(&seed), "{}: {:?}", target.name, String::from_utf8_lossy(&seed));

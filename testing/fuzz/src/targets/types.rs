@@ -42,7 +42,8 @@ pub(crate) fn block_token(input: &[u8]) -> bool {
 /// Checks that the records of a journal encode to the bytes from which they were read.
 pub(crate) fn journal(input: &[u8]) -> bool {
     let read = |position: u64| input[position as usize..].first_chunk().copied().ok_or(position);
-    let records = journal::records(PREAMBLE.len() as u64, input.len() as u64, read).expect("it reads within the input");
+    let records =
+        journal::records(PREAMBLE.len() as u64, input.len() as u64, read).expect("all reads are within the input");
     let mut position = PREAMBLE.len();
     for record in &records {
         assert!(input[position..].starts_with(&record.encode()));
