@@ -75,7 +75,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     policies.values.push(PolicyValue { policy, value: 1, since, by });
     policies.values.sort_by_key(|value| value.policy);
     let write = |key: &[u8], value: Vec<u8>| RowWrite { key: key.to_vec(), value: Some(value) };
-    // A holder has used inode numbers that the backup still has as reserved, and may have returned and got delegations since.
+    // Since the backup, holders may have used reserved inode numbers, and returned or acquired delegations.
     system.delegations = None;
     // The replicas of a journal are deleted soon after it was closed, so its recovery would not end.
     system.blocks -= system.journals.take().unwrap_or(0);

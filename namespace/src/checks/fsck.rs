@@ -153,7 +153,7 @@ impl Fsck {
         let snapshot_view = match SnapshotView::open(view, AccessContext::SYSTEM, directory, id) {
             Ok(snapshot_view) => snapshot_view,
             Err(QueryError::View(error)) => return Err(error),
-            Err(QueryError::Refused(error)) => unreachable!("all steps read the state in which it was found: {error}"),
+            Err(QueryError::Refused(error)) => unreachable!("all fsck steps must read the same state: {error}"),
         };
         // The sums of a snapshot include noncurrent versions and exclude hard links that count elsewhere, and an open block is hidden.
         let mut report = |finding: PathFinding| match finding.kind {
@@ -208,8 +208,8 @@ impl Fsck {
             Err(ViewError::Store(reason)) => return Err(ViewError::Store(reason)),
             Err(damaged) => check.report_broken(&path, InodeId::NONE, BrokenInvariant::Unreadable(damaged)),
             Ok((row, is_reference)) => {
-                let back = key::back_link(row.inode, &slot);
-                if is_reference && check.view.get(&back)?.is_none() {
+                let back_link = key::back_link(row.inode, &slot);
+                if is_reference && check.view.get(&back_link)?.is_none() {
                     check.report_broken(&path, row.inode, BrokenInvariant::MissingBackLink);
                 }
                 self.check_inode(check, &slot, path, row)?;
@@ -321,12 +321,12 @@ impl DirectoryFrame {
     }
 }
 
-/// Adds the recursive counters of `below`. `entries` counts only direct children and is left unchanged.
-const fn add_usage(usage: &mut Usage, below: Usage) {
-    usage.files += below.files;
-    usage.directories += below.directories;
-    usage.bytes += below.bytes;
-    usage.raw_bytes += below.raw_bytes;
+/// Adds the recursive counters of `subtree`. `entries` counts only direct children and is left unchanged.
+const fn add_usage(usage: &mut Usage, subtree: Usage) {
+    usage.files += subtree.files;
+    usage.directories += subtree.directories;
+    usage.bytes += subtree.bytes;
+    usage.raw_bytes += subtree.raw_bytes;
 }
 
 /// The context of one step: the state, the receiver of findings, and the remaining number of rows.
@@ -442,8 +442,8 @@ impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
             self.report_broken(path, inode, BrokenInvariant::Spread { block });
         }
         let health = repair::health(&row, self.facts);
-        let what = FindingKind::Block { offset, length, block, row, health };
-        (self.report)(PathFinding { path: path.to_vec(), inode, kind: what });
+        let kind = FindingKind::Block { offset, length, block, row, health };
+        (self.report)(PathFinding { path: path.to_vec(), inode, kind });
         length.get()
     }
 }

@@ -18,12 +18,12 @@ use crate::planning::repair::ClusterFacts;
 use crate::queries;
 use crate::rules::access::AccessContext;
 
-fn check_volume_owners(state: &MemoryView, exist: bool) {
-    let nodes = queries::nodes(state).expect("memory does not fail");
-    let expected = nodes.iter().filter(|_| exist).flat_map(crate::rules::volume_owners::rows_of);
+fn check_volume_owners(state: &MemoryView, is_indexed: bool) {
+    let nodes = queries::nodes(state).expect("in-memory reads cannot fail");
+    let expected = nodes.iter().filter(|_| is_indexed).flat_map(crate::rules::volume_owners::rows_of);
     let expected: BTreeMap<_, _> = expected.map(|row| (row.key, row.value)).collect();
     let stored = state.rows().range(vec![b'&']..vec![b'&' + 1]).map(|(key, value)| (key.clone(), Some(value.clone())));
-    assert_eq!(expected, stored.collect(), "owners of volumes");
+    assert_eq!(expected, stored.collect(), "the volume owner index differs");
 }
 
 /// Checks all invariants, and panics with a description of the first violation.
@@ -32,14 +32,14 @@ pub fn check(state: &MemoryView) {
     let system = rows.system.as_ref().expect("the cluster is formatted");
     assert_eq!(system.blocks, rows.blocks.len() as u64);
     assert_eq!(system.sessions, rows.sessions.len() as u64);
-    assert!(rows.sessions_with_results.is_subset(&rows.sessions), "results of a session that has ended");
+    assert!(rows.sessions_with_results.is_subset(&rows.sessions), "an ended session has stored results");
     check_volume_owners(state, system.replica_index.is_some());
     check_tree(&rows);
     let long = rows.entries.values().chain(rows.unnamed.values()).flat_map(|row| {
         let long = row.xattrs.iter().flatten().filter(|xattr| xattr.value.is_none());
         long.map(|xattr| (row.inode, xattr.name.clone()))
     });
-    assert_eq!(rows.long_xattrs, long.collect(), "long attributes");
+    assert_eq!(rows.long_xattrs, long.collect(), "long xattr rows differ from their references");
     check_acls(&rows);
     check_files(&rows);
     check_parts(&rows);
@@ -68,9 +68,9 @@ fn check_fsck(state: &MemoryView) {
         FindingKind::Broken(invariant) => broken.push((finding.path, invariant)),
         FindingKind::Block { .. } => {}
     };
-    while !fsck.step(state, &ClusterFacts::default(), 7, &mut report).expect("memory does not fail") {}
+    while !fsck.step(state, &ClusterFacts::default(), 7, &mut report).expect("in-memory reads cannot fail") {}
     let mut index = IndexCheck::default();
-    while !index.step(state, 7, &mut report).expect("memory does not fail") {}
+    while !index.step(state, 7, &mut report).expect("in-memory reads cannot fail") {}
     assert_eq!(broken, []);
     let usage =
         queries::stat(state, AccessContext::SYSTEM, &root).expect("the root exists").usage.expect("a directory");
@@ -100,11 +100,11 @@ fn check_tree(rows: &DecodedRows) {
     let mut sums: BTreeMap<InodeId, Usage> = BTreeMap::new();
     let mut subdirectories: BTreeMap<InodeId, u64> = BTreeMap::new();
     check_names(rows);
-    let shared = rows.references.iter().map(|(at, inode)| (at, &rows.unnamed[inode]));
+    let shared = rows.references.iter().map(|(slot, inode)| (slot, &rows.unnamed[inode]));
     for ((parent, name), entry) in rows.entries.iter().chain(shared) {
         assert!(
             *parent == InodeId::NONE || rows.directories.contains_key(parent),
-            "an entry in no directory: {name:?}"
+            "entry {name:?} has no parent directory"
         );
         match &entry.body {
             InodeBody::Directory => {
@@ -117,7 +117,11 @@ fn check_tree(rows: &DecodedRows) {
                 named.insert(entry.inode);
                 let link = &rows.links[&entry.inode];
                 let is_counting_name = (link.parent, &link.name) == (*parent, name);
-                assert!(is_counting_name || entry.names.is_some(), "the only name of {} is another one", entry.inode);
+                assert!(
+                    is_counting_name || entry.names.is_some(),
+                    "the link row of {} points to another entry",
+                    entry.inode
+                );
                 if !is_counting_name {
                     sums.entry(*parent).or_default().entries += 1;
                     continue;
@@ -145,7 +149,7 @@ fn check_tree(rows: &DecodedRows) {
     assert!(rows.links.keys().eq(&named), "links and named files differ");
     for (inode, row) in &rows.directories {
         let removed = rows.garbage.get(inode) == Some(&InodeKind::Directory);
-        assert!(directories.contains(inode) != removed, "{inode} is in the tree or garbage, and not both");
+        assert!(directories.contains(inode) != removed, "{inode} must be either in the tree or garbage");
         // The entries of a removed tree are freed one by one without updating its usage.
         let ancestors = std::iter::successors(Some((*inode, row)), |(_, row)| {
             rows.directories.get_key_value(&row.parent).map(|(inode, row)| (*inode, row))
@@ -153,7 +157,7 @@ fn check_tree(rows: &DecodedRows) {
         let roots = [Some(InodeId::ROOT), trash_root(rows)];
         let attached = ancestors.into_iter().any(|(inode, _)| roots.contains(&Some(inode)));
         if attached {
-            assert_eq!(row.usage, sums.get(inode).copied().unwrap_or_default(), "sums of {inode}");
+            assert_eq!(row.usage, sums.get(inode).copied().unwrap_or_default(), "wrong usage of {inode}");
             assert_eq!(row.subdirectories, Some(subdirectories.get(inode).copied().unwrap_or_default()), "{inode}");
         }
     }
@@ -163,13 +167,16 @@ fn check_tree(rows: &DecodedRows) {
 fn check_names(rows: &DecodedRows) {
     let references: BTreeSet<_> =
         rows.references.iter().map(|((parent, name), inode)| (*parent, name.clone(), *inode)).collect();
-    assert_eq!(rows.back_links, references, "names and their back links");
+    assert_eq!(rows.back_links, references, "back links differ from entries");
     for (inode, row) in &rows.unnamed {
         let names = rows.references.values().filter(|to| *to == inode).count();
-        assert_eq!(row.names.map(|count| count as usize), Some(names), "names of {inode}");
+        assert_eq!(row.names.map(|count| count as usize), Some(names), "wrong link count of {inode}");
         let link = rows.links.get(inode).map(|link| (link.parent, link.name.clone(), *inode));
         assert_eq!(link.is_some(), names > 0);
-        assert!(link.is_none_or(|link| rows.back_links.contains(&link)), "{inode} counts under none of its names");
+        assert!(
+            link.is_none_or(|link| rows.back_links.contains(&link)),
+            "the counting name of {inode} has no back link"
+        );
     }
 }
 
@@ -181,34 +188,40 @@ fn trash_root(rows: &DecodedRows) -> Option<InodeId> {
 /// Checks the index of directories with a TTL (invariant 2 of module `ttl`).
 fn check_ttl_index(rows: &DecodedRows) {
     let with_ttl = rows.directories.iter().filter(|(_, row)| row.ttl_nanos.is_some());
-    assert_eq!(rows.ttl_directories, with_ttl.map(|(inode, _)| *inode).collect(), "directories with a time to live");
+    assert_eq!(rows.ttl_directories, with_ttl.map(|(inode, _)| *inode).collect(), "the TTL index differs");
 }
 
 /// Checks that uids are unique and that access keys are indexed by user (invariants 1 and 2 of module `users`).
 fn check_users(rows: &DecodedRows) {
     let uids: BTreeSet<u32> = rows.users.values().map(|row| row.principal.uid).collect();
-    assert_eq!(uids.len(), rows.users.len(), "two users have one uid");
-    let of_users = rows.access_keys.iter().filter_map(|(id, user)| Some((user.as_ref()?, id)));
-    assert!(of_users.clone().all(|(user, _)| rows.users.contains_key(user)), "an access key has an unknown user");
-    let marks: BTreeSet<Vec<u8>> = of_users.map(|(user, id)| key::key_of(user, id)).collect();
-    assert_eq!(rows.keys_of_users, marks, "access keys of users");
+    assert_eq!(uids.len(), rows.users.len(), "duplicate uid");
+    let user_keys = rows.access_keys.iter().filter_map(|(id, user)| Some((user.as_ref()?, id)));
+    assert!(user_keys.clone().all(|(user, _)| rows.users.contains_key(user)), "an access key has an unknown user");
+    let marks: BTreeSet<Vec<u8>> = user_keys.map(|(user, id)| key::user_key_index(user, id)).collect();
+    assert_eq!(rows.keys_of_users, marks, "the access key index differs");
 }
 
 /// Checks the stored number of directories with a policy (invariant 3 of module `directory_policy`).
 fn check_policies(rows: &DecodedRows) {
     let with_policy = rows.directories.values().filter(|row| row.policy.is_some()).count() as u64;
     let counted = rows.system.as_ref().and_then(|system| system.policies);
-    assert_eq!(counted, (with_policy > 0).then_some(with_policy), "directories with a policy");
+    assert_eq!(counted, (with_policy > 0).then_some(with_policy), "wrong count of directory policies");
 }
 
 /// Checks that trash items, their entries and the expiry index agree (invariant 1 of module `trash`).
 fn check_trash(rows: &DecodedRows) {
     let due = rows.trash.iter().map(|((uid, item), row)| key::trash_due(row.due, *uid, *item));
-    assert_eq!(rows.trash_due, due.collect(), "expiry index of the trash");
-    let Some(root) = trash_root(rows) else { return assert!(rows.trash.is_empty(), "items without a trash") };
+    assert_eq!(rows.trash_due, due.collect(), "the trash expiry index differs");
+    let Some(root) = trash_root(rows) else {
+        return assert!(rows.trash.is_empty(), "trash items exist without a trash directory");
+    };
     let names = rows.entries.keys().chain(rows.references.keys()).filter(|(parent, _)| *parent == root);
     let items: BTreeSet<Vec<u8>> = rows.trash.keys().map(|(_, item)| item.get().to_string().into_bytes()).collect();
-    assert_eq!(names.map(|(_, name)| name.clone()).collect::<BTreeSet<_>>(), items, "items and entries");
+    assert_eq!(
+        names.map(|(_, name)| name.clone()).collect::<BTreeSet<_>>(),
+        items,
+        "trash items differ from trash entries"
+    );
 }
 
 /// Checks the leases, and that the extents of each file are disjoint and lie within their blocks and the file length.
@@ -219,7 +232,7 @@ fn check_files(rows: &DecodedRows) {
         let InodeBody::File(file) = &row.body else { continue };
         let inode = row.inode;
         let lease = rows.leases.get(&inode);
-        assert_eq!(lease.is_some(), file.writing, "the lease of {inode}");
+        assert_eq!(lease.is_some(), file.writing, "the lease of {inode} disagrees with its writing flag");
         if let Some(lease) = lease {
             let has_holder = rows.sessions.contains(&lease.session) || (lease.is_recovering() && lease.block.is_some());
             assert!(has_holder, "{inode} is written by a session that has ended");
@@ -228,7 +241,7 @@ fn check_files(rows: &DecodedRows) {
         let open = lease.and_then(|lease| lease.block).map(|number| BlockId::new(inode, number));
         let mut end = 0;
         let mut count = 0;
-        let mut held = 0;
+        let mut extent_bytes = 0;
         for ((_, offset), extent) in rows.extents.range((inode, 0)..=(inode, u64::MAX)) {
             assert!(*offset >= end, "extents of {inode} overlap at {offset}");
             let block = &rows.blocks[&extent.block];
@@ -236,33 +249,45 @@ fn check_files(rows: &DecodedRows) {
             assert_eq!(writing, open == Some(extent.block), "only the open block is being written");
             assert_eq!(writing, extent.length.get() == 0, "an extent of {inode} at {offset} is empty");
             let visible = if writing { block.length.get() } else { extent.length.get() };
-            assert!(extent.block_offset.get() + visible <= block.length.get(), "behind the end of {}", extent.block);
-            assert!(block.requirements().covers(file.requirements()), "{} wants less than {inode}", extent.block);
+            assert!(
+                extent.block_offset.get() + visible <= block.length.get(),
+                "an extent exceeds the length of {}",
+                extent.block
+            );
+            assert!(
+                block.requirements().covers(file.requirements()),
+                "{} has weaker requirements than {inode}",
+                extent.block
+            );
             end = offset + visible;
             count += 1;
-            held += visible;
+            extent_bytes += visible;
         }
         assert!(end <= file.length.get(), "{inode} ends before its last extent");
         let holes = file.holes.unwrap_or_default().get();
         if matches!(file.data, FileData::Blocks { .. }) {
-            assert_eq!(holes, file.length.get() - held, "holes of {inode}");
+            assert_eq!(holes, file.length.get() - extent_bytes, "wrong hole size of {inode}");
         }
         match &file.data {
             FileData::Blocks { next_block, extents } => {
-                assert_eq!(*extents, count, "extents of {inode}");
-                let of_file = BlockId::new(inode, *next_block)..=BlockId::new(inode, u32::MAX);
-                assert_eq!(rows.blocks.range(of_file).next(), None, "blocks that {inode} never began");
+                assert_eq!(*extents, count, "wrong extent count of {inode}");
+                let unallocated = BlockId::new(inode, *next_block)..=BlockId::new(inode, u32::MAX);
+                assert_eq!(rows.blocks.range(unallocated).next(), None, "{inode} has blocks beyond next_block");
             }
             FileData::Inline { content, .. } => {
                 let found = (file.length.get(), count);
-                assert_eq!(found, (content.len() as u64, u64::from(open.is_some())), "inline content of {inode}");
+                assert_eq!(
+                    found,
+                    (content.len() as u64, u64::from(open.is_some())),
+                    "inconsistent inline content of {inode}"
+                );
             }
         }
     }
     let open: BTreeSet<InodeId> = rows.handles.keys().map(|(inode, _)| *inode).collect();
     let is_held = |inode| rows.leases.contains_key(inode) || open.contains(inode);
-    let nameless = rows.unnamed.values().filter(|row| row.links() == 0);
-    assert!(nameless.into_iter().all(|row| is_held(&row.inode)), "an unnamed file has neither a lease nor a handle");
+    let unlinked = rows.unnamed.values().filter(|row| row.links() == 0);
+    assert!(unlinked.into_iter().all(|row| is_held(&row.inode)), "an unnamed file has neither a lease nor a handle");
     assert_eq!(rows.leases.len(), written.len(), "a lease has no file");
     written.extend(rows.leases.iter().filter_map(|(inode, lease)| Some((lease.writer?, *inode))));
     assert_eq!(rows.open_files, written);
@@ -275,7 +300,7 @@ fn check_files(rows: &DecodedRows) {
 
 /// Checks that each part belongs to an upload, is not also a file, and has valid extents (module `upload`).
 fn check_parts(rows: &DecodedRows) {
-    assert!(rows.uploads_of_parts.is_subset(&rows.uploads), "parts of an upload that has ended");
+    assert!(rows.uploads_of_parts.is_subset(&rows.uploads), "an ended upload has parts");
     for (inode, part) in &rows.parts {
         let is_file = rows.unnamed.contains_key(inode) || rows.links.contains_key(inode);
         assert!(!is_file && !rows.leases.contains_key(inode), "{inode} is a part and a file");
@@ -283,14 +308,25 @@ fn check_parts(rows: &DecodedRows) {
         let mut count = 0;
         for ((_, offset), extent) in rows.extents.range((*inode, 0)..=(*inode, u64::MAX)) {
             let block = &rows.blocks[&extent.block];
-            assert!(*offset >= end && extent.length.get() > 0, "extents of the part {inode} at {offset}");
+            assert!(
+                *offset >= end && extent.length.get() > 0,
+                "part {inode} has an empty or overlapping extent at {offset}"
+            );
             assert_eq!(block.state, BlockState::Committed, "{}", extent.block);
-            assert!(extent.block_offset.get() + extent.length.get() <= block.length.get(), "behind {}", extent.block);
-            assert!(block.requirements().covers(part.requirements()), "{} wants less than {inode}", extent.block);
+            assert!(
+                extent.block_offset.get() + extent.length.get() <= block.length.get(),
+                "an extent exceeds the length of {}",
+                extent.block
+            );
+            assert!(
+                block.requirements().covers(part.requirements()),
+                "{} has weaker requirements than {inode}",
+                extent.block
+            );
             end = offset + extent.length.get();
             count += 1;
         }
-        assert!(end <= part.length.get() && count == part.extents, "the part {inode}");
+        assert!(end <= part.length.get() && count == part.extents, "wrong length or extent count of part {inode}");
     }
 }
 
@@ -320,14 +356,14 @@ fn check_locks(rows: &DecodedRows) {
         assert!(rows.sessions.contains(&owner.session), "{inode} is locked by a session that has ended");
         assert!(
             rows.locked_inodes.contains(&(owner.session, *inode)),
-            "a lock on {inode} that its session cannot find"
+            "a lock on {inode} is missing from the session index"
         );
         assert!(!row.held.is_empty(), "empty lock row");
         for held in &row.held {
             assert!(held.range.first <= held.range.last);
         }
         for pair in row.held.windows(2) {
-            let gap = pair[0].range.last.checked_add(1).expect("another follows");
+            let gap = pair[0].range.last.checked_add(1).expect("only the last range can end at u64::MAX");
             assert!(gap < pair[1].range.first || gap == pair[1].range.first && pair[0].kind != pair[1].kind, "{row:?}");
         }
         for ((other_inode, other_family, other), others) in &rows.locks {
@@ -338,10 +374,13 @@ fn check_locks(rows: &DecodedRows) {
                 row.held.iter().flat_map(|first_lock| others.held.iter().map(move |held| (first_lock, held)))
             {
                 let shared = first_lock.kind == LockKind::Read && second_lock.kind == LockKind::Read;
-                assert!(shared || !first_lock.range.overlaps(second_lock.range), "{owner:?} and {other:?} on {inode}");
+                assert!(
+                    shared || !first_lock.range.overlaps(second_lock.range),
+                    "{owner:?} and {other:?} hold conflicting locks on {inode}"
+                );
             }
         }
-        *held_by.entry(owner.session).or_default() += u32::try_from(row.held.len()).expect("a small number");
+        *held_by.entry(owner.session).or_default() += u32::try_from(row.held.len()).expect("the value is in range");
     }
     for (session, stored) in &rows.lock_counts {
         let counted = held_by.get(session).copied().unwrap_or_default();
@@ -360,7 +399,7 @@ fn check_delegations(rows: &DecodedRows, system: &SystemRow) {
         .delegations
         .iter()
         .flat_map(|(directory, row)| row.ancestors.iter().map(|ancestor| key::delegation_below(*ancestor, *directory)));
-    assert_eq!(rows.delegations_below, marks.collect(), "marks of delegations");
+    assert_eq!(rows.delegations_below, marks.collect(), "the delegation index differs");
     let mut held = BTreeMap::new();
     for (session, row) in &rows.holders {
         assert!(rows.sessions.contains(session), "{session} has ended but has a reservation");
@@ -373,9 +412,9 @@ fn check_delegations(rows: &DecodedRows, system: &SystemRow) {
 /// Checks that public keys agree with their holders and sessions (module `identity`).
 fn check_identities(rows: &DecodedRows) {
     for (key, holder) in &rows.public_keys {
-        assert_eq!(rows.key_holders.get(key), Some(holder), "the holder of {key:?}");
+        assert_eq!(rows.key_holders.get(key), Some(holder), "wrong holder of {key:?}");
     }
-    assert_eq!(rows.sessions_with_keys, rows.sessions_of_keys, "sessions of keys");
+    assert_eq!(rows.sessions_with_keys, rows.sessions_of_keys, "the index of sessions by key differs");
     let datanodes: BTreeSet<&NodeId> = rows.keyed_datanodes.iter().collect();
     assert_eq!(datanodes.len(), rows.keyed_datanodes.len(), "a datanode belongs to two nodes");
 }
@@ -389,26 +428,30 @@ fn check_blocks(rows: &DecodedRows, outside_files: &BTreeSet<BlockId>) {
         let garbage = rows.garbage.get(inode) == Some(&InodeKind::File);
         assert!(inodes.contains(inode) != garbage, "extents of {inode} belong to a file or are garbage");
         let block = &rows.blocks[&extent.block];
-        let held = if block.state == BlockState::Writing { block.length } else { extent.length };
-        *live.entry(extent.block).or_default() += held.get();
+        let referenced = if block.state == BlockState::Writing { block.length } else { extent.length };
+        *live.entry(extent.block).or_default() += referenced.get();
     }
     for (block, row) in &rows.blocks {
         if row.state == BlockState::Pending {
             assert_eq!((live.get(block), row.live.get()), (None, 0), "{block} is preallocated but in use");
-            assert_eq!(rows.pending.iter().filter(|(_, other)| other == block).count(), 1, "owners of {block}");
+            assert_eq!(
+                rows.pending.iter().filter(|(_, other)| other == block).count(),
+                1,
+                "{block} must have exactly one owner"
+            );
         } else if outside_files.contains(block) {
             assert_eq!(live.get(block), None, "{block} of a journal or a stripe is in an extent");
         } else {
-            let held = live.get(block).copied().or(row.preserved.map(|_| 0));
-            assert_eq!(held, Some(row.live.get()), "live bytes of {block}");
+            let referenced = live.get(block).copied().or(row.preserved.map(|_| 0));
+            assert_eq!(referenced, Some(row.live.get()), "wrong live byte count of {block}");
         }
     }
     for (session, allowance) in &rows.allowances {
-        let held = rows.pending.iter().filter(|(owner, _)| owner == session).count();
-        assert!(held + *allowance as usize <= crate::MAX_PENDING, "{session} may allocate too many blocks");
+        let pending = rows.pending.iter().filter(|(owner, _)| owner == session).count();
+        assert!(pending + *allowance as usize <= crate::MAX_PENDING, "{session} may allocate too many blocks");
     }
     for (session, block) in &rows.pending {
-        assert!(rows.sessions.contains(session), "{block} is of a session that has ended");
+        assert!(rows.sessions.contains(session), "{block} belongs to an ended session");
         assert_eq!(rows.blocks[block].state, BlockState::Pending, "{block}");
     }
     let mut leaving = BTreeSet::new();
@@ -416,16 +459,16 @@ fn check_blocks(rows: &DecodedRows, outside_files: &BTreeSet<BlockId>) {
         let is_restored =
             rows.system.as_ref().and_then(|system| system.first_generation).is_some_and(|first| row.generation < first);
         assert!(row.is_readable() || !row.bad.is_empty() || is_restored, "{block} has no replica at all");
-        let listed: Vec<_> = row.locations().map(|at| at.storage).collect();
+        let listed: Vec<_> = row.locations().map(|location| location.storage).collect();
         let distinct: BTreeSet<_> = listed.iter().collect();
         assert_eq!(distinct.len(), listed.len(), "{block} lists a storage twice");
-        leaving.extend(row.leaving.iter().map(|at| (at.storage, *block)));
+        leaving.extend(row.leaving.iter().map(|location| (location.storage, *block)));
     }
-    let of_live_blocks: BTreeSet<_> =
+    let live_removals: BTreeSet<_> =
         rows.removals.iter().copied().filter(|(_, block)| rows.blocks.contains_key(block)).collect();
-    assert_eq!(of_live_blocks, leaving, "replicas of living blocks that leave");
-    let twice = rows.removed_twice.iter().find(|block| rows.blocks.contains_key(block));
-    assert_eq!(twice, None, "one removal for each replica of a living block");
+    assert_eq!(live_removals, leaving, "scheduled removals differ from leaving replicas");
+    let duplicate = rows.removed_twice.iter().find(|block| rows.blocks.contains_key(block));
+    assert_eq!(duplicate, None, "duplicate removal of a replica");
 }
 
 /// Returns the distinct key tags in the state, sorted.

@@ -27,12 +27,12 @@ impl Operation for AddBlock {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let mut open = FileUnderLease::of_session(txn, self.inode)?;
-        if let Some(done) = &self.previous {
-            if done.length.get() == 0 {
+        if let Some(previous) = &self.previous {
+            if previous.length.get() == 0 {
                 let limit = open.row.require_file()?.block_size;
-                return Err(Error::BlockLength { block: done.block, length: done.length, limit }.into());
+                return Err(Error::BlockLength { block: previous.block, length: previous.length, limit }.into());
             }
-            open.finish_block_degraded(txn, done, self.min_replicas)?;
+            open.finish_block_degraded(txn, previous, self.min_replicas)?;
         }
         let block = open.begin_block(txn, &self.targets)?;
         open.save(txn)?;

@@ -33,7 +33,7 @@ impl Operation for CheckpointJournal {
         let inode = self.block.inode();
         let place = PathRef { base: inode, path: Vec::new() };
         // First: reading the file makes a writer that has lost the journal wait for its recovery.
-        let attributes = ContentEditor::to_change(txn, &place)?.row.attributes(None);
+        let attributes = ContentEditor::load_for_change(txn, &place)?.row.attributes(None);
         let journal = journals::held_by(&txn.rows, self.block, txn.require_session()?)?;
         if self.checkpoint > MAX_LENGTH.get() || self.write.as_ref().is_some_and(|write| write.place != place) {
             return Err(JournalError::BadRecords { inode }.into());

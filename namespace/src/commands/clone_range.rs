@@ -29,7 +29,8 @@ pub struct CloneRange {
     /// The directory and snapshot in which `from` is resolved, or `None` for the live tree.
     #[n(6)]
     pub snapshot: Option<(InodeId, SnapshotId)>,
-    /// Asks for the largest possible step, because the source changes between ordinary ones. Never `false`; from level 4 on.
+    /// Requests the largest possible step, for a source that keeps changing between ordinary steps. Never `false`; from
+    /// level 4 on.
     #[n(7)]
     pub large_step: Option<bool>,
 }
@@ -49,9 +50,9 @@ impl Operation for CloneRange {
             Some(snapshot) => {
                 source::of_snapshot(&txn.rows, txn.caller, snapshot, from).map(|(view, row)| (Some(view), row))?
             }
-            None => (None, ContentEditor::to_share(txn, from)?.row),
+            None => (None, ContentEditor::load_for_sharing(txn, from)?.row),
         };
-        let mut target = ContentEditor::to_change(txn, to)?;
+        let mut target = ContentEditor::load_for_change(txn, to)?;
         let end = offset.saturating_add(self.length).min(source.require_file()?.length.get());
         let length = end.saturating_sub(offset);
         let to_end = target.end(to_offset, length)?;
@@ -90,15 +91,15 @@ impl Operation for CloneRange {
         target.check_can_hold_extents(if to_offset == 0 { step_end } else { 0 })?;
         let mut splice = target.splice(txn, terms)?;
         let reached = splice.clear(txn, to_offset, step_end)?;
-        let wanted = target.file()?.requirements();
-        for (at, extent) in found {
-            let at = to_offset + (at - offset);
-            if at + extent.length.get() > reached {
+        let requirements = target.file()?.requirements();
+        for (position, extent) in found {
+            let position = to_offset + (position - offset);
+            if position + extent.length.get() > reached {
                 // The rest is for the next step, which finds the same extent again.
-                return finish(txn, target, &splice, terms, (to_offset, at.min(reached), to_end));
+                return finish(txn, target, &splice, terms, (to_offset, position.min(reached), to_end));
             }
-            extents::hold(txn, extent.block, extent.length, wanted)?;
-            splice.insert(txn, at, extent);
+            extents::add_reference(txn, extent.block, extent.length, requirements)?;
+            splice.insert(txn, position, extent);
         }
         finish(txn, target, &splice, terms, (to_offset, reached, to_end))
     }

@@ -37,13 +37,13 @@ pub struct CommitDeferred {
 /// A command, with the values that the holder has chosen for it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DeferredChange {
-    /// The delegated directory that covers it.
+    /// The delegated directory that covers the change.
     #[n(0)]
     pub directory: InodeId,
     /// The time of the change. It is clamped between the times of the grant and the commit.
     #[n(1)]
     pub time: Timestamp,
-    /// A reserved number, if it creates an inode.
+    /// The reserved inode number to use, if the change creates an inode.
     #[n(2)]
     pub inode: Option<InodeId>,
     #[n(3)]
@@ -190,18 +190,18 @@ impl DeferredChange {
 
 impl DelegationCoverage {
     fn contains(&mut self, view: &impl View, inode: InodeId) -> Outcome<bool> {
-        let mut passed = Vec::new();
-        let mut at = inode;
-        while !self.inside.contains(&at) {
-            passed.push(at);
-            let parent = match view.link(at)? {
+        let mut visited = Vec::new();
+        let mut current = inode;
+        while !self.inside.contains(&current) {
+            visited.push(current);
+            let parent = match view.link(current)? {
                 Some(link) => Some(link.parent),
-                None => view.directory(at)?.map(|row| row.parent),
+                None => view.directory(current)?.map(|row| row.parent),
             };
             let Some(parent) = parent else { return Ok(false) };
-            at = parent;
+            current = parent;
         }
-        self.inside.extend(passed);
+        self.inside.extend(visited);
         Ok(true)
     }
 }

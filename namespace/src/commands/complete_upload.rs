@@ -47,7 +47,7 @@ impl Operation for CompleteUpload {
                 Some(_) => KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?.latest(&txn.rows)?,
                 None => None,
             };
-            return completed_before(completion, found, version.map(|latest| latest.version), &key);
+            return repeated_completion_reply(completion, found, version.map(|latest| latest.version), &key);
         };
         bucket::check(completion.condition.as_ref(), found.as_ref(), &key)?;
         let requested_class = completion.class.or(upload_row.class);
@@ -78,7 +78,7 @@ impl Operation for CompleteUpload {
 
 /// Returns the reply for a repeated completion, if the object of this upload is still at the key (invariant 1 of module
 /// `upload`).
-fn completed_before(
+fn repeated_completion_reply(
     completion: &Completion,
     found: Option<InodeRow>,
     version: Option<ObjectVersion>,
@@ -97,7 +97,7 @@ fn assemble<V: View>(
     txn: &mut Transaction<'_, V>,
     object: InodeId,
     parts: &[PartName],
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) -> Outcome<(u64, u64)> {
     let is_ascending = parts.windows(2).all(|pair| pair[0].number < pair[1].number);
     if parts.is_empty() || parts.len() > usize::from(MAX_PARTS) || !is_ascending {
@@ -118,7 +118,7 @@ fn assemble<V: View>(
         if extents > MAX_OBJECT_EXTENTS as u64 {
             return Err(Error::TooManyExtents { inode: object, limit: MAX_OBJECT_EXTENTS as u32 }.into());
         }
-        move_extents(txn, &part, object, length, wanted)?;
+        move_extents(txn, &part, object, length, requirements)?;
         txn.remove(part_key);
         length = end;
     }
@@ -127,11 +127,11 @@ fn assemble<V: View>(
 
 /// Gives the blocks of an object its class. Blocks that are shared with other files change only if the request has named the class.
 fn classify<V: View>(txn: &mut Transaction<'_, V>, object: InodeId, class: ClassId, is_named: bool) -> Outcome<()> {
-    let mut held: BTreeMap<BlockId, u64> = BTreeMap::new();
+    let mut referenced: BTreeMap<BlockId, u64> = BTreeMap::new();
     for extent in classes::extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?.0 {
-        *held.entry(extent.block).or_default() += extent.length.get();
+        *referenced.entry(extent.block).or_default() += extent.length.get();
     }
-    for (block, bytes) in held {
+    for (block, bytes) in referenced {
         let row: BlockRow = txn.rows.require(&key::block(block))?;
         let is_shared = row.preserved.is_some() || row.live.get() > bytes;
         if row.class != Some(class) && (is_named || !is_shared) {
@@ -146,16 +146,16 @@ fn move_extents<V: View>(
     part: &PartRow,
     object: InodeId,
     start: u64,
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) -> Outcome<()> {
     for (key, value) in txn.rows.page(&key::extents(part.inode), MAX_OBJECT_EXTENTS)? {
         let extent: ExtentRow = codec::decode(&key, &value)?;
         let offset = start + key::offset_of(&key)?;
         txn.remove(key);
         txn.put(key::extent(object, offset), &extent);
-        if !part.requirements().covers(wanted) {
+        if !part.requirements().covers(requirements) {
             let mut block: BlockRow = txn.rows.require(&key::block(extent.block))?;
-            extents::raise_requirements(txn, extent.block, &mut block, wanted);
+            extents::raise_requirements(txn, extent.block, &mut block, requirements);
             txn.put_block(extent.block, &block);
         }
     }

@@ -30,22 +30,22 @@ impl Operation for Concat {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut target = ContentEditor::to_change(txn, &self.to)?;
+        let mut target = ContentEditor::load_for_change(txn, &self.to)?;
         let inode = target.row.inode;
-        let old = target.file()?.length.get();
+        let old_length = target.file()?.length.get();
         if self.from.is_empty() || self.from.len() > MAX_CONCATENATED {
             return Err(Error::BadSources { inode, limit: MAX_CONCATENATED as u32 }.into());
         }
         let mut budget = MAX_EXTENTS as usize;
         for place in &self.from {
-            let source = ContentEditor::to_change(txn, place)?;
+            let source = ContentEditor::load_for_change(txn, place)?;
             if source.row.inode == inode {
                 return Err(Error::BadSources { inode, limit: MAX_CONCATENATED as u32 }.into());
             }
             append_content(txn, &mut target, &source, &self.terms, &mut budget)?;
             remove(txn, place, &source)?;
         }
-        target.save(txn, &self.terms, (old, None))
+        target.save(txn, &self.terms, (old_length, None))
     }
 }
 
@@ -82,12 +82,12 @@ fn append_content<V: View>(
     }
     *budget -= page.len();
     let mut splice = target.splice(txn, terms)?;
-    let wanted = target.file()?.requirements();
+    let requirements = target.file()?.requirements();
     for (key, value) in page {
         let offset = start + key::offset_of(&key)?;
         let extent: ExtentRow = codec::decode(&key, &value)?;
         txn.remove(key);
-        insert_extent(txn, &mut splice, offset, extent, wanted)?;
+        insert_extent(txn, &mut splice, offset, extent, requirements)?;
     }
     target.store_extents(&splice, end)
 }
@@ -97,11 +97,11 @@ fn insert_extent<V: View>(
     splice: &mut Splice,
     offset: u64,
     extent: ExtentRow,
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) -> Outcome<()> {
     let mut row: BlockRow = txn.rows.require(&key::block(extent.block))?;
-    if !row.requirements().covers(wanted) {
-        extents::raise_requirements(txn, extent.block, &mut row, wanted);
+    if !row.requirements().covers(requirements) {
+        extents::raise_requirements(txn, extent.block, &mut row, requirements);
         txn.put_block(extent.block, &row);
     }
     splice.insert(txn, offset, extent);

@@ -55,12 +55,12 @@ impl Operation for CreateBucket {
 /// Checks a name against the S3 naming rules for new buckets.
 fn check_name(name: &str) -> Result<(), Error> {
     let bytes = name.as_bytes();
-    let word = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let legal = (MIN_BUCKET..=MAX_BUCKET).contains(&bytes.len())
-        && bytes.iter().all(|byte| word(byte) || matches!(byte, b'-' | b'.'))
-        && bytes.first().is_some_and(word)
-        && bytes.last().is_some_and(word)
+    let is_alphanumeric = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_valid = (MIN_BUCKET..=MAX_BUCKET).contains(&bytes.len())
+        && bytes.iter().all(|byte| is_alphanumeric(byte) || matches!(byte, b'-' | b'.'))
+        && bytes.first().is_some_and(is_alphanumeric)
+        && bytes.last().is_some_and(is_alphanumeric)
         && !name.contains("..")
         && name.parse::<std::net::Ipv4Addr>().is_err();
-    if legal { Ok(()) } else { Err(Error::BadBucketName { bucket: name.chars().take(MAX_BUCKET).collect() }) }
+    if is_valid { Ok(()) } else { Err(Error::BadBucketName { bucket: name.chars().take(MAX_BUCKET).collect() }) }
 }

@@ -81,14 +81,14 @@ impl Delegate {
 
     fn path(&self, view: &impl View) -> Outcome<Vec<PathRef>> {
         let mut path = Vec::new();
-        let mut at = self.directory;
-        while at != InodeId::ROOT {
+        let mut current = self.directory;
+        while current != InodeId::ROOT {
             if path.len() == MAX_DELEGATION_DEPTH {
                 return Err(self.refusal("it lies too deep"));
             }
-            let DirectoryRow { parent, name, .. } = view.require(&key::directory(at))?;
+            let DirectoryRow { parent, name, .. } = view.require(&key::directory(current))?;
             path.push(PathRef { base: parent, path: name });
-            at = parent;
+            current = parent;
         }
         Ok(path)
     }

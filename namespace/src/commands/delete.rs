@@ -22,14 +22,14 @@ impl Operation for Delete {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (slot, row) = removable(txn, &self.place, self.recursive)?;
+        let (slot, row) = resolve_for_removal(txn, &self.place, self.recursive)?;
         tree::detach(txn, &self.place, &slot, &row, self.recursive)?;
         Ok(Reply::Done)
     }
 }
 
 /// Resolves a path, and checks that the caller may remove it.
-pub(super) fn removable<V: View>(
+pub(super) fn resolve_for_removal<V: View>(
     txn: &Transaction<'_, V>,
     place: &PathRef,
     recursive: bool,

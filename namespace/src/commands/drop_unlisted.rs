@@ -51,8 +51,8 @@ fn drop_orphan<V: View>(
         return Ok(());
     };
     let is_listed = row.is_listed_on(location.storage);
-    let enough = row.is_readable() && row.missing() == 0;
-    if row.state == BlockState::Committed && !is_listed && enough && generation <= row.generation {
+    let is_fully_replicated = row.is_readable() && row.missing() == 0;
+    if row.state == BlockState::Committed && !is_listed && is_fully_replicated && generation <= row.generation {
         txn.discard_replicas(block, &mut row, generation, [location]);
         txn.put_block(block, &row);
     }

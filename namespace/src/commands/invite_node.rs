@@ -44,7 +44,7 @@ impl Operation for InviteNode {
         }
         identities::drop_expired(txn)?;
         if txn.rows.get(&key::invitation(name))?.is_none() {
-            identities::check_room(&txn.rows, &key::invitations())?;
+            identities::check_limit(&txn.rows, &key::invitations())?;
         }
         identities::register_key(txn, public, &KeyHolder::Invitation { name: name.clone() })?;
         let expires = txn.now.saturating_add(std::time::Duration::from_nanos(*valid_nanos));

@@ -78,7 +78,7 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
             return Err(Error::JobOfService { kind: new.plan.kind().to_owned() }.into());
         }
     }
-    jobs::check_room(txn)?;
+    jobs::check_limit(txn)?;
     jobs::add(txn, new)
 }
 
@@ -98,18 +98,19 @@ fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) ->
     Ok(Reply::Done)
 }
 
-fn cancel<V: View>(txn: &mut Transaction<'_, V>, job: JobId, by: &str) -> Outcome<Reply> {
+fn cancel<V: View>(txn: &mut Transaction<'_, V>, job: JobId, operator: &str) -> Outcome<Reply> {
     let row = jobs::require(txn, job)?;
     match row.plan {
         JobPlan::Scrub { .. } if txn.level() < CANCELS_SCRUBS => {
             Err(Error::JobNeverStops { job, kind: row.plan.kind().to_owned() }.into())
         }
         JobPlan::Balance { .. } | JobPlan::Scrub { .. } | JobPlan::ScrubStripes => {
-            jobs::end(txn, job, &row, JobState::Cancelled, &format!("cancelled by {by}"));
+            jobs::end(txn, job, &row, JobState::Cancelled, &format!("cancelled by {operator}"));
             Ok(Reply::Done)
         }
         JobPlan::Decommission { node } | JobPlan::Maintenance { node, .. } => {
-            SetService { node, service: ServiceState::InService, only_if: None, by: Some(by.to_owned()) }.apply(txn)
+            SetService { node, service: ServiceState::InService, only_if: None, by: Some(operator.to_owned()) }
+                .apply(txn)
         }
     }
 }

@@ -43,7 +43,7 @@ impl Operation for JoinExtents {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
-        let mut content = ContentEditor::to_change(txn, &PathRef { base: inode, path: Vec::new() })?;
+        let mut content = ContentEditor::load_for_change(txn, &PathRef { base: inode, path: Vec::new() })?;
         self.check(txn.level() >= margin::SINCE)?;
         let unchanged = unchanged_ranges(txn, inode, &self.pieces)?;
         let bytes: u64 = unchanged.iter().map(|(_, length, _)| length).sum();
@@ -52,19 +52,24 @@ impl Operation for JoinExtents {
             return Err(Error::ExtentsReplaced { inode }.into());
         }
         let file = content.file()?;
-        let wanted = file.requirements();
-        let longest = file.block_size;
+        let requirements = file.requirements();
+        let max_length = file.block_size;
         let length = file.length.get();
-        // A program can set the modification time to the future, and a change of attributes advances the other one.
+        // Uses the earlier time, because the mtime can be set to the future and an attribute change advances the ctime.
         let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
-        let terms = pending::CommitRequirements { wanted, class: file.class, min_replicas: self.min_replicas, longest };
+        let terms = pending::CommitRequirements {
+            requirements,
+            class: file.class,
+            min_replicas: self.min_replicas,
+            max_length,
+        };
         pending::commit(txn, &self.block, &terms)?;
         self.inherit_from_sources(txn)?;
         let grace = if is_in_backup { RETAINED } else { Duration::from_nanos(self.grace_nanos) };
         let mut splice = content.splice_after(txn, grace)?;
         for (offset, length, block_offset) in unchanged {
             replace(txn, &content, &mut splice, offset, extent(&self.block, length, block_offset))?;
-            extents::hold(txn, self.block.block, ByteSize::new(length), wanted)?;
+            extents::add_reference(txn, self.block.block, ByteSize::new(length), requirements)?;
         }
         content.store_extents(&splice, length)?;
         content.save_unchanged(txn);
@@ -92,18 +97,18 @@ impl JoinExtents {
 
     /// Checks that the pieces are in the order of the file, and together as long as the block.
     fn check(&self, allows_gaps: bool) -> Outcome<()> {
-        let bad = || Error::BadJoin { inode: self.inode, limit: MAX_JOINED as u32 };
-        let mut end = self.pieces.first().filter(|_| self.pieces.len() <= MAX_JOINED).ok_or_else(bad)?.offset;
+        let invalid = || Error::BadJoin { inode: self.inode, limit: MAX_JOINED as u32 };
+        let mut end = self.pieces.first().filter(|_| self.pieces.len() <= MAX_JOINED).ok_or_else(invalid)?.offset;
         let mut bytes = 0;
         for piece in &self.pieces {
             if piece.offset < end || (piece.offset > end && !allows_gaps) || piece.length == ByteSize::ZERO {
-                return Err(bad().into());
+                return Err(invalid().into());
             }
-            end = piece.offset.checked_add(piece.length.get()).ok_or_else(bad)?;
+            end = piece.offset.checked_add(piece.length.get()).ok_or_else(invalid)?;
             bytes += piece.length.get();
         }
         if bytes != self.block.length.get() {
-            return Err(bad().into());
+            return Err(invalid().into());
         }
         Ok(())
     }

@@ -36,7 +36,7 @@ impl Operation for JoinNode {
         }
         let previous: Option<NodeKeyRow> = txn.rows.row(&key::node_key(&name))?;
         match &previous {
-            None => identities::check_room(&txn.rows, &key::node_keys())?,
+            None => identities::check_limit(&txn.rows, &key::node_keys())?,
             // The node has obtained a key by other means since it was invited.
             Some(_) if !row.replaces => return Err(Error::NodeHasKey { name }.into()),
             Some(_) => {}

@@ -29,7 +29,7 @@ impl Operation for OpenJournal {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
         let session = txn.require_session()?;
-        let mut content = ContentEditor::to_change(txn, &PathRef { base: inode, path: Vec::new() })?;
+        let mut content = ContentEditor::load_for_change(txn, &PathRef { base: inode, path: Vec::new() })?;
         self.check(txn, &content, session)?;
         writer::check_targets(inode, &self.targets)?;
         let file = content.row.require_file_mut()?;

@@ -110,10 +110,10 @@ macro_rules! commands {
                 if decoder.array()? != Some(2) {
                     return Err(minicbor::decode::Error::message("a command must be a pair").at(start));
                 }
-                let at = decoder.position();
+                let position = decoder.position();
                 match decoder.u32()? {
                     $($number => $name::decode(decoder, context).map(Self::$name),)+
-                    number => Err(minicbor::decode::Error::unknown_variant(i64::from(number)).at(at)),
+                    number => Err(minicbor::decode::Error::unknown_variant(i64::from(number)).at(position)),
                 }
             }
         }

@@ -34,11 +34,11 @@ impl Operation for PauseTask {
         txn.caller.check_superuser(|| task.name().to_owned())?;
         let mut tasks = background_task::paused(&txn.rows)?;
         match (tasks.binary_search_by_key(&task, |paused| paused.task), self.paused) {
-            (Err(at), true) => {
+            (Err(index), true) => {
                 let by = self.by[..self.by.floor_char_boundary(MAX_JOB_TEXT)].to_owned();
-                tasks.insert(at, PausedTask { task, since: txn.now, by });
+                tasks.insert(index, PausedTask { task, since: txn.now, by });
             }
-            (Ok(at), false) => drop(tasks.remove(at)),
+            (Ok(index), false) => drop(tasks.remove(index)),
             // The task is already in the requested state.
             (Ok(_), true) | (Err(_), false) => return Ok(Reply::Done),
         }

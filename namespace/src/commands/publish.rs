@@ -96,10 +96,10 @@ fn copy<V: View>(
     txn: &mut Transaction<'_, V>,
     source: &SourceObjectRef,
     ownership: OwnerAndMode,
-    (layout, named): (FileLayout, Option<ClassId>),
+    (layout, requested_class): (FileLayout, Option<ClassId>),
     key: &ObjectKey,
 ) -> Outcome<InodeRow> {
-    let layout = FileLayout { class: named.or(layout.class), ..layout };
+    let layout = FileLayout { class: requested_class.or(layout.class), ..layout };
     let from = source::of_object(txn, source, (0, u64::MAX))?;
     let file = from.row.require_file()?;
     let data = match &file.data {
@@ -109,8 +109,8 @@ fn copy<V: View>(
     let mtime = txn.now;
     let length = file.length;
     let mut row = tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?;
-    if named.is_some() {
-        classes::change_blocks(txn, from.extents.iter().map(|(_, extent)| extent.block), named)?;
+    if requested_class.is_some() {
+        classes::change_blocks(txn, from.extents.iter().map(|(_, extent)| extent.block), requested_class)?;
     }
     let inode = row.inode;
     if let FileData::Blocks { extents, .. } = &mut row.require_file_mut()?.data {

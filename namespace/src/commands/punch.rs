@@ -25,11 +25,11 @@ impl Operation for Punch {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, offset, length, ref terms } = *self;
-        let mut content = ContentEditor::to_change(txn, place)?;
-        let old = content.file()?.length.get();
-        let end = offset.saturating_add(length).min(old);
+        let mut content = ContentEditor::load_for_change(txn, place)?;
+        let old_length = content.file()?.length.get();
+        let end = offset.saturating_add(length).min(old_length);
         let start = offset.min(end);
-        if content.inline()?.is_some_and(|bytes| bytes.len() as u64 == old) {
+        if content.inline()?.is_some_and(|bytes| bytes.len() as u64 == old_length) {
             // The content does not grow, so it stays inline regardless of the limit. An empty file keeps its
             // representation.
             let mut bytes = content.inline()?.unwrap_or_default().to_vec();
@@ -41,7 +41,7 @@ impl Operation for Punch {
         }
         let mut splice = content.splice(txn, terms)?;
         let reached = splice.clear(txn, start, end)?;
-        content.store_extents(&splice, old)?;
+        content.store_extents(&splice, old_length)?;
         content.save(txn, terms, (offset, (reached < end).then_some(reached)))
     }
 }

@@ -41,7 +41,7 @@ impl Operation for PutAccessKey {
                 let limit = MAX_USER_KEYS as u32;
                 return Err(Error::TooManyUserKeys { name, limit }.into());
             }
-            txn.mark(key::key_of(name, id));
+            txn.mark(key::user_key_index(name, id));
         }
         if let Some(pair) = &row.key_pair {
             identities::register_key(txn, &pair.public, &KeyHolder::AccessKey { id: id.clone() })?;

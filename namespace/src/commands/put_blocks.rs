@@ -40,7 +40,7 @@ impl Operation for PutBlocks {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref destination, ownership, layout, ref blocks, min_replicas, mtime } = *self;
-        let length = blocks.iter().try_fold(0_u64, |sum, done| sum.checked_add(done.length.get()));
+        let length = blocks.iter().try_fold(0_u64, |sum, written| sum.checked_add(written.length.get()));
         let length = length.unwrap_or(u64::MAX);
         let new = NewFileSpec {
             ownership,
@@ -59,18 +59,18 @@ impl Operation for PutBlocks {
             return Err(Error::BadEdits { inode, limit: MAX_EDITS as u32 }.into());
         }
         let terms = pending::CommitRequirements {
-            wanted: layout.requirements(),
+            requirements: layout.requirements(),
             class: layout.class,
             min_replicas,
-            longest: layout.block_size,
+            max_length: layout.block_size,
         };
         let mut offset = 0;
-        for done in blocks {
-            pending::commit(txn, done, &terms)?;
-            extents::hold(txn, done.block, done.length, layout.requirements())?;
-            let extent = ExtentRow { block: done.block, length: done.length, block_offset: BlockOffset::ZERO };
+        for written in blocks {
+            pending::commit(txn, written, &terms)?;
+            extents::add_reference(txn, written.block, written.length, layout.requirements())?;
+            let extent = ExtentRow { block: written.block, length: written.length, block_offset: BlockOffset::ZERO };
             txn.put(key::extent(inode, offset), &extent);
-            offset += done.length.get();
+            offset += written.length.get();
         }
         tree::place_file(txn, destination, &mut row)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })

@@ -50,16 +50,16 @@ impl Operation for PutPart {
                 from_written_file(txn, *inode, last.as_ref(), *min_replicas)?
             }
             PartContent::Shared { source, offset, length, replication, spread } => {
-                let wanted = BlockRequirements { replicas: *replication, spread: *spread };
-                from_shared_range(txn, source, (*offset, *length), wanted)?
+                let requirements = BlockRequirements { replicas: *replication, spread: *spread };
+                from_shared_range(txn, source, (*offset, *length), requirements)?
             }
         };
         let part_key = key::part(name.id, number);
         if let Some(replaced) = txn.rows.row::<PartRow>(&part_key)? {
             upload::free(txn, &replaced);
         }
-        let PartExtents { inode, length, extents, wanted } = part_extents;
-        let BlockRequirements { replicas: replication, spread } = wanted;
+        let PartExtents { inode, length, extents, requirements } = part_extents;
+        let BlockRequirements { replicas: replication, spread } = requirements;
         let modified = txn.now;
         let etag = part.etag.clone();
         let properties = part.properties.clone();
@@ -74,7 +74,7 @@ struct PartExtents {
     inode: InodeId,
     length: ByteSize,
     extents: u64,
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 }
 
 /// Closes an unnamed file and turns its extents into a part. The file ceases to exist.
@@ -95,7 +95,7 @@ fn from_written_file<V: View>(
     let file = open.row.require_file()?;
     match &file.data {
         FileData::Blocks { extents, .. } => {
-            Ok(PartExtents { inode, length: file.length, extents: *extents, wanted: file.requirements() })
+            Ok(PartExtents { inode, length: file.length, extents: *extents, requirements: file.requirements() })
         }
         FileData::Inline { content, .. } => {
             let length = ByteSize::new(content.len() as u64);
@@ -109,9 +109,9 @@ fn from_shared_range<V: View>(
     txn: &mut Transaction<'_, V>,
     source: &SourceObjectRef,
     (offset, length): (u64, u64),
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) -> Outcome<PartExtents> {
-    tree::check_replication(wanted.replicas)?;
+    tree::check_replication(requirements.replicas)?;
     let SourceObject { row, extents, .. } = source::of_object(txn, source, (offset, offset.saturating_add(length)))?;
     let file = row.require_file()?;
     if let FileData::Inline { content, .. } = &file.data {
@@ -122,6 +122,6 @@ fn from_shared_range<V: View>(
         return Err(Error::SourceChanged { place: row.inode.to_string() }.into());
     }
     let inode = txn.next_inode();
-    let extents = upload::share(txn, extents, offset, inode, wanted)?;
-    Ok(PartExtents { inode, length: ByteSize::new(length), extents, wanted })
+    let extents = upload::share(txn, extents, offset, inode, requirements)?;
+    Ok(PartExtents { inode, length: ByteSize::new(length), extents, requirements })
 }

@@ -89,7 +89,7 @@ const UNREGISTERED: NodeId = NodeId::new(0);
 
 fn check(node: &NodeRow) -> Outcome<()> {
     let texts = [&node.host, &node.transfer, &node.rack];
-    let distinct = |at: usize| !node.storages[..at].contains(&node.storages[at]);
+    let distinct = |index: usize| !node.storages[..index].contains(&node.storages[index]);
     let count = node.storages.len();
     if (1..=MAX_STORAGES).contains(&count)
         && (0..count).all(distinct)

@@ -25,7 +25,7 @@ impl Operation for RemoveAccessKey {
             return Err(Error::NotFound { place: format!("access key {id}") }.into());
         };
         if let Some(name) = &row.user {
-            txn.remove(key::key_of(name, id));
+            txn.remove(key::user_key_index(name, id));
         }
         txn.remove(key::access_key(id));
         if let Some(pair) = row.key_pair {

@@ -19,11 +19,11 @@ impl Operation for RemoveAged {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let aged = &self.aged;
-        if aged.len() > MAX_STEP as usize {
-            return Err(Error::TooManyAged { count: aged.len() as u64, limit: MAX_STEP }.into());
+        let expired = &self.aged;
+        if expired.len() > MAX_STEP as usize {
+            return Err(Error::TooManyAged { count: expired.len() as u64, limit: MAX_STEP }.into());
         }
-        aged.iter().try_for_each(|aged| ttl::remove(txn, aged))?;
+        expired.iter().try_for_each(|expired| ttl::remove(txn, expired))?;
         Ok(Reply::Done)
     }
 }

@@ -94,12 +94,12 @@ impl ReplayJournal {
         mut content: ContentEditor,
         extents: &[(u64, ExtentRow)],
     ) -> Outcome<()> {
-        let wanted = content.file()?.requirements();
+        let requirements = content.file()?.requirements();
         let mut length = content.file()?.length.get();
         let mut splice = content.splice_after(txn, Duration::from_nanos(self.grace_nanos))?.without_limit();
         for (offset, extent) in extents {
             // First: a record may replace all earlier ones, which would drop the block.
-            extents::hold(txn, extent.block, extent.length, wanted)?;
+            extents::add_reference(txn, extent.block, extent.length, requirements)?;
             splice.clear(txn, *offset, offset + extent.length.get())?;
             splice.insert(txn, *offset, *extent);
             length = length.max(offset + extent.length.get());

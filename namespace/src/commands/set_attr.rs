@@ -81,8 +81,8 @@ impl Operation for SetAttr {
 
 /// Returns the new atime and mtime, each `None` if it does not change.
 fn times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, Option<Timestamp>) {
-    let present = |kind| (change.touch || change.present == Some(kind)).then_some(now);
-    (change.atime.or(present(TimeKind::Access)), change.mtime.or(present(TimeKind::Modification)))
+    let now_if_requested = |kind| (change.touch || change.present == Some(kind)).then_some(now);
+    (change.atime.or(now_if_requested(TimeKind::Access)), change.mtime.or(now_if_requested(TimeKind::Modification)))
 }
 
 fn change_replication<V: View>(

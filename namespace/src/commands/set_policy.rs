@@ -27,21 +27,21 @@ impl Operation for SetPolicy {
         let Self { policy, value, .. } = *self;
         txn.caller.check_superuser(|| policy.name().to_owned())?;
         let mut values = policy::set(&txn.rows)?;
-        let at = values.binary_search_by_key(&policy, |stored| stored.policy);
-        match (value, at) {
-            (Some(value), at) => {
+        let index = values.binary_search_by_key(&policy, |stored| stored.policy);
+        match (value, index) {
+            (Some(value), index) => {
                 let invalid = |reason| Error::BadPolicy { policy: policy.name().to_owned(), reason };
                 policy.check(value).map_err(invalid)?;
                 let by = self.by.as_ref().map(|by| by[..by.floor_char_boundary(MAX_JOB_TEXT)].to_owned());
                 let new = PolicyValue { policy, value, since: Some(txn.now), by };
-                match at {
+                match index {
                     // An unchanged value keeps its original time and author.
-                    Ok(at) if values[at].value == value => {}
-                    Ok(at) => values[at] = new,
-                    Err(at) => values.insert(at, new),
+                    Ok(index) if values[index].value == value => {}
+                    Ok(index) => values[index] = new,
+                    Err(index) => values.insert(index, new),
                 }
             }
-            (None, Ok(at)) => drop(values.remove(at)),
+            (None, Ok(index)) => drop(values.remove(index)),
             (None, Err(_)) => {}
         }
         txn.put(key::POLICY.to_vec(), &PolicyRow { values });

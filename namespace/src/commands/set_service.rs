@@ -66,17 +66,19 @@ fn end_job<V: View>(
     txn: &mut Transaction<'_, V>,
     node: NodeId,
     service: ServiceState,
-    by: Option<&str>,
+    operator: Option<&str>,
 ) -> Outcome<()> {
     for (job, row) in jobs::conflicting(txn, &JobPlan::Decommission { node })? {
-        let (state, result) = match (service, by) {
+        let (state, result) = match (service, operator) {
             (ServiceState::Decommissioned, _) => {
                 (JobState::Done, "nothing needs the datanode any more; it may be stopped".to_owned())
             }
             (ServiceState::InService, None) => (JobState::Done, "its time is over".to_owned()),
-            (ServiceState::InService, Some(by)) => (JobState::Cancelled, format!("put in service again by {by}")),
-            (ServiceState::Decommissioning | ServiceState::Maintenance { .. }, by) => {
-                (JobState::Cancelled, format!("something else was asked for by {}", by.unwrap_or("the leader")))
+            (ServiceState::InService, Some(operator)) => {
+                (JobState::Cancelled, format!("put in service again by {operator}"))
+            }
+            (ServiceState::Decommissioning | ServiceState::Maintenance { .. }, operator) => {
+                (JobState::Cancelled, format!("something else was asked for by {}", operator.unwrap_or("the leader")))
             }
         };
         jobs::end(txn, job, &row, state, &result);

@@ -33,7 +33,7 @@ impl Operation for SoftDelete {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (slot, row) = delete::removable(txn, &self.place, self.recursive)?;
+        let (slot, row) = delete::resolve_for_removal(txn, &self.place, self.recursive)?;
         match (self.is_directory, row.body == InodeBody::Directory) {
             (Some(true), false) => return Err(Error::NotDirectory { place: path::show(&self.place) }.into()),
             (Some(false), true) => return Err(Error::IsDirectory { place: path::show(&self.place) }.into()),

@@ -27,7 +27,7 @@ impl Operation for Trash {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, recursive, keep_nanos } = *self;
-        let (slot, row) = delete::removable(txn, place, recursive)?;
+        let (slot, row) = delete::resolve_for_removal(txn, place, recursive)?;
         if keep_nanos == 0 || trash::has_other_names(&txn.rows, &slot, &row)? {
             tree::detach(txn, place, &slot, &row, recursive)?;
             return Ok(Reply::Done);

@@ -24,9 +24,9 @@ impl Operation for Truncate {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, length, ref terms } = *self;
-        let mut content = ContentEditor::to_change(txn, place)?;
+        let mut content = ContentEditor::load_for_change(txn, place)?;
         content.end(0, length)?;
-        let old = content.file()?.length.get();
+        let old_length = content.file()?.length.get();
         if content.inline()?.is_some() && length <= terms.inline_max().get() {
             let bytes = content.resized_inline(length, terms)?;
             content.store_inline(bytes)?;
@@ -34,9 +34,9 @@ impl Operation for Truncate {
         }
         content.check_can_hold_extents(0)?;
         let mut splice = content.splice(txn, terms)?;
-        let reached = splice.clear(txn, length, old)?;
-        let next = (reached < old).then_some(reached);
-        content.store_extents(&splice, if next.is_some() { old } else { length })?;
+        let reached = splice.clear(txn, length, old_length)?;
+        let next = (reached < old_length).then_some(reached);
+        content.store_extents(&splice, if next.is_some() { old_length } else { length })?;
         content.save(txn, terms, (length, next))
     }
 }

@@ -59,7 +59,7 @@ impl Operation for User {
                     return Err(Error::UserHasKeys { name: name.to_owned(), keys }.into());
                 }
                 for (mark, _) in marks {
-                    RemoveAccessKey { id: key::key_of_user(&mark)? }.apply(txn)?;
+                    RemoveAccessKey { id: key::access_key_id_of(&mark)? }.apply(txn)?;
                 }
                 txn.remove(key::user(name));
             }

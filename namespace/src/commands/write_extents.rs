@@ -38,7 +38,7 @@ impl Operation for WriteExtents {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut content = ContentEditor::to_change(txn, &self.place)?;
+        let mut content = ContentEditor::load_for_change(txn, &self.place)?;
         let length = content.file()?.length.get();
         if let Some(inline) = &self.inline {
             content.check_inline(inline)?;
@@ -101,26 +101,31 @@ impl WriteExtents {
         length: u64,
     ) -> Outcome<()> {
         let file = content.file()?;
-        let wanted = file.requirements();
+        let requirements = file.requirements();
         let class = file.class;
         let min_replicas = self.min_replicas;
-        let longest = file.block_size;
+        let max_length = file.block_size;
         content.check_can_hold_extents(covered(ranges))?;
-        for done in &self.blocks {
-            pending::commit(txn, done, &pending::CommitRequirements { wanted, class, min_replicas, longest })?;
+        for written in &self.blocks {
+            pending::commit(
+                txn,
+                written,
+                &pending::CommitRequirements { requirements, class, min_replicas, max_length },
+            )?;
         }
-        let mut unused: Vec<_> = self.blocks.iter().map(|done| done.block).collect();
+        let mut unused: Vec<_> = self.blocks.iter().map(|written| written.block).collect();
         let mut splice = content.splice(txn, &self.terms)?;
         for (edit, (start, end)) in self.edits.iter().zip(ranges) {
             let Edit::Block { block, block_offset, length, .. } = edit else { continue };
-            let done = self.blocks.iter().find(|done| done.block == *block).ok_or_else(|| invalid_edits(content))?;
-            if !is_within(*block_offset, *length, done.length) {
+            let written =
+                self.blocks.iter().find(|written| written.block == *block).ok_or_else(|| invalid_edits(content))?;
+            if !is_within(*block_offset, *length, written.length) {
                 return Err(invalid_edits(content).into());
             }
             if splice.clear(txn, *start, *end)? < *end {
                 return Err(content.too_many_extents().into());
             }
-            extents::hold(txn, *block, *length, wanted)?;
+            extents::add_reference(txn, *block, *length, requirements)?;
             splice.insert(txn, *start, ExtentRow { block: *block, length: *length, block_offset: *block_offset });
             unused.retain(|other| other != block);
         }

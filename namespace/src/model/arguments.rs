@@ -36,7 +36,7 @@ pub struct OwnerAndMode {
 /// The storage parameters of a new file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct FileLayout {
-    /// Wanted replicas of each block.
+    /// The replication factor.
     #[n(0)]
     pub replication: u8,
     /// The maximum length of a block that is written into the file.

@@ -163,7 +163,8 @@ impl BlockRow {
         self.spread = spread;
     }
 
-    /// Returns the number of good replicas that the block needs at least. Planners use `Facts::copies`, which also knows its class.
+    /// Returns the minimum number of good replicas. Planners use `ClusterFacts::copies`, which also considers the
+    /// storage class.
     pub fn copies(&self) -> usize {
         if self.stripe.is_some() { 1 } else { self.wanted.into() }
     }

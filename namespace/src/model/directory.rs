@@ -56,7 +56,7 @@ pub(crate) struct DirectoryProtection {
     /// The number of current versions below that belong to a bucket above.
     #[n(2)]
     pub(crate) versions: u64,
-    /// Set on the directory of a bucket.
+    /// The versioning state, which is set only on the directory of a bucket.
     #[n(3)]
     pub(crate) versioning: Option<Versioning>,
     /// The greatest id that the bucket has assigned or imported since level 4.

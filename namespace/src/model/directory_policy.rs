@@ -1,4 +1,4 @@
-//! Policies of directories for the files that are created below.
+//! Directory policies, which new files inherit.
 
 use minicbor::{Decode, Encode};
 use types::InodeId;
@@ -11,7 +11,7 @@ use crate::model::spread::SpreadRule;
 /// cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct DirectoryPolicy {
-    /// Wanted replicas of each block.
+    /// The replication factor.
     #[n(0)]
     pub replication: Option<u8>,
     #[n(1)]

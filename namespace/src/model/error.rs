@@ -49,7 +49,7 @@ pub use stripe::StripeError;
 pub use version::VersionError;
 
 merge_subjects!([access attributes blocks cluster content identities objects paths sessions] {
-    /// The refusal of a command or a query. That of a command is stored with its session, like any other reply.
+    /// The refusal of a command or a query. A command's refusal is stored with its session, like any other reply.
     enum Error;
     nested Snapshot(SnapshotError) = 290;
     nested Version(VersionError) = 300;
@@ -59,7 +59,7 @@ merge_subjects!([access attributes blocks cluster content identities objects pat
 });
 
 /// Formats the end of a lease's soft limit as a clause of an error message.
-fn until(soft_limit: Option<Timestamp>) -> String {
+fn soft_limit_clause(soft_limit: Option<Timestamp>) -> String {
     soft_limit.map_or_else(String::new, |end| format!(", whose soft limit ends at {}", rfc3339(end)))
 }
 

@@ -283,10 +283,10 @@ pub(crate) struct FileBody {
     /// The rule for spreading replicas over racks, or `None` for the cluster default.
     #[n(9)]
     pub(crate) spread: Option<SpreadRule>,
-    /// The class of the blocks that are written into the file; absent: the default class. Needs level 3.
+    /// The storage class of new blocks, or `None` for the cluster default. Needs level 3.
     #[n(10)]
     pub(crate) class: Option<ClassId>,
-    /// The number of changes that have altered or removed existing bytes; absent rather than zero. Appends do not count.
+    /// The number of changes that have altered or removed existing bytes. `None` instead of zero. Appends do not count.
     #[n(11)]
     pub(crate) rewrites: Option<u64>,
 }
@@ -392,7 +392,8 @@ impl InodeRow {
             class: None,
             object: None,
             policy: directory.and_then(|row| row.policy),
-            // Mounts ask for the right to write only if a file may have attributes, so a version must not claim to have none.
+            // Mounts check write permission only if a file may have attributes, so a version must not report that it
+            // has none.
             no_xattrs: self.xattrs.is_none() && self.version.is_none(),
             allows_snapshots: directory.is_some_and(|row| row.protection().allows_snapshots).then_some(true),
         };

@@ -119,7 +119,7 @@ pub(crate) struct KeyRange {
 
 impl KeyRange {
     /// Returns the range of all keys that start with `prefix`.
-    fn under(prefix: Vec<u8>) -> Self {
+    fn with_prefix(prefix: Vec<u8>) -> Self {
         let mut to = prefix.clone();
         while let Some(last) = to.last_mut() {
             if *last < u8::MAX {
@@ -161,12 +161,12 @@ pub(crate) fn entries(directory: InodeId) -> KeyRange {
 
 /// Returns the range of all entries, including the noncurrent versions in the directory of a bucket.
 pub(crate) fn all_entries(directory: InodeId) -> KeyRange {
-    KeyRange::under(entry(directory, b""))
+    KeyRange::with_prefix(entry(directory, b""))
 }
 
 /// Returns the range of the listed entries whose names start with `prefix`.
 pub(crate) fn entries_with(directory: InodeId, prefix: &[u8]) -> KeyRange {
-    let KeyRange { from, to } = KeyRange::under(entry(directory, prefix));
+    let KeyRange { from, to } = KeyRange::with_prefix(entry(directory, prefix));
     KeyRange { from: from.max(entry(directory, &[1])), to }
 }
 
@@ -199,7 +199,7 @@ pub(crate) fn back_link(inode: InodeId, slot: &EntryRef) -> Vec<u8> {
 }
 
 pub(crate) fn back_links(inode: InodeId) -> KeyRange {
-    KeyRange::under(number(b'p', inode.get()))
+    KeyRange::with_prefix(number(b'p', inode.get()))
 }
 
 pub(crate) fn extent(inode: InodeId, offset: u64) -> Vec<u8> {
@@ -207,11 +207,11 @@ pub(crate) fn extent(inode: InodeId, offset: u64) -> Vec<u8> {
 }
 
 pub(crate) fn extents(inode: InodeId) -> KeyRange {
-    KeyRange::under(number(b'e', inode.get()))
+    KeyRange::with_prefix(number(b'e', inode.get()))
 }
 
 pub(crate) fn all_extents() -> KeyRange {
-    KeyRange::under(vec![b'e'])
+    KeyRange::with_prefix(vec![b'e'])
 }
 
 pub(crate) fn block(block: BlockId) -> Vec<u8> {
@@ -219,7 +219,7 @@ pub(crate) fn block(block: BlockId) -> Vec<u8> {
 }
 
 pub(crate) fn blocks() -> KeyRange {
-    KeyRange::under(vec![b'b'])
+    KeyRange::with_prefix(vec![b'b'])
 }
 
 pub(crate) fn lease(inode: InodeId) -> Vec<u8> {
@@ -231,7 +231,7 @@ pub(crate) fn session(session: SessionId) -> Vec<u8> {
 }
 
 pub(crate) fn sessions() -> KeyRange {
-    KeyRange::under(vec![b's'])
+    KeyRange::with_prefix(vec![b's'])
 }
 
 pub(crate) fn result(session: SessionId, slot: u16) -> Vec<u8> {
@@ -239,7 +239,7 @@ pub(crate) fn result(session: SessionId, slot: u16) -> Vec<u8> {
 }
 
 pub(crate) fn results(session: SessionId) -> KeyRange {
-    KeyRange::under(number(b'q', session.get()))
+    KeyRange::with_prefix(number(b'q', session.get()))
 }
 
 pub(crate) fn open_file(session: SessionId, inode: InodeId) -> Vec<u8> {
@@ -247,7 +247,7 @@ pub(crate) fn open_file(session: SessionId, inode: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn open_files(session: SessionId) -> KeyRange {
-    KeyRange::under(number(b'o', session.get()))
+    KeyRange::with_prefix(number(b'o', session.get()))
 }
 
 pub(crate) fn lock(inode: InodeId, family: LockFamily, owner: LockOwner) -> Vec<u8> {
@@ -258,11 +258,11 @@ pub(crate) fn lock(inode: InodeId, family: LockFamily, owner: LockOwner) -> Vec<
 }
 
 pub(crate) fn locks(inode: InodeId) -> KeyRange {
-    KeyRange::under(number(b'k', inode.get()))
+    KeyRange::with_prefix(number(b'k', inode.get()))
 }
 
 pub(crate) fn locks_of_session(inode: InodeId, session: SessionId) -> KeyRange {
-    KeyRange::under(tagged(b'k', &[&inode.get().to_be_bytes(), &session.get().to_be_bytes()]))
+    KeyRange::with_prefix(tagged(b'k', &[&inode.get().to_be_bytes(), &session.get().to_be_bytes()]))
 }
 
 pub(crate) fn locked_inode(session: SessionId, inode: InodeId) -> Vec<u8> {
@@ -270,7 +270,7 @@ pub(crate) fn locked_inode(session: SessionId, inode: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn locked_inodes(session: SessionId) -> KeyRange {
-    KeyRange::under(number(b'K', session.get()))
+    KeyRange::with_prefix(number(b'K', session.get()))
 }
 
 pub(crate) fn handle(inode: InodeId, session: SessionId) -> Vec<u8> {
@@ -278,7 +278,7 @@ pub(crate) fn handle(inode: InodeId, session: SessionId) -> Vec<u8> {
 }
 
 pub(crate) fn handles(inode: InodeId) -> KeyRange {
-    KeyRange::under(number(b'f', inode.get()))
+    KeyRange::with_prefix(number(b'f', inode.get()))
 }
 
 pub(crate) fn opened_inode(session: SessionId, inode: InodeId) -> Vec<u8> {
@@ -286,7 +286,7 @@ pub(crate) fn opened_inode(session: SessionId, inode: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn opened_inodes(session: SessionId) -> KeyRange {
-    KeyRange::under(number(b'F', session.get()))
+    KeyRange::with_prefix(number(b'F', session.get()))
 }
 
 pub(crate) fn pending(session: SessionId, block: BlockId) -> Vec<u8> {
@@ -294,11 +294,11 @@ pub(crate) fn pending(session: SessionId, block: BlockId) -> Vec<u8> {
 }
 
 pub(crate) fn all_pending() -> KeyRange {
-    KeyRange::under(vec![b'a'])
+    KeyRange::with_prefix(vec![b'a'])
 }
 
 pub(crate) fn pending_of(session: SessionId) -> KeyRange {
-    KeyRange::under(number(b'a', session.get()))
+    KeyRange::with_prefix(number(b'a', session.get()))
 }
 
 pub(crate) fn delegation(directory: InodeId) -> Vec<u8> {
@@ -310,12 +310,12 @@ pub(crate) fn delegation_below(ancestor: InodeId, directory: InodeId) -> Vec<u8>
 }
 
 pub(crate) fn delegations_below(ancestor: InodeId) -> KeyRange {
-    KeyRange::under(number(b'E', ancestor.get()))
+    KeyRange::with_prefix(number(b'E', ancestor.get()))
 }
 
 /// Returns the ranges of all rows that belong to delegations.
 pub(crate) fn delegation_ranges() -> [KeyRange; 3] {
-    [b'D', b'E', b'H'].map(|tag| KeyRange::under(vec![tag]))
+    [b'D', b'E', b'H'].map(|tag| KeyRange::with_prefix(vec![tag]))
 }
 
 pub(crate) fn holder(session: SessionId) -> Vec<u8> {
@@ -327,7 +327,7 @@ pub(crate) fn garbage(inode: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn all_garbage() -> KeyRange {
-    KeyRange::under(vec![b'g'])
+    KeyRange::with_prefix(vec![b'g'])
 }
 
 pub(crate) fn removal(storage: StorageId, replica: &DeletedReplica) -> Vec<u8> {
@@ -338,17 +338,17 @@ pub(crate) fn removal(storage: StorageId, replica: &DeletedReplica) -> Vec<u8> {
 /// Returns the range of the removals of a storage that are due at `now`.
 pub(crate) fn removals_due(storage: StorageId, now: Timestamp) -> KeyRange {
     let from = tagged(b'r', &[storage.as_bytes()]);
-    let to = KeyRange::under(tagged(b'r', &[storage.as_bytes(), &now.nanos().to_be_bytes()])).to;
+    let to = KeyRange::with_prefix(tagged(b'r', &[storage.as_bytes(), &now.nanos().to_be_bytes()])).to;
     KeyRange { from, to }
 }
 
 /// Returns the range of all removals of a storage, ordered by due time.
 pub(crate) fn removals(storage: StorageId) -> KeyRange {
-    KeyRange::under(tagged(b'r', &[storage.as_bytes()]))
+    KeyRange::with_prefix(tagged(b'r', &[storage.as_bytes()]))
 }
 
 pub(crate) fn all_removals() -> KeyRange {
-    KeyRange::under(vec![b'r'])
+    KeyRange::with_prefix(vec![b'r'])
 }
 
 pub(crate) fn trash_item(uid: u32, item: TrashId) -> Vec<u8> {
@@ -357,11 +357,11 @@ pub(crate) fn trash_item(uid: u32, item: TrashId) -> Vec<u8> {
 
 /// Returns the range of a user's trash items, oldest first.
 pub(crate) fn trash_of(uid: u32) -> KeyRange {
-    KeyRange::under(tagged(b't', &[&uid.to_be_bytes()]))
+    KeyRange::with_prefix(tagged(b't', &[&uid.to_be_bytes()]))
 }
 
 pub(crate) fn all_trash() -> KeyRange {
-    KeyRange::under(vec![b't'])
+    KeyRange::with_prefix(vec![b't'])
 }
 
 pub(crate) fn trash_due(due: Timestamp, uid: u32, item: TrashId) -> Vec<u8> {
@@ -370,7 +370,7 @@ pub(crate) fn trash_due(due: Timestamp, uid: u32, item: TrashId) -> Vec<u8> {
 
 /// Returns the range of the expiry index for the trash items that have expired at `now`.
 pub(crate) fn trash_due_by(now: Timestamp) -> KeyRange {
-    let to = KeyRange::under(tagged(b'T', &[&now.nanos().to_be_bytes()])).to;
+    let to = KeyRange::with_prefix(tagged(b'T', &[&now.nanos().to_be_bytes()])).to;
     KeyRange { from: vec![b'T'], to }
 }
 
@@ -380,7 +380,7 @@ pub(crate) fn ttl_directory(directory: InodeId) -> Vec<u8> {
 
 /// Returns the range of the index of directories with a TTL.
 pub(crate) fn ttl_directories() -> KeyRange {
-    KeyRange::under(vec![b'z'])
+    KeyRange::with_prefix(vec![b'z'])
 }
 
 pub(crate) fn node(node: NodeId) -> Vec<u8> {
@@ -388,7 +388,7 @@ pub(crate) fn node(node: NodeId) -> Vec<u8> {
 }
 
 pub(crate) fn nodes() -> KeyRange {
-    KeyRange::under(vec![b'N'])
+    KeyRange::with_prefix(vec![b'N'])
 }
 
 pub(crate) fn draining_volume(storage: StorageId) -> Vec<u8> {
@@ -396,7 +396,7 @@ pub(crate) fn draining_volume(storage: StorageId) -> Vec<u8> {
 }
 
 pub(crate) fn draining_volumes() -> KeyRange {
-    KeyRange::under(vec![b'W'])
+    KeyRange::with_prefix(vec![b'W'])
 }
 
 pub(crate) fn identity(public: &PublicKey) -> Vec<u8> {
@@ -408,7 +408,7 @@ pub(crate) fn session_of_key(public: &PublicKey, session: SessionId) -> Vec<u8> 
 }
 
 pub(crate) fn sessions_of_key(public: &PublicKey) -> KeyRange {
-    KeyRange::under(tagged(b'w', &[public.as_bytes()]))
+    KeyRange::with_prefix(tagged(b'w', &[public.as_bytes()]))
 }
 
 pub(crate) fn node_key(name: &str) -> Vec<u8> {
@@ -416,7 +416,7 @@ pub(crate) fn node_key(name: &str) -> Vec<u8> {
 }
 
 pub(crate) fn node_keys() -> KeyRange {
-    KeyRange::under(vec![b'M'])
+    KeyRange::with_prefix(vec![b'M'])
 }
 
 pub(crate) fn invitation(name: &str) -> Vec<u8> {
@@ -424,7 +424,7 @@ pub(crate) fn invitation(name: &str) -> Vec<u8> {
 }
 
 pub(crate) fn invitations() -> KeyRange {
-    KeyRange::under(vec![b'm'])
+    KeyRange::with_prefix(vec![b'm'])
 }
 
 pub(crate) fn job(job: JobId) -> Vec<u8> {
@@ -432,7 +432,7 @@ pub(crate) fn job(job: JobId) -> Vec<u8> {
 }
 
 pub(crate) fn jobs() -> KeyRange {
-    KeyRange::under(vec![b'J'])
+    KeyRange::with_prefix(vec![b'J'])
 }
 
 pub(crate) fn bucket(name: &str) -> Vec<u8> {
@@ -440,7 +440,7 @@ pub(crate) fn bucket(name: &str) -> Vec<u8> {
 }
 
 pub(crate) fn buckets() -> KeyRange {
-    KeyRange::under(vec![b'B'])
+    KeyRange::with_prefix(vec![b'B'])
 }
 
 pub(crate) fn access_key(id: &str) -> Vec<u8> {
@@ -448,7 +448,7 @@ pub(crate) fn access_key(id: &str) -> Vec<u8> {
 }
 
 pub(crate) fn access_keys() -> KeyRange {
-    KeyRange::under(vec![b'A'])
+    KeyRange::with_prefix(vec![b'A'])
 }
 
 pub(crate) fn user(name: &str) -> Vec<u8> {
@@ -456,20 +456,20 @@ pub(crate) fn user(name: &str) -> Vec<u8> {
 }
 
 pub(crate) fn users() -> KeyRange {
-    KeyRange::under(vec![b'V'])
+    KeyRange::with_prefix(vec![b'V'])
 }
 
 /// Returns the index key from a user to an access key. Zero is a safe separator, because user names cannot contain it.
-pub(crate) fn key_of(user: &str, access_key: &str) -> Vec<u8> {
+pub(crate) fn user_key_index(user: &str, access_key: &str) -> Vec<u8> {
     tagged(b'v', &[user.as_bytes(), &[0], access_key.as_bytes()])
 }
 
 pub(crate) fn keys_of_user(user: &str) -> KeyRange {
-    KeyRange::under(tagged(b'v', &[user.as_bytes(), &[0]]))
+    KeyRange::with_prefix(tagged(b'v', &[user.as_bytes(), &[0]]))
 }
 
-/// Returns the id of the access key in such an index key.
-pub(crate) fn key_of_user(mark: &[u8]) -> Result<String, ViewError> {
+/// Returns the id of the access key in a key built by [`user_key_index`].
+pub(crate) fn access_key_id_of(mark: &[u8]) -> Result<String, ViewError> {
     let zero = mark.iter().position(|byte| *byte == 0).unwrap_or(mark.len());
     text_of(&mark[zero..])
 }
@@ -481,7 +481,7 @@ pub(crate) fn upload(directory: InodeId, key: &[u8], id: InodeId) -> Vec<u8> {
 
 /// Returns the range of a bucket's uploads whose object keys start with `prefix`.
 pub(crate) fn uploads(directory: InodeId, prefix: &[u8]) -> KeyRange {
-    KeyRange::under(tagged(b'u', &[&directory.get().to_be_bytes(), prefix]))
+    KeyRange::with_prefix(tagged(b'u', &[&directory.get().to_be_bytes(), prefix]))
 }
 
 /// Returns a bound that sorts after all uploads to `key` and before those to any later key.
@@ -490,7 +490,7 @@ pub(crate) fn after_uploads(directory: InodeId, key: &[u8]) -> Vec<u8> {
 }
 
 pub(crate) fn all_uploads() -> KeyRange {
-    KeyRange::under(vec![b'u'])
+    KeyRange::with_prefix(vec![b'u'])
 }
 
 pub(crate) fn aborted_upload(id: InodeId) -> Vec<u8> {
@@ -498,7 +498,7 @@ pub(crate) fn aborted_upload(id: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn all_parts() -> KeyRange {
-    KeyRange::under(vec![b'U'])
+    KeyRange::with_prefix(vec![b'U'])
 }
 
 pub(crate) fn part(upload: InodeId, number: u16) -> Vec<u8> {
@@ -506,7 +506,7 @@ pub(crate) fn part(upload: InodeId, number: u16) -> Vec<u8> {
 }
 
 pub(crate) fn parts(upload: InodeId) -> KeyRange {
-    KeyRange::under(number(b'U', upload.get()))
+    KeyRange::with_prefix(number(b'U', upload.get()))
 }
 
 /// Returns the public key in the key of an identity row.
@@ -519,8 +519,8 @@ pub(crate) fn public_key_of(key: &[u8]) -> Result<PublicKey, ViewError> {
 /// Returns the public key and the session in a key built by [`session_of_key`].
 pub(crate) fn session_of_mark(mark: &[u8]) -> Result<(PublicKey, SessionId), ViewError> {
     let mut reader = KeyReader::new(mark);
-    let owned = (PublicKey::from_bytes(reader.take()?), SessionId::new(reader.u64()?));
-    reader.end(owned)
+    let parts = (PublicKey::from_bytes(reader.take()?), SessionId::new(reader.u64()?));
+    reader.end(parts)
 }
 
 /// Returns the name in the key of a bucket, an access key, a user or a node.

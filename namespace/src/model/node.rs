@@ -9,7 +9,7 @@ use crate::model::view::RowWrite;
 /// The registration of a datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NodeRow {
-    /// [`NodeId::new`]`(0)` in a `RegisterDatanode` of a node that has no id yet.
+    /// The datanode id. It is zero in the `RegisterDatanode` of a node that has no id yet.
     #[n(0)]
     pub id: NodeId,
     /// The host name, which is unique per machine. Two replicas of a block are never placed on one host.

@@ -15,7 +15,7 @@ pub struct Principal {
     /// The supplementary groups, in any order. They may include `gid`.
     #[n(2)]
     pub groups: Vec<u32>,
-    /// Set if the directories above the places of the request have been checked already.
+    /// Set if the ancestors of the request's paths have already been checked.
     #[n(3)]
     pub path_check: Option<PathCheck>,
 }
@@ -24,13 +24,13 @@ pub struct Principal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum PathCheck {
-    /// The kernel of a mount of the superuser.
+    /// The kernel, for a mount that the superuser runs.
     #[n(0)]
     Kernel,
 }
 
 impl PathCheck {
-    /// The cluster level from which a principal may have it.
+    /// The cluster level from which a principal may carry a path check.
     pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 

@@ -27,10 +27,10 @@ pub(crate) struct SessionRow {
     /// The owner of the session, if known. From level 2 on.
     #[n(5)]
     pub(crate) owner: Option<SessionOwner>,
-    /// The uid of the named writer that it belongs to, whose name is `client`. From level 3 on.
+    /// The uid of the named writer that owns the session. Its name is `client`. From level 3 on.
     #[n(6)]
     pub(crate) writer: Option<u32>,
-    /// The number of blocks that it may allocate before its pending blocks are counted again.
+    /// The number of blocks that the session may allocate before its pending blocks are counted again.
     #[n(7)]
     pub(crate) allowance: Option<u32>,
 }

@@ -58,7 +58,7 @@ pub enum PartContent {
         offset: u64,
         #[n(2)]
         length: u64,
-        /// Wanted replicas of each block.
+        /// The replication factor.
         #[n(3)]
         replication: u8,
         /// The rack spread, or `None` for the cluster default.

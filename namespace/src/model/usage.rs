@@ -32,7 +32,7 @@ impl QuotaKind {
         }
     }
 
-    pub(crate) const fn of(self, usage: &Usage) -> u64 {
+    pub(crate) const fn used(self, usage: &Usage) -> u64 {
         match self {
             Self::RawBytes => usage.raw_bytes,
             Self::Inodes => usage.files + usage.directories,

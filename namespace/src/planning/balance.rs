@@ -29,10 +29,11 @@ use crate::planning::stripes;
 
 /// The share of a disk that moves leave free (invariant 5).
 const HEADROOM_PERCENT: u64 = 10;
-/// The targets that are tried for one replica, the emptiest first. It exceeds the volumes of a rack, which the rules may all exclude.
+/// The maximum number of targets tried for one replica, emptiest first. It exceeds the number of volumes in a rack,
+/// because placement rules may exclude a whole rack.
 const MAX_TRIED: usize = 1024;
 
-/// One replica to be moved, or a column of a stripe under the name of its first block.
+/// A move of one replica, or of a stripe column that is identified by its first block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BalanceMove {
     pub block: BlockId,
@@ -265,7 +266,7 @@ impl BalancePlanner {
     }
 
     fn change(&mut self, storage: StorageId, change: impl FnOnce(&mut BalancedVolume)) {
-        let volume = self.volumes.get_mut(&storage).expect("it was found among the volumes");
+        let volume = self.volumes.get_mut(&storage).expect("the volume is known");
         let targets = self.targets.entry(volume.medium).or_default();
         targets.remove(&(volume.distance(), storage));
         change(volume);
@@ -318,7 +319,7 @@ pub fn is_sound(step: &BalanceMove, row: &BlockRow, facts: &ClusterFacts) -> boo
         && respects_placement(row, step.source, step.target, facts)
 }
 
-/// Returns whether the planned move of a column still makes sense for its stripe.
+/// Returns whether the planned move of a column is still valid for its stripe.
 pub fn is_sound_column(step: &BalanceMove, stripe: &Stripe, facts: &ClusterFacts) -> bool {
     let column = stripe.columns.iter().find(|column| column.home == step.source);
     stripes::is_settled(stripe, facts)

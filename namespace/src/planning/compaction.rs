@@ -146,13 +146,13 @@ mod tests {
     /// Returns the offset and piece count of each run in a file with these extent lengths. Negative lengths are holes.
     fn plan(extents: &[i64]) -> Vec<(u64, usize)> {
         let mut planner = CompactionPlanner::default();
-        let mut at = 0;
+        let mut offset = 0;
         let mut runs = Vec::new();
         for length in extents {
             if *length > 0 {
-                runs.extend(planner.next(FILE, extent(at, *length as u64)));
+                runs.extend(planner.next(FILE, extent(offset, *length as u64)));
             }
-            at += length.unsigned_abs();
+            offset += length.unsigned_abs();
         }
         runs.extend(planner.end());
         runs.iter().map(|run| (run.pieces[0].offset, run.pieces.len())).collect()
@@ -177,8 +177,12 @@ mod tests {
         let limit = (MAX_RUN_BYTES.get() / (200 << 10)) as usize;
         assert_eq!(plan(&vec![length; limit + 16]), [(0, limit), (limit as u64 * length as u64, 16)]);
         let mut planner = CompactionPlanner::default();
-        for (inode, at) in (0..16).flat_map(|at| [(1, at), (2, at)]) {
-            assert_eq!(planner.next(InodeId::new(inode), extent(10 * at, 10)), [], "of two files in turn");
+        for (inode, index) in (0..16).flat_map(|index| [(1, index), (2, index)]) {
+            assert_eq!(
+                planner.next(InodeId::new(inode), extent(10 * index, 10)),
+                [],
+                "extents of different files must not be joined"
+            );
         }
         assert_eq!(planner.end(), []);
     }
@@ -223,16 +227,16 @@ mod tests {
                     passes += 1;
                     prop_assert!(passes < 20);
                     let mut starts = Vec::new();
-                    let mut at = 0;
+                    let mut position = 0;
                     for (length, _) in &extents {
-                        starts.push(at);
-                        at += length;
+                        starts.push(position);
+                        position += length;
                     }
                     for (offset, count) in runs.into_iter().rev() {
-                        let first = starts.binary_search(&offset).expect("it begins with an extent");
+                        let first = starts.binary_search(&offset).expect("a run starts at an extent");
                         let joined: Vec<_> = extents.drain(first..first + count).collect();
                         let length = joined.iter().map(|(length, _)| length).sum();
-                        let rewrites = joined.iter().map(|(_, rewrites)| rewrites + 1).max().expect("several");
+                        let rewrites = joined.iter().map(|(_, rewrites)| rewrites + 1).max().expect("a run is not empty");
                         extents.insert(first, (length, rewrites));
                     }
                 }

@@ -64,12 +64,13 @@ pub enum Purpose {
 /// The input to all planners: the known volumes and the cluster's settings. An unknown volume counts as dead.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ClusterFacts {
-    /// A hash table, because a scan looks up each replica many times. It keeps the order of insertion, so plans are reproducible.
+    /// The known volumes. They are hashed because a scan looks up each replica many times, and keep their insertion
+    /// order so that plans are reproducible.
     pub members: IndexMap<StorageId, VolumeFacts, FxBuildHasher>,
     /// The states of the datanodes that are not in service.
     pub standings: BTreeMap<NodeId, Availability>,
     pub draining_volumes: BTreeSet<StorageId>,
-    /// Volumes whose datanode responds, and whose disk does not.
+    /// Volumes whose disk is unresponsive although their datanode is alive.
     pub hung_volumes: BTreeSet<StorageId>,
     /// The space of each volume that only [`Purpose::FreeingSpace`] may use. It is not part of the free space.
     pub reserves: BTreeMap<StorageId, u64>,
@@ -80,7 +81,7 @@ pub struct ClusterFacts {
     pub classes: ClassTable,
     /// The time from which the ages of blocks are counted.
     pub now: Timestamp,
-    /// Set by [`Self::frozen`].
+    /// Cached summaries of the volumes, set by [`Self::frozen`].
     pub summaries: Option<Arc<VolumeSummaries>>,
 }
 

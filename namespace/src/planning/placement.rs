@@ -41,34 +41,35 @@ pub struct Neighbour<'a> {
     pub rack: &'a str,
 }
 
-/// Chooses at most `want` locations, best first; fewer when there are not enough hosts. `seed` is the source of randomness.
+/// Chooses at most `count` locations, best first; fewer when there are not enough hosts. `seed` is the source of
+/// randomness.
 pub fn place(
     candidates: &[Candidate],
-    want: usize,
+    count: usize,
     writer_host: Option<&str>,
     policy: SpreadRule,
     seed: u64,
 ) -> Vec<BlockLocation> {
-    extend(candidates, &[], want, writer_host, policy, seed)
+    extend(candidates, &[], count, writer_host, policy, seed)
 }
 
-/// Chooses at most `want` locations in addition to the existing replicas.
+/// Chooses at most `count` locations in addition to the existing replicas.
 pub fn extend(
     candidates: &[Candidate],
     existing: &[Neighbour<'_>],
-    want: usize,
+    count: usize,
     writer_host: Option<&str>,
     policy: SpreadRule,
     seed: u64,
 ) -> Vec<BlockLocation> {
     let mut neighbours = existing.to_vec();
-    let mut chosen = Vec::with_capacity(want.min(candidates.len()));
-    for remaining in (1..=want).rev() {
+    let mut chosen = Vec::with_capacity(count.min(candidates.len()));
+    for remaining in (1..=count).rev() {
         let is_unused = |candidate: &&Candidate| neighbours.iter().all(|other| other.host != candidate.host);
         let unused = || candidates.iter().filter(is_unused);
         let dominant = dominant_host(unused(), remaining);
         let best = unused().min_by_key(|candidate| Score {
-            away_from_writer: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
+            is_remote: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
             rack: rack_penalty(Some(&candidate.rack), &neighbours, policy),
             off_dominant_host: dominant != Some(&candidate.host),
             draw: draw(candidate, seed),
@@ -85,7 +86,7 @@ pub fn extend(
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
     /// Whether the candidate is not on the writer's host. Set only for the first replica.
-    away_from_writer: bool,
+    is_remote: bool,
     rack: usize,
     off_dominant_host: bool,
     draw: u64,
@@ -115,10 +116,10 @@ pub(super) fn draw(candidate: &Candidate, seed: u64) -> u64 {
 
 /// Returns the penalty of a rack, given the existing replicas; 0 is best. `None` stands for a rack without any of them.
 pub(super) fn rack_penalty(rack: Option<&str>, neighbours: &[Neighbour<'_>], policy: SpreadRule) -> usize {
-    let here = neighbours.iter().filter(|other| Some(other.rack) == rack).count();
+    let in_rack = neighbours.iter().filter(|other| Some(other.rack) == rack).count();
     match (policy, neighbours) {
         (SpreadRule::TwoRacks, [first, second]) if first.rack != second.rack => usize::from(rack != Some(second.rack)),
-        _ => here,
+        _ => in_rack,
     }
 }
 

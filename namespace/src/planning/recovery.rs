@@ -14,8 +14,8 @@ pub struct ReplicaOffer {
     /// Whether the datanode has run without a restart since it received the bytes, and all of them verify. A restart
     /// may lose the last bytes.
     pub intact: bool,
-    /// Whether the replica reaches its older sync mark. It then has every acknowledged sync, unless the last one has
-    /// decayed.
+    /// Whether the replica reaches its older sync mark. It then has every acknowledged sync, unless the last one is
+    /// corrupt.
     pub reaches_sync_mark: bool,
     /// Whether the replica reaches its latest sync mark, and so has every acknowledged sync.
     pub has_all_syncs: bool,
@@ -65,8 +65,8 @@ pub fn ending(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<Recover
     Some(RecoveryDecision { length, survivors })
 }
 
-/// Returns the ending of a write journal. Every replica has synced every acknowledged record, so one that is undamaged is enough.
-/// Without such an offer there is no ending, unless the loss is accepted.
+/// Chooses the length and survivors of a write journal. Every replica has synced every acknowledged record, so one
+/// undamaged replica is enough. Returns `None` if there is none, unless the loss is accepted.
 ///
 /// A restarted replica with all syncs counts as intact. Otherwise a record that was never acknowledged would cost that replica.
 pub fn journal_ending(offers: &[ReplicaOffer], bounds: RecoveryBounds, accepts_loss: bool) -> Option<RecoveryDecision> {
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn journal_waits_for_a_replica_with_all_syncs() {
         let length = |offers: &[ReplicaOffer], accepts_loss| {
-            journal_ending(offers, bounds(0), accepts_loss).map(|ending| ending.length.get())
+            journal_ending(offers, bounds(0), accepts_loss).map(|decision| decision.length.get())
         };
         let damaged = offer(1, 4, false);
         let restarted = ReplicaOffer { reaches_sync_mark: true, ..offer(2, 8, false) };
@@ -146,12 +146,13 @@ mod tests {
     #[test]
     fn journal_keeps_a_restarted_replica_with_all_syncs() {
         let survivors = |restarted: ReplicaOffer| {
-            let ending = journal_ending(&[restarted, offer(2, 9, true)], bounds(0), false).expect("an ending");
-            (ending.length.get(), ending.survivors.len())
+            let decision =
+                journal_ending(&[restarted, offer(2, 9, true)], bounds(0), false).expect("recovery has a result");
+            (decision.length.get(), decision.survivors.len())
         };
         let restarted = ReplicaOffer { reaches_sync_mark: true, ..offer(1, 7, false) };
         assert_eq!(survivors(ReplicaOffer { has_all_syncs: true, ..restarted }), (7, 2));
-        assert_eq!(survivors(restarted), (9, 1), "its last sync may have decayed");
+        assert_eq!(survivors(restarted), (9, 1), "the last sync of the restarted replica may be corrupt");
     }
 
     proptest! {

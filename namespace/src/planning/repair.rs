@@ -1,4 +1,4 @@
-//! Plans the steps that restore the wanted replicas of a block.
+//! Plans the steps that restore the replication of a block.
 //!
 //! 1. No plan removes the last good replica on a live storage, or goes below the wanted number of them.
 //! 2. No plan puts two replicas on one host, except to move one off a volume that is drained.
@@ -127,7 +127,7 @@ pub(super) fn plan_for(
         return None;
     }
     let wanted = facts.copies(row);
-    let urgency = |tidying| Urgency { tidying, ..Urgency::of(availability::margin(row, facts)) };
+    let urgency = |is_cleanup| Urgency { tidying: is_cleanup, ..Urgency::of(availability::margin(row, facts)) };
     let counted: Vec<&VolumeFacts> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
     let planner = CopyPlanner { row, facts, counted: &counted, purpose, seed: block_seed(block, seed) };
     if hosts(counted.iter().copied()) < wanted {
@@ -288,9 +288,9 @@ fn plan_cleanup(
         let same_rack = others().filter(|other| other.candidate.rack == member.candidate.rack).count();
         // Ties are broken by lower liveness, a wrong medium, and then less free space. Disks with similar free space
         // are chosen evenly.
-        let room = member.candidate.free.get().checked_ilog2();
+        let free_magnitude = member.candidate.free.get().checked_ilog2();
         let tiebreak = placement::location_hash(member.candidate.location, seed);
-        (same_host, same_rack, member.liveness, !member.candidate.has_medium(medium), Reverse(room), tiebreak)
+        (same_host, same_rack, member.liveness, !member.candidate.has_medium(medium), Reverse(free_magnitude), tiebreak)
     });
     excess.map(|member| RepairStep::RemoveExcess { replica: member.candidate.location })
 }

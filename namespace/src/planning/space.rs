@@ -112,7 +112,7 @@ mod tests {
                 candidate.free = ByteSize::new(candidate.free.get() - 1);
             }
         }
-        unreachable!("the volumes are finite")
+        unreachable!("the volumes eventually fill up")
     }
 
     proptest! {

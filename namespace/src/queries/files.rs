@@ -137,7 +137,7 @@ pub fn open(
     offset: u64,
     length: u64,
 ) -> Result<OpenedFile, QueryError> {
-    opened(view, find_file(view, caller, place)?, (offset, length))
+    open_row(view, find_file(view, caller, place)?, (offset, length))
 }
 
 /// Opens a file as [`open`] does. The superuser also finds a removed file by its inode, as long as it can be restored.
@@ -153,15 +153,15 @@ pub fn open_even_if_removed(
     if matches!(found, Err(QueryError::Refused(Error::NotFound { .. })))
         && place.path.is_empty()
         && caller.is_superuser()
-        && let Some((_, row @ InodeRow { body: InodeBody::File(_), .. })) = InodeLocation::of(view, place.base)?
+        && let Some((_, row @ InodeRow { body: InodeBody::File(_), .. })) = InodeLocation::find(view, place.base)?
     {
         let attributes = row.attributes(None);
-        return opened(view, (row, attributes), (offset, length));
+        return open_row(view, (row, attributes), (offset, length));
     }
     found
 }
 
-fn opened(
+fn open_row(
     view: &impl View,
     (row, attributes): (InodeRow, Attributes),
     range: (u64, u64),
@@ -182,7 +182,7 @@ pub(crate) fn content(
         FileData::Inline { content, .. } => OpenedContent::Inline(content.clone()),
         FileData::Blocks { .. } => {
             let end = offset.saturating_add(length).min(file.length.get());
-            let (blocks, known_to) = located(view, inode, (offset, end), MAX_LOCATED)?;
+            let (blocks, known_to) = locate_extents(view, inode, (offset, end), MAX_LOCATED)?;
             OpenedContent::Blocks { blocks, known_to }
         }
     })
@@ -243,7 +243,7 @@ pub fn extents(
         FileData::Inline { .. } if offset < length => (vec![(offset, ByteSize::new(length - offset))], 0),
         FileData::Inline { .. } => (Vec::new(), 0),
         FileData::Blocks { extents, .. } => {
-            let (found, _) = located(view, row.inode, (offset, length), limit + 1)?;
+            let (found, _) = locate_extents(view, row.inode, (offset, length), limit + 1)?;
             let range = |block: LocatedExtentRow| {
                 let start = block.offset.max(offset);
                 (start, ByteSize::new(block.offset + block.length.get() - start))
@@ -257,7 +257,7 @@ pub fn extents(
 }
 
 /// Returns at most `limit` extents that overlap `from..end`, and the offset up to which the list is complete.
-fn located(
+fn locate_extents(
     view: &impl View,
     inode: InodeId,
     (from, end): (u64, u64),

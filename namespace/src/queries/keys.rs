@@ -73,7 +73,7 @@ pub fn open_key(
 /// A version of an object, with its content unless it is a delete marker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenedVersion {
-    /// `None` in a bucket without versioning.
+    /// The version, or `None` in a bucket without versioning.
     pub version: Option<ObjectVersion>,
     pub object: Option<OpenedObject>,
 }
@@ -128,11 +128,18 @@ fn open_row(
     };
     let opened = OpenedFile { attributes, content, changes, rewrites: None };
     let etag = bucket::etag(row)?;
-    let as_given = bucket::has_original_content(row)?;
+    let has_original_content = bucket::has_original_content(row)?;
     let properties = bucket::properties(view, row)?;
     let tags = xattr::stored(view, row, bucket::TAGS)?;
-    let part_list = if with_parts && as_given { upload::part_list(view, row)? } else { Vec::new() };
-    Ok(OpenedObject { opened, etag, as_given, properties, tags: tags.unwrap_or_default(), part_list })
+    let part_list = if with_parts && has_original_content { upload::part_list(view, row)? } else { Vec::new() };
+    Ok(OpenedObject {
+        opened,
+        etag,
+        as_given: has_original_content,
+        properties,
+        tags: tags.unwrap_or_default(),
+        part_list,
+    })
 }
 
 /// Returns a bucket. Fails if it does not exist or the caller cannot reach it.

@@ -99,8 +99,8 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
         let Some(number) = lease.block else { continue };
         let row = match files::find(view, AccessContext::SYSTEM, &PathRef { base: inode, path: Vec::new() }) {
             Ok(row) => row,
-            Err(QueryError::Refused(_)) => match InodeLocation::of(view, inode)? {
-                Some((InodeLocation::Entry(slot), row)) if crate::rules::trash::holds(view, slot.directory)? => row,
+            Err(QueryError::Refused(_)) => match InodeLocation::find(view, inode)? {
+                Some((InodeLocation::Entry(slot), row)) if crate::rules::trash::contains(view, slot.directory)? => row,
                 // The file is in a removed subtree, and is freed with it.
                 Some(_) | None => continue,
             },

@@ -59,7 +59,7 @@ pub fn trash_is_due(view: &impl View, now: Timestamp) -> Result<bool, ViewError>
 
 /// Returns the total usage of the trash.
 pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
-    Ok(match trash::top(view)? {
+    Ok(match trash::root(view)? {
         Some(top) => view.require::<DirectoryRow>(&key::directory(top))?.usage,
         None => Usage::default(),
     })
@@ -69,7 +69,7 @@ pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
 /// It reads at most `limit` entries and extents.
 pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64, ViewError> {
     let mut correction = 0;
-    let mut directories = Vec::from_iter(trash::top(view)?);
+    let mut directories = Vec::from_iter(trash::root(view)?);
     let mut codes = BTreeMap::new();
     while let Some(directory) = directories.pop().filter(|_| limit > 0) {
         let entries = view.page(&key::entries(directory), limit.div_ceil(2))?;

@@ -147,8 +147,8 @@ fn common_prefix<'k>(name: &'k [u8], query: &UploadQuery<'_>) -> Option<&'k [u8]
     if delimiter.is_empty() {
         return None;
     }
-    let at = name[prefix.len()..].windows(delimiter.len()).position(|window| window == delimiter)?;
-    Some(&name[..prefix.len() + at + delimiter.len()])
+    let index = name[prefix.len()..].windows(delimiter.len()).position(|window| window == delimiter)?;
+    Some(&name[..prefix.len() + index + delimiter.len()])
 }
 
 fn upload_of(name: &[u8], id: InodeId, row: UploadRow) -> UploadSummary {

@@ -44,7 +44,7 @@ pub fn stat_with_writers(
     place: &PathRef,
 ) -> Result<Attributes, QueryError> {
     let row = files::find(view, caller, place)?;
-    let writing = open_for_writing::by(view, &row)?.is_some();
+    let writing = open_for_writing::writing_session(view, &row)?.is_some();
     Ok(Attributes { writing, ..files::attributes(view, &row)? })
 }
 

@@ -106,9 +106,9 @@ impl<'a> AccessContext<'a> {
     pub(crate) fn check_ancestors(self, view: &impl View, directory: InodeId) -> Outcome<()> {
         let Some(principal) = self.unprivileged() else { return Ok(()) };
         let property = || AncestryProperty::SearchableBy(principal.clone());
-        let search = |at| -> Outcome<_> {
-            let (row, parent) = directory_entry(view, at)?;
-            self.check(&row, Right::Search, || show(at))?;
+        let search = |ancestor| -> Outcome<_> {
+            let (row, parent) = directory_entry(view, ancestor)?;
+            self.check(&row, Right::Search, || show(ancestor))?;
             Ok(Some(parent))
         };
         if principal.path_check.is_some() {

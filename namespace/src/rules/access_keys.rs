@@ -11,8 +11,8 @@ const MAX_SEALED: usize = 1024;
 const MAX_GROUPS: usize = 1024;
 
 pub(crate) fn check(id: &str, row: &AccessKeyRow) -> Result<(), Error> {
-    let legal = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
-    if !legal || !ID_LENGTH.contains(&id.len()) || row.sealed.len() > MAX_SEALED {
+    let has_valid_bytes = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
+    if !has_valid_bytes || !ID_LENGTH.contains(&id.len()) || row.sealed.len() > MAX_SEALED {
         return Err(Error::BadAccessKey { id: id.chars().take(*ID_LENGTH.end()).collect() });
     }
     let acts_for = row.key_pair.as_ref().map_or(&[][..], |pair| &pair.acts_for);

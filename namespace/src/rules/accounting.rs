@@ -50,27 +50,27 @@ pub(crate) fn account<V: View>(
         return Ok(());
     }
     let Some(row) = txn.rows.directory(directory)? else { return Ok(()) };
-    let mut at = add(txn, directory, row, entries, delta)?;
+    let mut current = add(txn, directory, row, entries, delta)?;
     if delta.is_zero() {
         return Ok(());
     }
     if let Some(unsettled) = &mut txn.unsettled
         && is_without_quota(txn.rows.base(), directory)?
     {
-        unsettled.push((at, delta));
+        unsettled.push((current, delta));
         return Ok(());
     }
-    while at != InodeId::NONE
-        && let Some(row) = txn.rows.directory(at)?
+    while current != InodeId::NONE
+        && let Some(row) = txn.rows.directory(current)?
     {
-        at = add(txn, at, row, EntryCountChange::SAME, delta)?;
+        current = add(txn, current, row, EntryCountChange::SAME, delta)?;
     }
     Ok(())
 }
 
 /// Returns whether a directory exists, and has no quota at or above it.
 fn is_without_quota(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
-    let parent = |at| Ok(view.directory(at)?.filter(|row| row.quota.is_none()).map(|row| row.parent));
+    let parent = |current| Ok(view.directory(current)?.filter(|row| row.quota.is_none()).map(|row| row.parent));
     holds_for_ancestry(view.ancestry(), || AncestryProperty::WithoutQuota, directory, parent)
 }
 
@@ -85,12 +85,12 @@ pub(crate) fn settle<V: View>(
     let mut parents_first = Vec::new();
     for (directory, delta) in unsettled {
         let first = parents_first.len();
-        let mut at = directory;
-        while !totals.contains_key(&at)
-            && let Some(row) = txn.rows.directory(at)?
+        let mut current = directory;
+        while !totals.contains_key(&current)
+            && let Some(row) = txn.rows.directory(current)?
         {
-            totals.insert(at, UsageChange::default());
-            parents_first.push((std::mem::replace(&mut at, row.parent), row));
+            totals.insert(current, UsageChange::default());
+            parents_first.push((std::mem::replace(&mut current, row.parent), row));
         }
         parents_first[first..].reverse();
         totals.entry(directory).and_modify(|total| *total = total.plus(delta));
@@ -172,12 +172,12 @@ pub(crate) fn transfer_usage<V: View>(
 ) -> Result<(), ViewError> {
     account(txn, to, EntryCountChange::SAME, delta)?;
     for (directory, delta) in [(from, delta.negated()), (to, delta)] {
-        let mut at = directory;
-        while let Some(row) = txn.rows.directory(at)? {
+        let mut current = directory;
+        while let Some(row) = txn.rows.directory(current)? {
             if row.quota.is_some() {
-                txn.record_transferred_usage(at, delta.files, delta.raw_bytes);
+                txn.record_transferred_usage(current, delta.files, delta.raw_bytes);
             }
-            at = row.parent;
+            current = row.parent;
         }
     }
     Ok(())

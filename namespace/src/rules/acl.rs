@@ -28,8 +28,8 @@ pub(crate) fn grants(principal: &Principal, row: &InodeRow, requested: Permissio
         return acl.owner().contain(requested);
     }
     let mask = acl.mask().unwrap_or(Permissions::ALL);
-    if let Ok(at) = acl.users().binary_search_by_key(&principal.uid, |user| user.id) {
-        return acl.users()[at].permissions.and(mask).contain(requested);
+    if let Ok(index) = acl.users().binary_search_by_key(&principal.uid, |user| user.id) {
+        return acl.users()[index].permissions.and(mask).contain(requested);
     }
     let owning_group = principal.is_in(row.gid).then(|| acl.group());
     let named = acl.groups().iter().filter(|group| principal.is_in(group.id)).map(|group| group.permissions);

@@ -14,7 +14,7 @@ pub(crate) enum AclKind {
 
 impl AclKind {
     /// Returns the kind of list that an attribute name refers to, if any.
-    pub(crate) fn of(name: &[u8]) -> Option<Self> {
+    pub(crate) fn from_name(name: &[u8]) -> Option<Self> {
         match name {
             ACCESS_ACL => Some(Self::Access),
             DEFAULT_ACL => Some(Self::Default),

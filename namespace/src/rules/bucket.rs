@@ -131,10 +131,10 @@ pub(crate) fn lookup(
 ) -> Outcome<Option<(EntryRef, InodeRow)>> {
     let Some((last, parents)) = key.path.names().split_last() else { return Ok(None) };
     let mut directory = bucket.inode;
-    for (at, name) in parents.iter().enumerate() {
+    for (index, name) in parents.iter().enumerate() {
         directory = match view.entry(directory, name.as_bytes())? {
             Some(row) if row.body == InodeBody::Directory => {
-                caller.check(&row, Right::Search, || key.show_names(at + 1))?;
+                caller.check(&row, Right::Search, || key.show_names(index + 1))?;
                 row.inode
             }
             Some(_) | None => return Ok(None),
@@ -244,15 +244,15 @@ pub(crate) fn slot_of<V: View>(
     let names = key.path.names();
     let (last, parents) = names.split_last().expect("a key has at least one name");
     let mut directory = bucket.inode;
-    for (at, name) in parents.iter().enumerate() {
+    for (index, name) in parents.iter().enumerate() {
         directory = match txn.rows.entry(directory, name.as_bytes())? {
             Some(row) if row.body == InodeBody::Directory => {
-                txn.caller.check(&row, Right::Search, || key.show_names(at + 1))?;
+                txn.caller.check(&row, Right::Search, || key.show_names(index + 1))?;
                 row.inode
             }
-            Some(_) => return Err(Error::NotDirectory { place: key.show_names(at + 1) }.into()),
+            Some(_) => return Err(Error::NotDirectory { place: key.show_names(index + 1) }.into()),
             None => {
-                txn.caller.check_add(&txn.rows, directory, || key.show_names(at))?;
+                txn.caller.check_add(&txn.rows, directory, || key.show_names(index))?;
                 let slot = EntryRef { directory, name: name.as_bytes().to_vec() };
                 let created = tree::add_directory(txn, &slot, tree::parent(owner))?;
                 set_implicit(txn, created.inode, true)?;
@@ -336,20 +336,20 @@ pub(crate) fn set_implicit<V: View>(
 /// Removes empty implicit directories from `directory` up to, but excluding, `top`. Stops at the first one that the
 /// caller may not remove.
 pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, top: InodeId, directory: InodeId) -> Outcome<()> {
-    let mut at = directory;
-    while at != top {
-        let row: DirectoryRow = txn.rows.require(&key::directory(at))?;
+    let mut current = directory;
+    while current != top {
+        let row: DirectoryRow = txn.rows.require(&key::directory(current))?;
         if !row.is_disposable() || row.usage.entries > 0 {
             break;
         }
         let slot = EntryRef { directory: row.parent, name: row.name };
-        let (entry, _) = access::directory_entry(&txn.rows, at)?;
-        let place = PathRef { base: at, path: Vec::new() };
+        let (entry, _) = access::directory_entry(&txn.rows, current)?;
+        let place = PathRef { base: current, path: Vec::new() };
         if tree::check_remove(txn, &place, &slot, &entry).is_err() {
             break;
         }
         tree::detach(txn, &place, &slot, &entry, false)?;
-        at = slot.directory;
+        current = slot.directory;
     }
     Ok(())
 }

@@ -44,7 +44,7 @@ pub(crate) struct ContentEditor {
 impl ContentEditor {
     /// Loads a file that the caller may change. The lease holder may change it too, unless a block is open. A named
     /// writer needs the lease, and no other permission.
-    pub(crate) fn to_change<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
+    pub(crate) fn load_for_change<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
         if txn.gateway.is_some() {
             let inode = content.row.inode;
@@ -72,16 +72,16 @@ impl ContentEditor {
     }
 
     /// Loads a file whose extents are to be shared. Fails if the caller cannot read it or a block is open.
-    pub(crate) fn to_share<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
+    pub(crate) fn load_for_sharing<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
         txn.caller.check(&content.row, Right::Read, || path::show(place))?;
         let lease = content.lease(txn)?;
         content.check_no_open_block(lease)
     }
 
-    /// Returns a file wherever it is, without a check of rights or leases.
+    /// Loads a file by inode number, even in a removed subtree, without checking permissions or leases.
     pub(crate) fn by_number(view: &impl View, inode: InodeId) -> Outcome<Option<Self>> {
-        InodeLocation::of(view, inode)?.map(|(home, row)| Self::new(home, row)).transpose()
+        InodeLocation::find(view, inode)?.map(|(home, row)| Self::new(home, row)).transpose()
     }
 
     fn find<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
@@ -160,7 +160,7 @@ impl ContentEditor {
             return Err(Error::InlineTooLarge { length: ByteSize::new(length), limit }.into());
         }
         let mut content = content.to_vec();
-        content.resize(usize::try_from(length).expect("limited above"), 0);
+        content.resize(usize::try_from(length).expect("bounded by the inline limit"), 0);
         Ok(content)
     }
 
@@ -203,7 +203,8 @@ impl ContentEditor {
         };
         file.length = ByteSize::new(length);
         file.data = FileData::Blocks { next_block, extents: splice.extents };
-        file.holes = Some(ByteSize::new(length.saturating_sub(splice.held))).filter(|holes| *holes > ByteSize::ZERO);
+        file.holes =
+            Some(ByteSize::new(length.saturating_sub(splice.data_bytes))).filter(|holes| *holes > ByteSize::ZERO);
         Ok(())
     }
 

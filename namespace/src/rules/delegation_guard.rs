@@ -54,7 +54,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
         found.retain(|delegation| Some(delegation.session) != session);
         for RowWrite { key, value } in writes.iter().filter(|_| self.files.is_some()) {
             if key.first() == Some(&b'=') && value.is_some() {
-                found.extend(journals::below(self.view, key::owner_of(key)?)?);
+                found.extend(journals::in_subtree(self.view, key::owner_of(key)?)?);
             }
         }
         Ok(found.into_iter().collect())

@@ -1,6 +1,7 @@
 //! The rows of delegations.
 //!
-//! 1. A delegation has a row, a mark at each directory above it, and a place in the row of its holder. The system row counts them.
+//! 1. A delegation has a row, a mark at each ancestor, and an entry in the row of its holder. The system row counts
+//!    delegations.
 //! 2. Delegations end with their session.
 //! 3. A reserved inode number is used at most once.
 
@@ -23,7 +24,7 @@ pub fn holder_of(view: &impl View, directory: InodeId) -> Result<Option<SessionI
     Ok(view.row::<DelegationRow>(&key::delegation(directory))?.map(|row| row.session))
 }
 
-/// Returns the delegations below a directory, up to the limit of one bounded step.
+/// Returns the delegations below a directory, at most `MAX_STEP` (10,000) of them.
 pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
     let delegation = |(mark, _): (Vec<u8>, _)| {
         let directory = key::inode_of_session(&mark)?;
@@ -100,12 +101,12 @@ pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mu
 
 /// Returns whether a quota at or above a directory might refuse changes that clients have already acknowledged.
 pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
-    let mut at = directory;
-    while let Some(row) = view.directory(at)? {
+    let mut current = directory;
+    while let Some(row) = view.directory(current)? {
         if has_tight_quota(&row) {
             return Ok(true);
         }
-        at = row.parent;
+        current = row.parent;
     }
     Ok(false)
 }
@@ -114,7 +115,7 @@ pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<boo
 pub(crate) fn has_tight_quota(row: &DirectoryRow) -> bool {
     let quota = row.quota.unwrap_or_default();
     let lacks = |kind: QuotaKind, limit: Option<u64>, queue: u64| {
-        limit.is_some_and(|limit| limit.saturating_sub(kind.of(&row.usage)) < QUEUES * queue)
+        limit.is_some_and(|limit| limit.saturating_sub(kind.used(&row.usage)) < QUEUES * queue)
     };
     lacks(QuotaKind::RawBytes, quota.raw_bytes, deferred::QUEUE_RAW_BYTES)
         || lacks(QuotaKind::Inodes, quota.inodes, deferred::QUEUE_CHANGES as u64)

@@ -17,16 +17,16 @@ use crate::rules::resolve;
 /// Returns the policy in effect in a directory (invariant 1).
 pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
     let mut found = InheritedPolicy::default();
-    let mut at = directory;
-    while let Some(row) = view.directory(at)? {
+    let mut current = directory;
+    while let Some(row) = view.directory(current)? {
         let DirectoryPolicy { replication, spread, class } = row.policy.unwrap_or_default();
-        found.replication = found.replication.or(replication.map(|count| (count, at)));
-        found.spread = found.spread.or(spread.map(|rule| (rule, at)));
-        found.class = found.class.or(class.map(|class| (class, at)));
+        found.replication = found.replication.or(replication.map(|count| (count, current)));
+        found.spread = found.spread.or(spread.map(|rule| (rule, current)));
+        found.class = found.class.or(class.map(|class| (class, current)));
         if found.replication.is_some() && found.spread.is_some() && found.class.is_some() {
             break;
         }
-        at = row.parent;
+        current = row.parent;
     }
     Ok(found)
 }
@@ -76,13 +76,15 @@ fn directory_of(view: &impl View, caller: AccessContext<'_>, target: &IntendedPa
         }
     };
     let parents = path.names().len().saturating_sub(1);
-    for (at, name) in path.names()[..parents].iter().enumerate() {
+    for (index, name) in path.names()[..parents].iter().enumerate() {
         match (view.entry(directory, name.as_bytes())?, target) {
             (Some(row), _) if row.body == InodeBody::Directory => {
                 caller.check(&row, Right::Search, || String::from_utf8_lossy(name.as_bytes()).into_owned())?;
                 directory = row.inode;
             }
-            (Some(row), IntendedPath::Place(place)) => return Err(resolve::not_a_directory(place, at + 1, &row).into()),
+            (Some(row), IntendedPath::Place(place)) => {
+                return Err(resolve::not_a_directory(place, index + 1, &row).into());
+            }
             (Some(_), IntendedPath::Key { .. }) | (None, _) => break,
         }
     }

@@ -43,7 +43,8 @@ pub(crate) fn forget<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, dire
 }
 
 fn decrement_policy_count<V: View>(txn: &mut Transaction<'_, V>) {
-    let remaining = txn.system.policies.and_then(|count| count.checked_sub(1)).expect("this one was counted");
+    let remaining =
+        txn.system.policies.and_then(|count| count.checked_sub(1)).expect("the policy count includes this directory");
     txn.system.policies = (remaining > 0).then_some(remaining);
 }
 

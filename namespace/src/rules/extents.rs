@@ -20,7 +20,7 @@ pub(crate) struct Splice {
     /// The number of extents of the file.
     pub(crate) extents: u64,
     /// The total length of the extents, in bytes.
-    pub(crate) held: u64,
+    pub(crate) data_bytes: u64,
     /// The time at which the replicas of freed blocks are deleted. Readers may still have their locations until then.
     due: Timestamp,
     /// The number of extents that may still be removed.
@@ -28,11 +28,11 @@ pub(crate) struct Splice {
 }
 
 impl Splice {
-    pub(crate) const fn new(inode: InodeId, (extents, held): (u64, u64), due: Timestamp, limit: usize) -> Self {
-        Self { inode, extents, held, due, remaining: limit }
+    pub(crate) const fn new(inode: InodeId, (extents, data_bytes): (u64, u64), due: Timestamp, limit: usize) -> Self {
+        Self { inode, extents, data_bytes, due, remaining: limit }
     }
 
-    /// Lifts the limit on the extents that are taken out, for a change that must not fail.
+    /// Lifts the limit on removed extents, for a change that must not fail.
     pub(crate) const fn without_limit(self) -> Self {
         Self { remaining: usize::MAX - 1, ..self }
     }
@@ -63,7 +63,7 @@ impl Splice {
             let bytes = run.iter().map(|extent| extent.length.get()).sum();
             release(txn, run[0].block, ByteSize::new(bytes), self.due)?;
             // Saturates, because the count is inexact for files that predate hole counting.
-            self.held = self.held.saturating_sub(bytes);
+            self.data_bytes = self.data_bytes.saturating_sub(bytes);
         }
         self.extents -= removed.len() as u64;
         self.remaining -= removed.len();
@@ -74,19 +74,19 @@ impl Splice {
     pub(crate) fn insert<V: View>(&mut self, txn: &mut Transaction<'_, V>, offset: u64, extent: ExtentRow) {
         txn.put(key::extent(self.inode, offset), &extent);
         self.extents += 1;
-        self.held += extent.length.get();
+        self.data_bytes += extent.length.get();
     }
 
-    /// Splits the extent that spans `at`, if there is one.
-    fn split_at<V: View>(&mut self, txn: &mut Transaction<'_, V>, at: u64) -> Result<(), ViewError> {
-        let Some((offset, extent)) = before(&txn.rows, self.inode, at)? else { return Ok(()) };
-        if offset + extent.length.get() <= at {
+    /// Splits the extent that spans `position`, if there is one.
+    fn split_at<V: View>(&mut self, txn: &mut Transaction<'_, V>, position: u64) -> Result<(), ViewError> {
+        let Some((offset, extent)) = before(&txn.rows, self.inode, position)? else { return Ok(()) };
+        if offset + extent.length.get() <= position {
             return Ok(());
         }
-        let head = at - offset;
-        self.held = self.held.saturating_sub(extent.length.get() - head);
+        let head = position - offset;
+        self.data_bytes = self.data_bytes.saturating_sub(extent.length.get() - head);
         txn.put(key::extent(self.inode, offset), &ExtentRow { length: ByteSize::new(head), ..extent });
-        self.insert(txn, at, slice(&extent, head, extent.length.get()));
+        self.insert(txn, position, slice(&extent, head, extent.length.get()));
         Ok(())
     }
 }
@@ -133,29 +133,29 @@ pub(crate) fn within(
     Ok(found)
 }
 
-/// Adds the bytes of a new extent to a block, and raises its requirements to at least `wanted`.
-pub(crate) fn hold<V: View>(
+/// Adds the bytes of a new extent to a block, and raises its requirements to at least `requirements`.
+pub(crate) fn add_reference<V: View>(
     txn: &mut Transaction<'_, V>,
     block: BlockId,
     bytes: ByteSize,
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) -> Result<(), ViewError> {
     let mut row: BlockRow = txn.rows.require(&key::block(block))?;
     row.live = ByteSize::new(row.live.get() + bytes.get());
-    raise_requirements(txn, block, &mut row, wanted);
+    raise_requirements(txn, block, &mut row, requirements);
     txn.put_block(block, &row);
     Ok(())
 }
 
-/// Raises the requirements of a block to at least `wanted`, and requests repair if it lacks replicas. The caller stores
+/// Raises the requirements of a block to at least `requirements`, and requests repair if it lacks replicas. The caller stores
 /// the row.
 pub(crate) fn raise_requirements<V: View>(
     txn: &mut Transaction<'_, V>,
     block: BlockId,
     row: &mut BlockRow,
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) {
-    row.set_requirements(row.requirements().and(wanted));
+    row.set_requirements(row.requirements().and(requirements));
     if row.missing() > 0 {
         txn.effect(Effect::ReplicationShort(block));
     }

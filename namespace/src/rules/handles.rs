@@ -49,10 +49,10 @@ pub(crate) fn close<V: View>(
     ClosedHandles { inode, count, writers }: ClosedHandles,
 ) -> Outcome<()> {
     let key = key::handle(inode, session);
-    let held = txn.rows.row(&key)?.unwrap_or(HandlesRow { count: 0, writers: None });
-    match held.count.checked_sub(count) {
+    let handles = txn.rows.row(&key)?.unwrap_or(HandlesRow { count: 0, writers: None });
+    match handles.count.checked_sub(count) {
         None => Err(Error::NotOpen { session, inode }.into()),
-        Some(_) if held.count == 0 && writers.is_some() => Err(Error::NotOpen { session, inode }.into()),
+        Some(_) if handles.count == 0 && writers.is_some() => Err(Error::NotOpen { session, inode }.into()),
         Some(0) => {
             let mut row: SessionRow = txn.rows.require(&key::session(session))?;
             row.open_files = row.open_files.saturating_sub(1);
@@ -60,7 +60,7 @@ pub(crate) fn close<V: View>(
             Ok(remove_handles(txn, session, inode)?)
         }
         Some(remaining) => {
-            let writers = held.writers.unwrap_or(0).saturating_sub(writers.unwrap_or(0)).min(remaining);
+            let writers = handles.writers.unwrap_or(0).saturating_sub(writers.unwrap_or(0)).min(remaining);
             txn.put(key, &HandlesRow { count: remaining, writers: (writers > 0).then_some(writers) });
             Ok(())
         }

@@ -27,7 +27,7 @@ impl InodeLocation {
     }
 
     /// Looks up an inode by number, even in a removed subtree.
-    pub(crate) fn of(view: &impl View, inode: InodeId) -> Result<Option<(Self, InodeRow)>, ViewError> {
+    pub(crate) fn find(view: &impl View, inode: InodeId) -> Result<Option<(Self, InodeRow)>, ViewError> {
         let slot = match view.link(inode)? {
             Some(link) => Some(EntryRef { directory: link.parent, name: link.name }),
             None => view.directory(inode)?.map(|row| EntryRef { directory: row.parent, name: row.name }),
@@ -42,7 +42,7 @@ impl InodeLocation {
     /// Looks up an inode that another row refers to. A missing inode is reported as damage.
     pub(crate) fn require(view: &impl View, inode: InodeId) -> Result<(Self, InodeRow), ViewError> {
         let missing = || ViewError::Row { key: inode.to_string(), reason: "the inode has no row".to_owned() };
-        Self::of(view, inode)?.ok_or_else(missing)
+        Self::find(view, inode)?.ok_or_else(missing)
     }
 
     pub(crate) fn put<V: View>(&self, txn: &mut Transaction<'_, V>, row: &InodeRow) {

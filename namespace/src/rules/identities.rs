@@ -60,7 +60,7 @@ pub(crate) fn nodes(view: &impl View) -> Result<Vec<(String, NodeKeyRow)>, ViewE
 }
 
 /// Fails if `range` already holds the maximum number of node keys or invitations.
-pub(crate) fn check_room(view: &impl View, range: &key::KeyRange) -> Outcome<()> {
+pub(crate) fn check_limit(view: &impl View, range: &key::KeyRange) -> Outcome<()> {
     if view.page(range, MAX_NODE_KEYS)?.len() < MAX_NODE_KEYS {
         return Ok(());
     }

@@ -16,7 +16,7 @@ pub(crate) fn check(system: &SystemRow) -> Outcome<()> {
     Ok(())
 }
 
-/// Returns how many of `wanted` numbers can still be assigned.
-pub(crate) fn available(system: &SystemRow, wanted: u64) -> u64 {
-    if system.level < SINCE { wanted } else { wanted.min(END.get().saturating_sub(system.next_inode.get())) }
+/// Returns how many of `requested` numbers can still be assigned.
+pub(crate) fn available(system: &SystemRow, requested: u64) -> u64 {
+    if system.level < SINCE { requested } else { requested.min(END.get().saturating_sub(system.next_inode.get())) }
 }

@@ -98,11 +98,11 @@ pub(crate) fn conflicting<V: View>(txn: &Transaction<'_, V>, plan: &JobPlan) -> 
 }
 
 /// Fails if the maximum number of jobs is active.
-pub(crate) fn check_room<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
+pub(crate) fn check_limit<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
     if active(&txn.rows)?.len() < MAX_JOBS {
         return Ok(());
     }
-    Err(Error::TooManyJobs { limit: u32::try_from(MAX_JOBS).expect("it is small") }.into())
+    Err(Error::TooManyJobs { limit: u32::try_from(MAX_JOBS).expect("MAX_JOBS fits in u32") }.into())
 }
 
 /// Truncates a text to [`MAX_JOB_TEXT`] bytes at a character boundary.

@@ -53,7 +53,7 @@ pub(crate) fn of_files(view: &impl View, files: &BTreeSet<InodeId>) -> Result<Ve
 }
 
 /// Returns the journals of the files that have a name below a directory.
-pub(crate) fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
+pub(crate) fn in_subtree(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
     let mut found = Vec::new();
     for journal in all(view)? {
         let only = view.link(journal.directory)?.map(|link| link.parent);

@@ -44,8 +44,8 @@ impl KeyQuery<'_> {
             return None;
         }
         let rest = &key[prefix.len().min(key.len())..];
-        let at = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
-        Some(&key[..prefix.len() + at + delimiter.len()])
+        let index = rest.windows(delimiter.len()).position(|window| window == delimiter)?;
+        Some(&key[..prefix.len() + index + delimiter.len()])
     }
 }
 
@@ -230,7 +230,7 @@ impl<V: View> KeyWalk<'_, V> {
                 if let Some(row) =
                     self.entry(directory, &name[..length])?.filter(|row| row.body == InodeBody::Directory)
                 {
-                    let frame = self.frames.last_mut().expect("entered above");
+                    let frame = self.frames.last_mut().expect("a frame was pushed above");
                     frame.pending.push((name[..length].to_vec(), row));
                 }
             }

@@ -48,21 +48,21 @@ impl LockTable {
 
     /// Locks or unlocks a range without checking for conflicts. Returns whether any lock was released or downgraded.
     pub fn set(&mut self, owner: LockOwner, request: &LockRequest) -> bool {
-        let at = match self.rows.iter().position(|(holder, _)| *holder == owner) {
-            Some(at) => at,
+        let index = match self.rows.iter().position(|(holder, _)| *holder == owner) {
+            Some(index) => index,
             None => {
                 self.rows.push((owner, LocksRow::default()));
                 self.rows.len() - 1
             }
         };
-        let row = &mut self.rows[at].1;
+        let row = &mut self.rows[index].1;
         // Linux supplies no pid with an unlock.
         if request.kind.is_some() {
             row.pid = request.pid;
         }
         let weakened = row.set(request.range, request.kind);
         if row.held.is_empty() {
-            self.rows.remove(at);
+            self.rows.remove(index);
         }
         weakened
     }
@@ -127,7 +127,7 @@ pub(crate) fn count<V: View>(txn: &mut Transaction<'_, V>, owner: LockOwner, cha
     if change != 0 {
         let key = key::session(owner.session);
         let mut row: SessionRow = txn.rows.require(&key)?;
-        row.locks = row.locks.saturating_add_signed(i32::try_from(change).expect("limits keep it small"));
+        row.locks = row.locks.saturating_add_signed(i32::try_from(change).expect("bounded by the lock limits"));
         txn.put(key, &row);
     }
     Ok(())

@@ -29,21 +29,21 @@ pub(crate) fn check_writes<V: View>(
     let wanted = WantedMargins { classes: ClassTable::load(&txn.rows)?, rule, now: txn.now };
     let mut old_margins = BTreeMap::new();
     for block in affected_blocks(txn)? {
-        old_margins.extend(before.of(block)?.map(|(_, margin)| (block, margin)));
+        old_margins.extend(before.margin_of(block)?.map(|(_, margin)| (block, margin)));
     }
     if let Some(Rewrite { block, sources }) = rewrite {
         let mut best = Margin::LOST;
         for source in sources {
-            best = before.of(*source)?.map_or(best, |(_, margin)| margin.most(best));
+            best = before.margin_of(*source)?.map_or(best, |(_, margin)| margin.most(best));
         }
         old_margins.insert(*block, best);
     }
     for (block, old) in old_margins {
-        let Some((row, new)) = after.of(block)? else { continue };
+        let Some((row, new)) = after.margin_of(block)? else { continue };
         // A block that is unreadable for the moment has no margin to compare. Anything that it gives up may be its way back.
         let is_endangered =
             new == Margin::LOST && txn.rows.base().block(block)?.is_none_or(|old| has_given_up(&old, &row));
-        if is_endangered || !new.keeps(old, wanted.of(&row)) {
+        if is_endangered || !new.keeps(old, wanted.margin_of(&row)) {
             return Err(Error::from(StripeError::LowersMargin(block)).into());
         }
     }
@@ -79,7 +79,7 @@ struct WantedMargins {
 }
 
 impl WantedMargins {
-    fn of(&self, row: &BlockRow) -> Margin {
+    fn margin_of(&self, row: &BlockRow) -> Margin {
         Margin::requirements(row, &self.classes.goal(row, self.now), row.spread.unwrap_or(self.rule))
     }
 }
@@ -98,7 +98,7 @@ impl<'a, V: View> MarginReader<'a, V> {
     }
 
     /// Returns the row and the margin of a block that a file or a snapshot holds.
-    fn of(&mut self, block: BlockId) -> Result<Option<(BlockRow, Margin)>, ViewError> {
+    fn margin_of(&mut self, block: BlockId) -> Result<Option<(BlockRow, Margin)>, ViewError> {
         let is_held = |row: &BlockRow| row.live.get() > 0 || row.preserved.is_some();
         let Some(row) = self.view.block(block)?.filter(is_held) else { return Ok(None) };
         self.load_nodes(&row)?;

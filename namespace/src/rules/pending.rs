@@ -17,7 +17,7 @@ use crate::rules::{classes, extents, writer};
 /// Allocates one block for each pipeline. The block ids use a fresh inode number that no file gets.
 pub(crate) fn allocate<V: View>(
     txn: &mut Transaction<'_, V>,
-    wanted: u8,
+    replication: u8,
     pipelines: &[Vec<BlockLocation>],
 ) -> Outcome<Vec<NewBlock>> {
     let session = txn.require_session()?;
@@ -30,7 +30,7 @@ pub(crate) fn allocate<V: View>(
     for (number, targets) in (0..).zip(pipelines) {
         writer::check_targets(inode, targets)?;
         let block = BlockId::new(inode, number);
-        let row = BlockRow::new(txn.first_generation(), BlockState::Pending, wanted, targets.clone());
+        let row = BlockRow::new(txn.first_generation(), BlockState::Pending, replication, targets.clone());
         txn.put_block(block, &row);
         txn.mark(key::pending(session, block));
         txn.system.blocks += 1;
@@ -41,7 +41,8 @@ pub(crate) fn allocate<V: View>(
 
 /// Fails unless a session may have `count` more pending blocks.
 ///
-/// Counting them passes over the deleted rows of all its recent blocks, so one count covers as many allocations as possible.
+/// Counting scans the tombstones of the session's recent blocks, so one count is reused for as many allocations as
+/// possible.
 fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, count: u32) -> Outcome<()> {
     let row: SessionRow = txn.rows.require(&key::session(session))?;
     let limit = clamped(MAX_PENDING);
@@ -59,32 +60,32 @@ fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, coun
 /// The requirements for committing a preallocated block to a file.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitRequirements {
-    pub(crate) wanted: BlockRequirements,
+    pub(crate) requirements: BlockRequirements,
     pub(crate) class: Option<ClassId>,
     pub(crate) min_replicas: u8,
-    pub(crate) longest: ByteSize,
+    pub(crate) max_length: ByteSize,
 }
 
 /// Commits a preallocated block of the session. The same command must add the extents that refer to it.
 pub(crate) fn commit<V: View>(
     txn: &mut Transaction<'_, V>,
-    done: &BlockDone,
+    written: &BlockDone,
     terms: &CommitRequirements,
 ) -> Outcome<()> {
-    let block = done.block;
+    let block = written.block;
     let (key, mut row) = of_session(txn, block)?;
-    if row.generation != done.generation {
-        return Err(Error::StaleGeneration { block, given: done.generation, current: row.generation }.into());
+    if row.generation != written.generation {
+        return Err(Error::StaleGeneration { block, given: written.generation, current: row.generation }.into());
     }
-    if done.length == ByteSize::ZERO || done.length > terms.longest {
-        return Err(Error::BlockLength { block, length: done.length, limit: terms.longest }.into());
+    if written.length == ByteSize::ZERO || written.length > terms.max_length {
+        return Err(Error::BlockLength { block, length: written.length, limit: terms.max_length }.into());
     }
-    let (kept, unfinished) = Transaction::<V>::split(&row, block, &done.replicas)?;
-    writer::check_finished(block, kept.len(), terms.min_replicas, terms.wanted.replicas)?;
+    let (kept, unfinished) = Transaction::<V>::split(&row, block, &written.replicas)?;
+    writer::check_finished(block, kept.len(), terms.min_replicas, terms.requirements.replicas)?;
     classes::mark_committed(txn, &mut row);
     row.class = terms.class;
-    row.length = done.length;
-    row.set_requirements(terms.wanted);
+    row.length = written.length;
+    row.set_requirements(terms.requirements);
     row.replicas = kept;
     let generation = row.generation;
     txn.discard_replicas(block, &mut row, generation, unfinished);

@@ -41,7 +41,7 @@ pub(crate) fn check_writes<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
         let inode = key::owner_of(key)?;
         let is_mutable = MUTABLE_XATTRS.contains(&key::name_of(key)?);
         if !is_mutable
-            && matches!(InodeLocation::of(before, inode)?, Some((InodeLocation::Entry(_), row)) if row.version.is_some())
+            && matches!(InodeLocation::find(before, inode)?, Some((InodeLocation::Entry(_), row)) if row.version.is_some())
         {
             return Err(immutable(before, inode)?.into());
         }

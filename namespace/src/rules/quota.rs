@@ -25,8 +25,8 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
     old.files = old.files.saturating_add_signed(files.max(0));
     old.raw_bytes = old.raw_bytes.saturating_add_signed(raw_bytes.max(0));
     for (counted, limit) in [(QuotaKind::RawBytes, quota.raw_bytes), (QuotaKind::Inodes, quota.inodes)] {
-        let previous = counted.of(&old);
-        let needed = counted.of(&row.usage);
+        let previous = counted.used(&old);
+        let needed = counted.used(&row.usage);
         if let Some(limit) = limit
             && needed > limit
             && needed > previous
@@ -41,17 +41,17 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
 
 /// Fails unless the quotas at and above a directory have room for `raw_bytes` more bytes.
 pub(crate) fn check_room(view: &impl View, directory: InodeId, raw_bytes: u64) -> Outcome<()> {
-    let mut at = directory;
-    while let Some(row) = view.directory(at)? {
+    let mut current = directory;
+    while let Some(row) = view.directory(current)? {
         let needed = row.usage.raw_bytes.saturating_add(raw_bytes);
         if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes).filter(|limit| needed > *limit)
-            && !standby::suspends_quota(view, at)?
+            && !standby::suspends_quota(view, current)?
         {
-            let place = resolve::path_of(view, at)?;
+            let place = resolve::path_of(view, current)?;
             let counted = QuotaKind::RawBytes;
             return Err(Error::QuotaExceeded { place, counted, limit, needed }.into());
         }
-        at = row.parent;
+        current = row.parent;
     }
     Ok(())
 }

@@ -19,8 +19,8 @@ pub(crate) fn committed<V: View>(txn: &Transaction<'_, V>, block: BlockId, gener
 
 /// Removes the replica on a storage from a list, and returns it.
 pub(crate) fn take(list: &mut Vec<BlockLocation>, storage: StorageId) -> Option<BlockLocation> {
-    let at = list.iter().position(|location| location.storage == storage)?;
-    Some(list.remove(at))
+    let index = list.iter().position(|location| location.storage == storage)?;
+    Some(list.remove(index))
 }
 
 /// Schedules the deletion of damaged replicas once enough good ones exist.

@@ -32,14 +32,14 @@ pub(crate) fn slot(view: &impl View, caller: AccessContext<'_>, place: &PathRef)
     let Some(name) = path.last() else { return slot_of_inode(view, caller, place.base) };
     let mut directory = base_directory(view, caller, place.base)?;
     let parents = path.names().len() - 1;
-    for (at, parent) in path.names()[..parents].iter().enumerate() {
-        let display = || path::show_names(place.base, &path, at + 1);
+    for (index, parent) in path.names()[..parents].iter().enumerate() {
+        let display = || path::show_names(place.base, &path, index + 1);
         directory = match view.entry(directory, parent.as_bytes())? {
             Some(row) if row.body == InodeBody::Directory => {
                 caller.check(&row, Right::Search, display)?;
                 row.inode
             }
-            Some(row) => return Err(not_a_directory(place, at + 1, &row).into()),
+            Some(row) => return Err(not_a_directory(place, index + 1, &row).into()),
             None => return Err(Error::NotFound { place: display() }.into()),
         };
     }
@@ -49,7 +49,7 @@ pub(crate) fn slot(view: &impl View, caller: AccessContext<'_>, place: &PathRef)
 /// Returns the error for a path whose first `names` components lead to `row`, which is not a directory.
 pub(crate) fn not_a_directory(place: &PathRef, names: usize, row: &InodeRow) -> Error {
     if let InodeBody::Symlink(link) = &row.body {
-        let names = u32::try_from(names).expect("a path has few names");
+        let names = u32::try_from(names).expect("the component count fits in u32");
         return Error::SymlinkOnTheWay { place: place.clone(), names, target: link.target.clone() };
     }
     let display = Path::parse(&place.path).map(|path| path::show_names(place.base, &path, names));
@@ -78,7 +78,8 @@ pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef)
     Ok((slot, row))
 }
 
-/// Resolves a path to an inode and its location. An inode number also finds unnamed files.
+/// Resolves a path to an inode and its location. An inode number with an empty path also finds unnamed files, and open
+/// files in removed subtrees.
 pub(crate) fn find_inode(
     view: &impl View,
     caller: AccessContext<'_>,
@@ -92,7 +93,7 @@ pub(crate) fn find_inode(
             }
             // An open file is found even in a removed subtree.
             let open = if place.path.is_empty() && rows::is_open(view, place.base)? {
-                InodeLocation::of(view, place.base)?
+                InodeLocation::find(view, place.base)?
             } else {
                 None
             };
@@ -151,11 +152,11 @@ fn slot_of_inode(view: &impl View, caller: AccessContext<'_>, inode: InodeId) ->
 /// Formats the path of a directory for error messages.
 pub(crate) fn path_of(view: &impl View, directory: InodeId) -> Result<String, ViewError> {
     let mut path = String::new();
-    let mut at = directory;
-    while at != InodeId::ROOT && at != InodeId::NONE {
-        let Some(row) = view.directory(at)? else { break };
+    let mut current = directory;
+    while current != InodeId::ROOT && current != InodeId::NONE {
+        let Some(row) = view.directory(current)? else { break };
         path = format!("/{}{path}", String::from_utf8_lossy(&row.name));
-        at = row.parent;
+        current = row.parent;
     }
     Ok(if path.is_empty() { "/".to_owned() } else { path })
 }
@@ -168,20 +169,20 @@ pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>
         Err(QueryError::View(error)) => return Err(error),
     };
     let mut names = vec![slot.name];
-    let mut at = slot.directory;
-    while at != InodeId::ROOT && at != InodeId::NONE {
-        let Some(row) = view.directory(at)? else { return Ok(None) };
+    let mut current = slot.directory;
+    while current != InodeId::ROOT && current != InodeId::NONE {
+        let Some(row) = view.directory(current)? else { return Ok(None) };
         names.push(row.name);
-        at = row.parent;
+        current = row.parent;
     }
     Ok(Some(names.iter().rev().flat_map(|name| [b"/", &name[..]].concat()).collect()))
 }
 
 /// Returns whether a directory is reachable from the root, and not in a removed subtree or the trash.
 pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
-    let parent = |at| match at {
+    let parent = |current| match current {
         InodeId::ROOT => Ok(Some(InodeId::NONE)),
-        _ => Ok(view.directory(at)?.map(|row| row.parent).filter(|parent| *parent != InodeId::NONE)),
+        _ => Ok(view.directory(current)?.map(|row| row.parent).filter(|parent| *parent != InodeId::NONE)),
     };
     Ok(directory != InodeId::NONE
         && holds_for_ancestry::<ViewError>(view.ancestry(), || AncestryProperty::Attached, directory, parent)?)
@@ -189,10 +190,10 @@ pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, 
 
 /// Returns whether `directory` is `ancestor` or below it.
 pub(crate) fn is_within(view: &impl View, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
-    let mut at = directory;
-    while at != ancestor {
-        match view.directory(at)? {
-            Some(row) => at = row.parent,
+    let mut current = directory;
+    while current != ancestor {
+        match view.directory(current)? {
+            Some(row) => current = row.parent,
             None => return Ok(false),
         }
     }

@@ -83,7 +83,7 @@ fn find_object(
     if let Some((_, row)) = all.current.as_ref().filter(|(_, row)| row.inode == inode) {
         return Ok(Some(row.clone()));
     }
-    let Some(version) = InodeLocation::of(view, inode)?.and_then(|(_, row)| row.version) else { return Ok(None) };
+    let Some(version) = InodeLocation::find(view, inode)?.and_then(|(_, row)| row.version) else { return Ok(None) };
     let Some(found) = all.find(view, version.id)? else { return Ok(None) };
     versions::check_access(view, caller, &found, bucket.inode, key)?;
     Ok(found.file.map(|(_, row)| row))

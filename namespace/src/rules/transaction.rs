@@ -80,7 +80,7 @@ impl<'a, V: View> Transaction<'a, V> {
         Ok(Self::at(view, system, now, session, principal))
     }
 
-    /// Begins at exactly this time, which for a deferred change is before that of earlier commands.
+    /// Begins a transaction at exactly `now`. For a deferred change, that may precede the time of earlier commands.
     pub(crate) fn at(
         view: &'a V,
         system: SystemRow,
@@ -236,7 +236,7 @@ impl<'a, V: View> Transaction<'a, V> {
 
     /// Stores the shared row of an inode with several names or none. Its link count must be set.
     pub(crate) fn put_shared(&mut self, row: &InodeRow) {
-        debug_assert!(row.names.is_some(), "a row under `h` counts its names");
+        debug_assert!(row.names.is_some(), "a shared row must have a link count");
         self.put(key::shared(row.inode), row);
     }
 

@@ -27,12 +27,12 @@ const TRASH_NAME: &[u8] = b"trash";
 const TRASH_MODE: u32 = 0o700;
 
 /// Returns the trash directory, or `None` if the trash has never been used.
-pub(crate) fn top(view: &impl View) -> Result<Option<InodeId>, ViewError> {
+pub(crate) fn root(view: &impl View) -> Result<Option<InodeId>, ViewError> {
     Ok(view.entry(InodeId::NONE, TRASH_NAME)?.map(|row| row.inode))
 }
 
 fn ensure_directory<V: View>(txn: &mut Transaction<'_, V>) -> Result<InodeId, ViewError> {
-    if let Some(top) = top(&txn.rows)? {
+    if let Some(top) = root(&txn.rows)? {
         return Ok(top);
     }
     let slot = EntryRef { directory: InodeId::NONE, name: TRASH_NAME.to_vec() };
@@ -44,8 +44,8 @@ fn slot_of(top: InodeId, item: TrashId) -> EntryRef {
 }
 
 /// Returns whether a directory is in the trash.
-pub(crate) fn holds(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
-    let Some(top) = top(view)? else { return Ok(false) };
+pub(crate) fn contains(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
+    let Some(top) = root(view)? else { return Ok(false) };
     resolve::is_within(view, directory, top)
 }
 
@@ -127,15 +127,15 @@ fn put_for<V: View>(
 fn original_path(view: &impl View, slot: &EntryRef) -> Result<PathRef, ViewError> {
     let mut names = vec![slot.name.clone()];
     let mut length = slot.name.len() + 1;
-    let mut at = slot.directory;
-    while at != InodeId::ROOT {
-        let row: DirectoryRow = view.require(&key::directory(at))?;
+    let mut current = slot.directory;
+    while current != InodeId::ROOT {
+        let row: DirectoryRow = view.require(&key::directory(current))?;
         length += row.name.len() + 1;
         if length > MAX_PATH {
             return Ok(PathRef { base: slot.directory, path: slot.name.clone() });
         }
         names.push(row.name);
-        at = row.parent;
+        current = row.parent;
     }
     let path = names.iter().rev().flat_map(|name| [b"/", name.as_slice()].concat()).collect();
     Ok(PathRef { base: InodeId::ROOT, path })
@@ -185,7 +185,7 @@ pub(crate) fn empty<V: View>(
         return Ok(false);
     }
     let range = key::trash_of(uid);
-    let page = txn.rows.page(&range, bounded(limit))?;
+    let page = txn.rows.page(&range, step_limit(limit))?;
     purge_all(txn, &page, key::trash_of_key)?;
     Ok(!txn.rows.page(&range, 1)?.is_empty())
 }
@@ -193,12 +193,12 @@ pub(crate) fn empty<V: View>(
 /// Permanently deletes at most `limit` expired items. Returns `true` if more have expired.
 pub(crate) fn expire<V: View>(txn: &mut Transaction<'_, V>, limit: u32) -> Outcome<bool> {
     let range = key::trash_due_by(txn.now);
-    let page = txn.rows.page(&range, bounded(limit))?;
+    let page = txn.rows.page(&range, step_limit(limit))?;
     purge_all(txn, &page, key::trash_of_due)?;
     Ok(!txn.rows.page(&range, 1)?.is_empty())
 }
 
-fn bounded(limit: u32) -> usize {
+fn step_limit(limit: u32) -> usize {
     limit.clamp(1, MAX_STEP) as usize
 }
 
@@ -231,7 +231,7 @@ fn find<V: View>(txn: &Transaction<'_, V>, uid: u32, item: TrashId) -> Outcome<(
 /// Returns the entry and inode of an item.
 pub(crate) fn entry_of(view: &impl View, item: TrashId) -> Result<(EntryRef, InodeRow), ViewError> {
     let missing = || ViewError::Row { key: item.to_string(), reason: "it is not in the trash".to_owned() };
-    let slot = slot_of(top(view)?.ok_or_else(missing)?, item);
+    let slot = slot_of(root(view)?.ok_or_else(missing)?, item);
     let row = view.entry(slot.directory, &slot.name)?.ok_or_else(missing)?;
     Ok((slot, row))
 }

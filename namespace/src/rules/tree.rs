@@ -59,15 +59,15 @@ pub(crate) fn slot_with_parents<V: View>(
     let path = resolve::parse(place)?;
     let Some(last) = path.last() else { return resolve::slot(&txn.rows, txn.caller, place) };
     let mut directory = resolve::base_directory(&txn.rows, txn.caller, place.base)?;
-    for (at, name) in path.names()[..path.names().len() - 1].iter().enumerate() {
+    for (index, name) in path.names()[..path.names().len() - 1].iter().enumerate() {
         directory = match txn.rows.entry(directory, name.as_bytes())? {
             Some(row) if row.body == InodeBody::Directory => {
-                txn.caller.check(&row, Right::Search, || path::show_names(place.base, &path, at + 1))?;
+                txn.caller.check(&row, Right::Search, || path::show_names(place.base, &path, index + 1))?;
                 row.inode
             }
-            Some(row) => return Err(resolve::not_a_directory(place, at + 1, &row).into()),
+            Some(row) => return Err(resolve::not_a_directory(place, index + 1, &row).into()),
             None => {
-                txn.caller.check_add(&txn.rows, directory, || path::show_names(place.base, &path, at))?;
+                txn.caller.check_add(&txn.rows, directory, || path::show_names(place.base, &path, index))?;
                 let slot = EntryRef { directory, name: name.as_bytes().to_vec() };
                 add_directory(txn, &slot, parent(owner))?.inode
             }

@@ -61,7 +61,7 @@ impl TtlWalk {
         let Some((key, _)) = view.page(&range, 1)?.pop() else { return Ok(false) };
         let top = InodeId::new(key::number_of(&key)?);
         self.top = Some(top);
-        // Nothing ages in the trash, in a removed tree, or in the target of a mirror.
+        // Files do not expire in the trash, in a removed tree, or in the target of a mirror.
         if let Some(ttl) = view.directory(top)?.and_then(|row| row.ttl())
             && resolve::is_attached(view, top)?
             && !standby::contains(view, top)?
@@ -79,7 +79,7 @@ impl TtlWalk {
         (directory, after): (InodeId, Vec<u8>),
         now: Timestamp,
         limit: usize,
-        aged: &mut Vec<ExpiredFile>,
+        expired: &mut Vec<ExpiredFile>,
     ) -> Result<usize, ViewError> {
         let mut range = key::entries(directory);
         if !after.is_empty() {
@@ -88,10 +88,10 @@ impl TtlWalk {
         let page = view.page(&range, limit)?;
         let scanned = page.len();
         let mut subdirectories = Vec::new();
-        for (at, (key, value)) in page.iter().enumerate() {
+        for (index, (key, value)) in page.iter().enumerate() {
             let row = view.entry_of(key, value)?;
             let name = key::name_of(key)?.to_vec();
-            if at + 1 == limit {
+            if index + 1 == limit {
                 self.pending.push((directory, name.clone()));
             }
             if row.body == InodeBody::Directory {
@@ -100,7 +100,7 @@ impl TtlWalk {
                     subdirectories.push((row.inode, Vec::new()));
                 }
             } else if is_expired(&row, self.ttl, now) {
-                aged.push(ExpiredFile { directory, name, inode: row.inode });
+                expired.push(ExpiredFile { directory, name, inode: row.inode });
             }
         }
         self.pending.append(&mut subdirectories);
@@ -123,20 +123,20 @@ fn is_expired(row: &InodeRow, ttl: Duration, now: Timestamp) -> bool {
 
 /// Returns the nearest directory with a TTL at or above `directory`, and that TTL. Returns `None` outside the tree.
 pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(InodeId, Duration)>, ViewError> {
-    let mut at = directory;
-    while let Some(row) = view.directory(at)? {
+    let mut current = directory;
+    while let Some(row) = view.directory(current)? {
         if let Some(ttl) = row.ttl() {
-            return Ok(resolve::is_attached(view, at)?.then_some((at, ttl)));
+            return Ok(resolve::is_attached(view, current)?.then_some((current, ttl)));
         }
-        at = row.parent;
+        current = row.parent;
     }
     Ok(None)
 }
 
 /// Removes a file if it is still under the same name and still expired, and prunes empty implicit directories.
-pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, aged: &ExpiredFile) -> Outcome<()> {
-    let slot = EntryRef { directory: aged.directory, name: aged.name.clone() };
-    let Some(row) = txn.rows.entry(slot.directory, &slot.name)?.filter(|row| row.inode == aged.inode) else {
+pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, expired: &ExpiredFile) -> Outcome<()> {
+    let slot = EntryRef { directory: expired.directory, name: expired.name.clone() };
+    let Some(row) = txn.rows.entry(slot.directory, &slot.name)?.filter(|row| row.inode == expired.inode) else {
         return Ok(());
     };
     let Some((top, ttl)) = nearest(&txn.rows, slot.directory)? else { return Ok(()) };

@@ -94,18 +94,18 @@ pub(crate) fn check_quota<V: View>(txn: &Transaction<'_, V>, bucket: InodeId) ->
     if txn.level() < PARTS_IN_QUOTA {
         return Ok(());
     }
-    let mut at = bucket;
+    let mut current = bucket;
     let mut parts = None;
-    while let Some(row) = txn.rows.directory(at)? {
+    while let Some(row) = txn.rows.directory(current)? {
         if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes) {
             let bytes = parts.map_or_else(|| raw_bytes_of_bucket(&txn.rows, bucket), Ok)?;
             let needed = row.usage.raw_bytes.saturating_add(*parts.insert(bytes));
             if needed > limit {
-                let place = resolve::path_of(&txn.rows, at)?;
+                let place = resolve::path_of(&txn.rows, current)?;
                 return Err(Error::QuotaExceeded { place, counted: QuotaKind::RawBytes, limit, needed }.into());
             }
         }
-        at = row.parent;
+        current = row.parent;
     }
     Ok(())
 }
@@ -169,12 +169,12 @@ pub(crate) fn share<V: View>(
     found: Vec<(u64, ExtentRow)>,
     start: u64,
     to: InodeId,
-    wanted: BlockRequirements,
+    requirements: BlockRequirements,
 ) -> Outcome<u64> {
     let count = found.len() as u64;
-    for (at, extent) in found {
-        extents::hold(txn, extent.block, extent.length, wanted)?;
-        txn.put(key::extent(to, at - start), &extent);
+    for (offset, extent) in found {
+        extents::add_reference(txn, extent.block, extent.length, requirements)?;
+        txn.put(key::extent(to, offset - start), &extent);
     }
     Ok(count)
 }
@@ -191,8 +191,8 @@ pub(crate) fn put_part_list<V: View>(
         let limit = MAX_PART_LIST as u64;
         return Err(Error::XattrTooLarge { place: key.show(), name, limit }.into());
     }
-    for (at, chunk) in list.chunks(MAX_XATTR_VALUE).enumerate() {
-        xattr::put(txn, row, format!("{PART_LIST}{at}").as_bytes(), chunk);
+    for (index, chunk) in list.chunks(MAX_XATTR_VALUE).enumerate() {
+        xattr::put(txn, row, format!("{PART_LIST}{index}").as_bytes(), chunk);
     }
     Ok(())
 }
@@ -200,8 +200,8 @@ pub(crate) fn put_part_list<V: View>(
 /// Returns the part list of an object, which is empty if it was not a multipart upload.
 pub(crate) fn part_list(view: &impl View, row: &InodeRow) -> Result<Vec<u8>, ViewError> {
     let mut list = Vec::new();
-    for at in 0..MAX_PART_LIST.div_ceil(MAX_XATTR_VALUE) {
-        match xattr::stored(view, row, format!("{PART_LIST}{at}").as_bytes())? {
+    for index in 0..MAX_PART_LIST.div_ceil(MAX_XATTR_VALUE) {
+        match xattr::stored(view, row, format!("{PART_LIST}{index}").as_bytes())? {
             Some(chunk) => list.extend_from_slice(&chunk),
             None => break,
         }

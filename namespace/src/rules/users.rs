@@ -23,9 +23,9 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
 
 /// Fails if storing the user would exceed a limit or duplicate another user's uid.
 pub(crate) fn check(view: &impl View, name: &str, row: &UserRow) -> Outcome<()> {
-    let bad = |reason| Error::BadUser { name: name.to_owned(), reason };
+    let invalid = |reason| Error::BadUser { name: name.to_owned(), reason };
     if row.principal.groups.len() > MAX_USER_GROUPS {
-        return Err(bad(format!("a user is in at most {MAX_USER_GROUPS} groups")).into());
+        return Err(invalid(format!("a user is in at most {MAX_USER_GROUPS} groups")).into());
     }
     let users = all(view)?;
     if users.len() >= MAX_USERS && users.iter().all(|(other, _)| other != name) {
@@ -33,7 +33,7 @@ pub(crate) fn check(view: &impl View, name: &str, row: &UserRow) -> Outcome<()> 
     }
     let uid = row.principal.uid;
     match users.into_iter().find(|(other, row)| other != name && row.principal.uid == uid) {
-        Some((other, _)) => Err(bad(format!("uid {uid} is that of {other}")).into()),
+        Some((other, _)) => Err(invalid(format!("uid {uid} is that of {other}")).into()),
         None => Ok(()),
     }
 }

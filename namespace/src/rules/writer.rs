@@ -186,14 +186,14 @@ impl FileUnderLease {
     pub(crate) fn finish_block_degraded<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
-        done: &BlockDone,
+        written: &BlockDone,
         min_replicas: u8,
     ) -> Outcome<()> {
         let needed = min_replicas.min(self.row.require_file()?.replication).max(1);
-        let finished = done.replicas.iter().collect::<BTreeSet<_>>().len();
-        self.finish_block(txn, done, 1)?;
+        let finished = written.replicas.iter().collect::<BTreeSet<_>>().len();
+        self.finish_block(txn, written, 1)?;
         if finished < usize::from(needed) {
-            let short = UnderReplicatedBlock { number: done.block.number(), needed };
+            let short = UnderReplicatedBlock { number: written.block.number(), needed };
             self.lease.short.get_or_insert_default().push(short);
         }
         Ok(())
@@ -203,22 +203,22 @@ impl FileUnderLease {
     pub(crate) fn finish_block<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
-        done: &BlockDone,
+        written: &BlockDone,
         min_replicas: u8,
     ) -> Outcome<()> {
-        let block = done.block;
-        let mut row = self.current_block(txn, block, done.generation)?;
-        if done.length < row.length {
+        let block = written.block;
+        let mut row = self.current_block(txn, block, written.generation)?;
+        if written.length < row.length {
             return Err(Error::BlockVisible { block, length: row.length }.into());
         }
-        if done.length == ByteSize::ZERO {
+        if written.length == ByteSize::ZERO {
             return Ok(self.drop_block(txn, block, &row)?);
         }
-        let (kept, unfinished) = Transaction::<V>::split(&row, block, &done.replicas)?;
+        let (kept, unfinished) = Transaction::<V>::split(&row, block, &written.replicas)?;
         check_finished(block, kept.len(), min_replicas, row.wanted)?;
-        self.grow(txn, done, &row)?;
-        row.length = done.length;
-        row.live = done.length;
+        self.grow(txn, written, &row)?;
+        row.length = written.length;
+        row.live = written.length;
         row.replicas = kept;
         let generation = row.generation;
         txn.discard_replicas(block, &mut row, generation, unfinished);
@@ -234,7 +234,7 @@ impl FileUnderLease {
         min_replicas: u8,
     ) -> Outcome<()> {
         match (last, self.open_block()) {
-            (Some(done), _) => self.finish_block(txn, done, min_replicas)?,
+            (Some(written), _) => self.finish_block(txn, written, min_replicas)?,
             (None, Some(block)) => return Err(Error::BlockOpen { block }.into()),
             (None, None) => {}
         }
@@ -380,7 +380,7 @@ impl FileUnderLease {
                 return Err(Error::BlockVisible { block: written.block, length: file.length }.into());
             }
             FileData::Inline { next_block, .. } => {
-                let next_block = next_block.expect("the block that repeats the content has a number");
+                let next_block = next_block.expect("an inline file with an open block has next_block");
                 file.data = FileData::Blocks { next_block, extents: 1 };
                 0
             }
@@ -415,7 +415,7 @@ pub(crate) fn add_block<V: View>(
 
 /// Fails if a pipeline is empty, too long, or contains a datanode twice.
 pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcome<()> {
-    let distinct = |at: usize| targets[..at].iter().all(|earlier| earlier.node != targets[at].node);
+    let distinct = |index: usize| targets[..index].iter().all(|earlier| earlier.node != targets[index].node);
     if targets.is_empty() || targets.len() > usize::from(MAX_REPLICATION) || !(0..targets.len()).all(distinct) {
         return Err(Error::BadTargets { inode, limit: u32::from(MAX_REPLICATION) }.into());
     }
@@ -423,8 +423,8 @@ pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcom
 }
 
 /// Fails if a block has too few finalized replicas to be committed.
-pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, wanted: u8) -> Outcome<()> {
-    let needed = usize::from(min_replicas.min(wanted).max(1));
+pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, replication: u8) -> Outcome<()> {
+    let needed = usize::from(min_replicas.min(replication).max(1));
     if finished < needed {
         let finished = count(finished);
         let needed = count(needed);
@@ -460,5 +460,5 @@ pub(crate) fn check_soft_limit<V: View>(
 }
 
 fn count(replicas: usize) -> u32 {
-    u32::try_from(replicas).expect("replicas of a block are few")
+    u32::try_from(replicas).expect("the replica count fits in u32")
 }

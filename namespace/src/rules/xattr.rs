@@ -43,7 +43,7 @@ pub(crate) fn set<V: View>(
     mode: XattrMode,
     place: impl Fn() -> String,
 ) -> Outcome<()> {
-    if let Some(kind) = AclKind::of(name) {
+    if let Some(kind) = AclKind::from_name(name) {
         acl_xattr::check_presence(row, kind, mode, &place)?;
         return Ok(acl_xattr::set(txn.caller, row, kind, value, &place)?);
     }
@@ -85,13 +85,13 @@ pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, nam
     let xattr = Xattr { name: name.to_vec(), value: is_small.then(|| value.to_vec()) };
     let key = key::xattr(inode, name);
     match found {
-        Ok(at) => {
-            if is_small && xattrs[at].value.is_none() {
+        Ok(index) => {
+            if is_small && xattrs[index].value.is_none() {
                 txn.remove(key.clone());
             }
-            xattrs[at] = xattr;
+            xattrs[index] = xattr;
         }
-        Err(at) => xattrs.insert(at, xattr),
+        Err(index) => xattrs.insert(index, xattr),
     }
     if !is_small {
         txn.put(key, &XattrRow { value: value.to_vec() });
@@ -104,7 +104,7 @@ pub(crate) fn remove<V: View>(
     name: &[u8],
     place: impl Fn() -> String,
 ) -> Outcome<()> {
-    if let Some(kind) = AclKind::of(name) {
+    if let Some(kind) = AclKind::from_name(name) {
         return Ok(acl_xattr::remove(txn.caller, row, kind, &place)?);
     }
     check_change(txn.caller, row, name, &place)?;
@@ -119,8 +119,8 @@ pub(crate) fn remove<V: View>(
 pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8]) -> bool {
     let mut xattrs = row.xattrs.take().unwrap_or_default();
     let found = xattrs.iter().position(|xattr| xattr.name == name);
-    if let Some(at) = found
-        && xattrs.remove(at).value.is_none()
+    if let Some(index) = found
+        && xattrs.remove(index).value.is_none()
     {
         txn.remove(key::xattr(row.inode, name));
     }
@@ -178,7 +178,7 @@ pub(crate) fn get(
     name: &[u8],
     place: impl Fn() -> String,
 ) -> Outcome<Vec<u8>> {
-    if let Some(kind) = AclKind::of(name) {
+    if let Some(kind) = AclKind::from_name(name) {
         return Ok(acl_xattr::get(row, kind, &place)?);
     }
     match namespace_of(name)? {

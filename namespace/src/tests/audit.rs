@@ -31,7 +31,7 @@ fn text(text: &str) -> String {
     text.to_owned()
 }
 
-fn done() -> BlockDone {
+fn block_done() -> BlockDone {
     BlockDone { block: BLOCK, generation: GENERATION, length: ByteSize::new(1), replicas: Vec::new() }
 }
 
@@ -269,7 +269,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         terms: ContentTerms::default(),
         inline: None,
     };
-    let join = JoinExtents { inode: INODE, block: done(), pieces: Vec::new(), min_replicas: 1, grace_nanos: 0 };
+    let join = JoinExtents { inode: INODE, block: block_done(), pieces: Vec::new(), min_replicas: 1, grace_nanos: 0 };
     let part = NewPart { content: written(), etag: text("e"), properties: Vec::new() };
     vec![
         (RunSnapshotSchedule { directory: INODE, every_nanos: 1 }.into(), "RunSnapshotSchedule ino_42"),
@@ -278,7 +278,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         (PutPart { upload: upload(), number: 1, part }.into(), "PutPart b:k"),
         (write.into(), "WriteExtents /f"),
         (AddBlock { inode: INODE, previous: None, targets: Vec::new(), min_replicas: 1 }.into(), "AddBlock ino_42"),
-        (Extend { inode: INODE, written: done() }.into(), "Extend ino_42"),
+        (Extend { inode: INODE, written: block_done() }.into(), "Extend ino_42"),
         (NextGeneration { inode: INODE, block, generation, survivors: Vec::new() }.into(), "NextGeneration ino_42"),
         (AbandonBlock { inode: INODE, block }.into(), "AbandonBlock ino_42"),
         (Abandon { inode: INODE }.into(), "Abandon ino_42"),
@@ -315,7 +315,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         (DropUnlisted { location: location(1), replicas: Vec::new(), grace_nanos: 0 }.into(), "DropUnlisted"),
         (Format { cluster: CLUSTER, owner: None }.into(), "Format"),
         (BeginRecovery { block }.into(), "BeginRecovery"),
-        (CommitRecovery { recovered: done() }.into(), "CommitRecovery"),
+        (CommitRecovery { recovered: block_done() }.into(), "CommitRecovery"),
         (RemoveAged { aged: Vec::new() }.into(), "RemoveAged"),
         (Delegate { directory: INODE, layout: LAYOUT, inline_max: ByteSize::ZERO }.into(), "Delegate ino_42"),
         (CommitDeferred { changes: Vec::new(), returned: Vec::new(), next_inode: INODE }.into(), "CommitDeferred"),
@@ -323,7 +323,8 @@ fn steps() -> Vec<(Command, &'static str)> {
         (CheckpointJournal { block, checkpoint: 8, write: None }.into(), "CheckpointJournal ino_42"),
         (CloseJournal { block, replay: true }.into(), "CloseJournal ino_42"),
         (
-            ReplayJournal { recovered: done(), records: Vec::new(), mtime: Timestamp::EPOCH, grace_nanos: 0 }.into(),
+            ReplayJournal { recovered: block_done(), records: Vec::new(), mtime: Timestamp::EPOCH, grace_nanos: 0 }
+                .into(),
             "ReplayJournal ino_42",
         ),
         (RevokeDelegations { session: SessionId::new(1) }.into(), "RevokeDelegations"),
@@ -381,12 +382,12 @@ fn every_command_keeps_its_audit_entry() {
         for (command, expected) in commands {
             let operation = command.audit();
             assert_eq!((operation.class, show(&operation).as_str()), (class, expected), "{command:?}");
-            let bytes = minicbor::to_vec(&command).expect("memory takes everything");
+            let bytes = minicbor::to_vec(&command).expect("encoded");
             let mut decoder = minicbor::Decoder::new(&bytes);
             decoder.array().expect("a command is an array");
-            numbers.insert(decoder.u32().expect("its number"));
+            numbers.insert(decoder.u32().expect("a command number"));
         }
     }
     let missing: Vec<_> = LIST.iter().filter(|(number, ..)| !numbers.contains(number)).collect();
-    assert!(missing.is_empty(), "without an expected entry here: {missing:?}");
+    assert!(missing.is_empty(), "commands without an expected audit entry: {missing:?}");
 }

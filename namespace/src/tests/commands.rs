@@ -11,7 +11,7 @@ use crate::command::LIST;
 #[test]
 fn every_command_file_is_listed() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands");
-    let files = folder.read_dir().expect("the folder of the commands").map(|file| {
+    let files = folder.read_dir().expect("the commands directory is readable").map(|file| {
         let path = file.expect("a file").path();
         path.file_stem().expect("a name").to_string_lossy().into_owned()
     });

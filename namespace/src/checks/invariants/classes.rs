@@ -10,7 +10,7 @@ use crate::model::{BlockState, InodeBody, MemoryView, Rows as _, View, key};
 pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
     let table = ClassTable::load(state).expect("the classes are readable");
     let names: BTreeSet<&str> = table.classes.iter().map(|class| class.name.as_str()).collect();
-    assert_eq!(names.len(), table.classes.len(), "two classes have one name");
+    assert_eq!(names.len(), table.classes.len(), "duplicate class name");
     assert!(names.len() <= MAX_CLASSES);
     table.classes.iter().for_each(|class| assert_eq!(class.validate(), Ok(())));
     assert_eq!(table.check(table.default), Ok(()));
@@ -24,7 +24,10 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
     named.iter().for_each(|class| assert_eq!(table.check(*class), Ok(())));
 
     let has_classes = state.system().expect("readable").is_some_and(|system| system.level >= class::SINCE);
-    assert!(has_classes || (named.is_empty() && state.get(key::CLASSES) == Ok(None)), "a class below its level");
+    assert!(
+        has_classes || (named.is_empty() && state.get(key::CLASSES) == Ok(None)),
+        "classes exist below their cluster level"
+    );
     for (block, row) in rows.blocks.iter().filter(|(_, row)| row.committed_at.is_some()) {
         assert!(has_classes && row.state == BlockState::Committed, "{block} has a commit time");
     }

@@ -71,7 +71,7 @@ pub(super) struct DecodedRows {
 /// Checks that there is a key, that ids strictly increase, and that creation times do not decrease.
 fn check_token_keys(row: &TokenKeysRow) {
     let is_ascending = |pair: &[TokenKey]| pair[0].id < pair[1].id && pair[0].created <= pair[1].created;
-    assert!(row.keys.windows(2).all(is_ascending) && !row.keys.is_empty(), "keys of block tokens: {row:?}");
+    assert!(row.keys.windows(2).all(is_ascending) && !row.keys.is_empty(), "token keys are empty or unsorted: {row:?}");
 }
 
 /// Returns the big-endian number that follows the tag of `key`.
@@ -138,7 +138,7 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
                 rows.long_xattrs.insert((inode(), key[9..].to_vec()));
             }
             b'f' => {
-                let session = key::inode_of_session(key).expect("of the same form").get();
+                let session = key::inode_of_session(key).expect("valid key").get();
                 rows.handles.insert((inode(), SessionId::new(session)), decode(key, value));
             }
             b'F' => {
@@ -160,13 +160,13 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
             b'u' => {
                 decode::<UploadRow>(key, value);
                 let (_, _, id) = key::upload_of(key).expect("a key");
-                assert!(rows.uploads.insert(id), "{id} is an upload twice");
+                assert!(rows.uploads.insert(id), "duplicate upload {id}");
             }
             b'U' => {
                 let (upload, _) = key::part_of(key).expect("a key");
                 rows.uploads_of_parts.insert(upload);
                 let row: PartRow = decode(key, value);
-                assert!(rows.parts.insert(row.inode, row).is_none(), "one content in two parts");
+                assert!(rows.parts.insert(row.inode, row).is_none(), "two parts share an inode");
             }
             b'A' => {
                 let row: AccessKeyRow = decode(key, value);
@@ -208,7 +208,7 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
             b'N' => drop(decode::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&decode(key, value)),
             b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'0' | b'1' | b'2' | b'9' | b'&' => {}
-            tag => panic!("a row of no known kind: {tag}"),
+            tag => panic!("unknown row tag {tag}"),
         }
     }
     rows

@@ -96,12 +96,12 @@ fn check_preserved(state: &MemoryView, system: &SystemRow) {
         assert!(!row.holders.is_empty());
         row.holders.into_iter().for_each(|(directory, snapshot)| refer(directory, snapshot, key));
     }
-    assert_eq!(keys(state, b'+').cloned().collect::<BTreeSet<_>>(), index, "the indexes of snapshots");
+    assert_eq!(keys(state, b'+').cloned().collect::<BTreeSet<_>>(), index, "the snapshot indexes differ");
     let blocks = || rows::<BlockRow>(state, b'b');
     let counted = blocks().filter_map(|(key, row)| Some((key::block_of(key).expect("a key"), row.preserved?.count)));
     assert_eq!(counted.collect::<BTreeMap<_, _>>(), extents, "preserved extents");
     let bytes: u64 = blocks().map(|(_, row)| row.snapshot_bytes()).sum();
-    assert_eq!(system.snapshots.unwrap_or_default().raw_bytes, bytes, "bytes of snapshots");
+    assert_eq!(system.snapshots.unwrap_or_default().raw_bytes, bytes, "wrong snapshot byte count");
 }
 
 fn check_versions(state: &MemoryView, system: &SystemRow) {

@@ -14,7 +14,7 @@ pub(super) fn check(state: &MemoryView, blocks: &BTreeMap<BlockId, BlockRow>) ->
     let mut unheld = BTreeSet::new();
     for (key, _) in state.rows().range(vec![b'1']..vec![b'2']) {
         let id = StripeId::new(leading_number(key));
-        let stripe = Stripe::load(state, id).expect("all its blocks exist").expect("it has a row");
+        let stripe = Stripe::load(state, id).expect("all its blocks exist").expect("the stripe exists");
         let nodes: BTreeSet<_> = stripe.columns.iter().map(|column| column.home.node).collect();
         assert_eq!(nodes.len(), stripe.code.width(), "homes of {id} share a datanode");
         for column in stripe.data() {
@@ -28,13 +28,13 @@ pub(super) fn check(state: &MemoryView, blocks: &BTreeMap<BlockId, BlockRow>) ->
                 assert_eq!(row.length, parity_length(stripe.code, stripe.column_length), "{block}");
             }
             if id.has_parity(*block) || row.dead_at.is_some() {
-                assert_eq!((row.live.get(), row.preserved), (0, None), "{block} is held");
+                assert_eq!((row.live.get(), row.preserved), (0, None), "dead block {block} is still referenced");
                 unheld.insert(*block);
             }
         }
     }
     for (block, row) in blocks {
-        assert_eq!(row.stripe, listed.get(block).copied(), "the stripe of {block}");
+        assert_eq!(row.stripe, listed.get(block).copied(), "wrong stripe of {block}");
         assert!(row.dead_at.is_none() || row.stripe.is_some(), "{block} is dead outside a stripe");
     }
     unheld

@@ -5,10 +5,11 @@ subject! {
     LeaseHeld = 11 {
         0 place: String,
         1 holder: SessionId,
-        /// The time after which another writer may take over from a silent holder; absent if no takeover was requested.
+        /// The time after which another writer may take over an unrenewed lease, or `None` if no takeover was
+        /// requested.
         2 soft_limit: Option<Timestamp>,
     } => Code::LeaseHeld, of place,
-        ("is being written by {holder}{}", until(*soft_limit)),
+        ("is being written by {holder}{}", soft_limit_clause(*soft_limit)),
         remedy ("retry when that writer has closed it, or recover the lease with `ashlar fs recover`");
     LeaseLost = 12 { 0 inode: InodeId } => Code::LeaseLost,
         ("{inode} is not open for writing by this session: it was closed, removed or taken over"),

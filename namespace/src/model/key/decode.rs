@@ -78,16 +78,16 @@ pub(crate) fn block_of(key: &[u8]) -> Result<BlockId, ViewError> {
 /// Returns the owner and id in the key of a trash item.
 pub(crate) fn trash_of_key(key: &[u8]) -> Result<(u32, TrashId), ViewError> {
     let mut reader = KeyReader::new(key);
-    let owned = (reader.u32()?, TrashId::new(reader.u64()?));
-    reader.end(owned)
+    let parts = (reader.u32()?, TrashId::new(reader.u64()?));
+    reader.end(parts)
 }
 
 /// Returns the owner and id in a key of the trash expiry index.
 pub(crate) fn trash_of_due(key: &[u8]) -> Result<(u32, TrashId), ViewError> {
     let mut reader = KeyReader::new(key);
     reader.u64()?;
-    let owned = (reader.u32()?, TrashId::new(reader.u64()?));
-    reader.end(owned)
+    let parts = (reader.u32()?, TrashId::new(reader.u64()?));
+    reader.end(parts)
 }
 
 /// Returns the file offset in the key of an extent.

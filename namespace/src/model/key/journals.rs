@@ -9,12 +9,12 @@ pub(crate) fn journal(inode: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn all_journals() -> KeyRange {
-    KeyRange::under(vec![b'L'])
+    KeyRange::with_prefix(vec![b'L'])
 }
 
 /// Returns the range of the journals of the inodes `first..=last`.
 pub(crate) fn journals_between(first: InodeId, last: InodeId) -> KeyRange {
-    KeyRange { from: journal(first), to: KeyRange::under(journal(last)).to }
+    KeyRange { from: journal(first), to: KeyRange::with_prefix(journal(last)).to }
 }
 
 pub(crate) fn journal_of_session(session: SessionId, inode: InodeId) -> Vec<u8> {
@@ -22,5 +22,5 @@ pub(crate) fn journal_of_session(session: SessionId, inode: InodeId) -> Vec<u8> 
 }
 
 pub(crate) fn journals_of_session(session: SessionId) -> KeyRange {
-    KeyRange::under(number(b'G', session.get()))
+    KeyRange::with_prefix(number(b'G', session.get()))
 }

@@ -16,5 +16,5 @@ pub(crate) fn calls_before(period: u32) -> KeyRange {
 }
 
 pub(crate) fn leases() -> KeyRange {
-    KeyRange::under(vec![b'l'])
+    KeyRange::with_prefix(vec![b'l'])
 }

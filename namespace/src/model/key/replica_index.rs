@@ -11,11 +11,11 @@ pub(crate) fn indexed_replica(storage: StorageId, block: BlockId) -> Vec<u8> {
 }
 
 pub(crate) fn indexed_replicas(storage: StorageId) -> KeyRange {
-    KeyRange::under(tagged(b'9', &[storage.as_bytes()]))
+    KeyRange::with_prefix(tagged(b'9', &[storage.as_bytes()]))
 }
 
 pub(crate) fn all_indexed_replicas() -> KeyRange {
-    KeyRange::under(vec![b'9'])
+    KeyRange::with_prefix(vec![b'9'])
 }
 
 pub(crate) fn indexed_replica_of(key: &[u8]) -> Result<(StorageId, BlockId), ViewError> {
@@ -29,7 +29,7 @@ pub(crate) fn volume_bytes(storage: StorageId) -> Vec<u8> {
 }
 
 pub(crate) fn all_volume_bytes() -> KeyRange {
-    KeyRange::under(vec![b'0'])
+    KeyRange::with_prefix(vec![b'0'])
 }
 
 pub(crate) fn volume_owner(storage: StorageId) -> Vec<u8> {

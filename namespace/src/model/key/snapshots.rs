@@ -18,7 +18,7 @@ pub(crate) fn snapshot_settings(directory: InodeId) -> Vec<u8> {
 }
 
 pub(crate) fn all_snapshot_settings() -> KeyRange {
-    KeyRange::under(vec![b'C'])
+    KeyRange::with_prefix(vec![b'C'])
 }
 
 pub(crate) fn snapshot_name(directory: InodeId, name: &str) -> Vec<u8> {
@@ -30,7 +30,7 @@ pub(crate) fn snapshot(directory: InodeId, snapshot: SnapshotId) -> Vec<u8> {
 }
 
 pub(crate) fn snapshots(directory: InodeId) -> KeyRange {
-    KeyRange::under(number(b'Z', directory.get()))
+    KeyRange::with_prefix(number(b'Z', directory.get()))
 }
 
 pub(crate) fn holders(inode: InodeId) -> Vec<u8> {
@@ -71,7 +71,7 @@ pub(crate) fn snapshot_index(snapshot: SnapshotId, key: &[u8]) -> Vec<u8> {
 
 /// Returns the range of a snapshot's index for the keys that begin with `prefix`.
 pub(crate) fn snapshot_index_with(snapshot: SnapshotId, prefix: &[u8]) -> KeyRange {
-    KeyRange::under(snapshot_index(snapshot, prefix))
+    KeyRange::with_prefix(snapshot_index(snapshot, prefix))
 }
 
 /// Returns the key that a row of the index refers to.
@@ -81,5 +81,5 @@ pub(crate) fn indexed_key(key: &[u8]) -> Result<&[u8], ViewError> {
 
 /// Returns the range of the preserved extents of all snapshots of a directory.
 pub(crate) fn preserved_extents(directory: InodeId) -> KeyRange {
-    KeyRange::under(preserved_bound(directory, b"e"))
+    KeyRange::with_prefix(preserved_bound(directory, b"e"))
 }

@@ -13,5 +13,5 @@ pub(crate) fn reconciled_volume(storage: StorageId) -> Vec<u8> {
 }
 
 pub(crate) fn reconciled_volumes() -> KeyRange {
-    KeyRange::under(vec![b'3'])
+    KeyRange::with_prefix(vec![b'3'])
 }

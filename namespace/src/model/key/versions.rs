@@ -29,12 +29,12 @@ pub(crate) fn null_version(bucket: InodeId, key: &[u8]) -> Vec<u8> {
 
 /// Returns the range of the noncurrent versions and delete markers of one key.
 pub(crate) fn versions(bucket: InodeId, key: &[u8]) -> KeyRange {
-    KeyRange::under(null_version(bucket, key)).after(null_version(bucket, key))
+    KeyRange::with_prefix(null_version(bucket, key)).after(null_version(bucket, key))
 }
 
 /// Returns the range of all version rows of the keys that begin with `prefix`.
 pub(crate) fn versions_with(bucket: InodeId, prefix: &[u8]) -> KeyRange {
-    KeyRange::under(tagged(b'y', &[&bucket.get().to_be_bytes(), prefix]))
+    KeyRange::with_prefix(tagged(b'y', &[&bucket.get().to_be_bytes(), prefix]))
 }
 
 /// Returns the object key of a version row, and its id unless the row names the null version.
@@ -56,5 +56,5 @@ pub(crate) fn lifecycle(bucket: &str) -> Vec<u8> {
 }
 
 pub(crate) fn lifecycles() -> KeyRange {
-    KeyRange::under(vec![b'%'])
+    KeyRange::with_prefix(vec![b'%'])
 }

@@ -107,20 +107,17 @@ impl BalanceThrottle {
 fn detect_slowdown(
     kind: ClientIoKind,
     baseline_slot: &mut Option<Duration>,
-    served: ClientLoad,
+    load: ClientLoad,
 ) -> Option<ThrottleReason> {
-    let takes = served.mean()?;
-    let usually = *baseline_slot.get_or_insert(takes);
+    let latency = load.mean()?;
+    let baseline = *baseline_slot.get_or_insert(latency);
     // The baseline rises slowly and falls quickly (invariant 3).
-    *baseline_slot = Some(match takes.checked_sub(usually) {
-        Some(slower) => usually + slower / RISE_DIVISOR,
-        None => usually - (usually - takes) / DECAY_DIVISOR,
+    *baseline_slot = Some(match latency.checked_sub(baseline) {
+        Some(excess) => baseline + excess / RISE_DIVISOR,
+        None => baseline - (baseline - latency) / DECAY_DIVISOR,
     });
-    (takes > usually.saturating_mul(SLOWDOWN_FACTOR) && takes > usually + MIN_SLOWDOWN).then_some(ThrottleReason {
-        kind,
-        latency: takes,
-        baseline: usually,
-    })
+    (latency > baseline.saturating_mul(SLOWDOWN_FACTOR) && latency > baseline + MIN_SLOWDOWN)
+        .then_some(ThrottleReason { kind, latency, baseline })
 }
 
 #[cfg(test)]
@@ -131,7 +128,7 @@ mod tests {
 
     const NONE: ClientLoad = ClientLoad { requests: 0, took: Duration::ZERO };
 
-    fn served(millis: u64) -> ClientLoad {
+    fn load_with_latency(millis: u64) -> ClientLoad {
         ClientLoad { requests: 10, took: Duration::from_millis(10 * millis) }
     }
 
@@ -139,17 +136,17 @@ mod tests {
     #[test]
     fn share_shrinks_under_slow_requests_and_recovers() {
         let mut node = BalanceThrottle::default();
-        node.observe(served(5), NONE);
+        node.observe(load_with_latency(5), NONE);
         assert_eq!((node.share(), node.reason()), (FULL_SHARE, None));
         let slower = [(); 5].map(|()| {
-            node.observe(served(40), NONE);
+            node.observe(load_with_latency(40), NONE);
             node.share()
         });
         assert_eq!(slower, [500, 250, 125, 100, 100]);
-        let reason = node.reason().expect("it is held back");
+        let reason = node.reason().expect("the node is throttled");
         assert_eq!((reason.kind, reason.latency), (ClientIoKind::Reads, Duration::from_millis(40)));
         assert!(reason.baseline < Duration::from_millis(6), "{reason:?}");
-        node.observe(served(5), NONE);
+        node.observe(load_with_latency(5), NONE);
         assert_eq!((node.share(), node.reason()), (200, Some(reason)), "the last reason is kept");
         (0..8).for_each(|_| node.observe(NONE, NONE));
         assert_eq!((node.share(), node.reason()), (FULL_SHARE, None), "an idle datanode is not throttled");
@@ -158,27 +155,28 @@ mod tests {
     #[test]
     fn small_samples_and_small_slowdowns_do_not_throttle() {
         let mut node = BalanceThrottle::default();
-        node.observe(served(1), served(1));
-        node.observe(served(14), served(14));
+        node.observe(load_with_latency(1), load_with_latency(1));
+        node.observe(load_with_latency(14), load_with_latency(14));
         node.observe(ClientLoad { requests: MIN_REQUESTS - 1, took: Duration::from_secs(9) }, NONE);
         assert_eq!(node.share(), FULL_SHARE);
-        node.observe(NONE, served(40));
-        assert_eq!(node.reason().map(|why| why.kind), Some(ClientIoKind::Writes));
+        node.observe(NONE, load_with_latency(40));
+        assert_eq!(node.reason().map(|reason| reason.kind), Some(ClientIoKind::Writes));
     }
 
     /// Checks invariant 3.
     #[test]
     fn permanently_slower_disk_becomes_the_baseline() {
         let mut node = BalanceThrottle::default();
-        node.observe(served(5), NONE);
-        let minutes =
-            |node: &mut BalanceThrottle, minutes: u32| (0..60 * minutes).for_each(|_| node.observe(served(40), NONE));
+        node.observe(load_with_latency(5), NONE);
+        let minutes = |node: &mut BalanceThrottle, minutes: u32| {
+            (0..60 * minutes).for_each(|_| node.observe(load_with_latency(40), NONE))
+        };
         minutes(&mut node, 1);
-        assert_eq!(node.share(), MIN_SHARE, "that may be the balance itself");
+        assert_eq!(node.share(), MIN_SHARE, "the balance itself may cause the slowdown");
         minutes(&mut node, 10);
         assert_eq!(node.share(), FULL_SHARE);
-        (0..30).for_each(|_| node.observe(served(5), NONE));
-        node.observe(served(40), NONE);
+        (0..30).for_each(|_| node.observe(load_with_latency(5), NONE));
+        node.observe(load_with_latency(40), NONE);
         assert_eq!(node.share(), FULL_SHARE / 2, "the baseline falls quickly");
     }
 
@@ -187,10 +185,10 @@ mod tests {
         #[test]
         fn share_stays_within_bounds(samples in prop::collection::vec(any::<(u64, u64, u64, u64)>(), 0..200)) {
             let mut node = BalanceThrottle::default();
-            for (requests, took, writes, wrote) in samples {
+            for (requests, took, writes, write_nanos) in samples {
                 let before = node.share();
-                let of = |requests, nanos| ClientLoad { requests, took: Duration::from_nanos(nanos) };
-                node.observe(of(requests, took), of(writes, wrote));
+                let load = |requests, nanos| ClientLoad { requests, took: Duration::from_nanos(nanos) };
+                node.observe(load(requests, took), load(writes, write_nanos));
                 prop_assert!((MIN_SHARE..=FULL_SHARE).contains(&node.share()));
                 let halved = (before / 2).max(MIN_SHARE);
                 let grown = (before + SHARE_STEP).min(FULL_SHARE);

@@ -38,7 +38,7 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         generation: GenStamp::FIRST,
         length: ByteSize::new(length),
         state: BlockState::Committed,
-        wanted: u8::try_from(replicas.len()).expect("a small number"),
+        wanted: u8::try_from(replicas.len()).expect("the value is in range"),
         replicas: replicas.iter().map(|id| location(*id)).collect(),
         bad: Vec::new(),
         leaving: Vec::new(),
@@ -68,8 +68,8 @@ fn plan(rows: &[BlockRow], facts: &ClusterFacts, threshold: u32) -> (Vec<(usize,
     let moves = rows
         .iter()
         .enumerate()
-        .filter_map(|(at, row)| {
-            Some((at, plan.consider(block(u32::try_from(at).expect("a small number")), row, facts)?))
+        .filter_map(|(index, row)| {
+            Some((index, plan.consider(block(u32::try_from(index).expect("the value is in range")), row, facts)?))
         })
         .collect();
     (moves, plan)
@@ -86,12 +86,18 @@ fn volumes_on_one_disk_share_its_free_space() {
 
 #[test]
 fn temporarily_unavailable_nodes_are_awaited() {
-    let with = |id, liveness| VolumeFacts { liveness, ..member(id, 500) };
+    let with_liveness = |id, liveness| VolumeFacts { liveness, ..member(id, 500) };
     let mut unreported = member(3, 0);
     unreported.candidate.capacity = ByteSize::ZERO;
-    let dead = with(5, Liveness::Dead);
-    let mut facts =
-        facts([member(1, 500), with(2, Liveness::Suspect), unreported, with(4, Liveness::Held), dead, member(6, 0)]);
+    let dead = with_liveness(5, Liveness::Dead);
+    let mut facts = facts([
+        member(1, 500),
+        with_liveness(2, Liveness::Suspect),
+        unreported,
+        with_liveness(4, Liveness::Held),
+        dead,
+        member(6, 0),
+    ]);
     let node = |id| location(id).node;
     assert_eq!(awaited(&facts), BTreeSet::from([node(2), node(3), node(4)]));
     facts.standings.insert(node(2), Availability::Draining);
@@ -99,9 +105,9 @@ fn temporarily_unavailable_nodes_are_awaited() {
 }
 
 fn apply_moves(rows: &mut [BlockRow], moves: &[(usize, BalanceMove)]) {
-    for (at, step) in moves {
-        rows[*at].replicas.retain(|location| *location != step.source);
-        rows[*at].replicas.push(step.target);
+    for (index, step) in moves {
+        rows[*index].replicas.retain(|location| *location != step.source);
+        rows[*index].replicas.push(step.target);
     }
 }
 
@@ -114,17 +120,17 @@ fn empty_volume_receives_its_share() {
     assert_eq!(after.mean(), 450_000);
     assert!(moves.iter().all(|(_, step)| step.target == location(4)));
     let bytes: u64 = moves.iter().map(|(_, step)| step.length.get()).sum();
-    assert!((400..=450).contains(&bytes), "no more than its share is moved there: {bytes}");
+    assert!((400..=450).contains(&bytes), "the volume must receive only its share: {bytes}");
     apply_moves(&mut rows, &moves);
-    assert_eq!(plan(&rows, &facts, 50).0, [], "there is nothing left to do");
+    assert_eq!(plan(&rows, &facts, 50).0, [], "a balanced cluster needs no moves");
 }
 
 #[test]
 fn volumes_within_threshold_need_no_moves() {
     let facts = facts((1..=2).map(|id| member(id, 400)));
-    let rows: Vec<BlockRow> = (0..52).map(|at| row(&[if at < 27 { 1 } else { 2 }], 10)).collect();
-    let (moves, plan_of_all) = plan(&rows, &facts, 50);
-    assert!(moves.is_empty() && plan_of_all.is_even());
+    let rows: Vec<BlockRow> = (0..52).map(|index| row(&[if index < 27 { 1 } else { 2 }], 10)).collect();
+    let (moves, planner) = plan(&rows, &facts, 50);
+    assert!(moves.is_empty() && planner.is_even());
     assert!(!plan(&rows, &facts, 9).0.is_empty(), "27 to 25 of 100 is 1% from the mean");
 }
 
@@ -133,26 +139,26 @@ fn only_healthy_blocks_move() {
     let all = facts((1..=4).map(|id| member(id, 400)));
     let full: Vec<BlockRow> = (0..60).map(|_| row(&[1, 2, 3], 10)).collect();
     let used = used(&full);
-    let considered =
+    let plan_move =
         |row: &BlockRow, facts: &ClusterFacts| BalancePlanner::new(facts, &used, 50).consider(block(0), row, facts);
     let good = row(&[1, 2, 3], 10);
-    assert!(considered(&good, &all).is_some());
+    assert!(plan_move(&good, &all).is_some());
     let short = BlockRow { wanted: 4, ..good.clone() };
     let damaged = BlockRow { bad: vec![location(4)], ..good.clone() };
     let leaving = BlockRow { leaving: vec![location(4)], ..good.clone() };
     let written = BlockRow { state: BlockState::Writing, ..good.clone() };
     let empty = BlockRow { length: ByteSize::ZERO, ..good.clone() };
     for row in [short, damaged, leaving, written, empty] {
-        assert_eq!(considered(&row, &all), None, "{row:?}");
+        assert_eq!(plan_move(&row, &all), None, "{row:?}");
     }
-    let step = considered(&good, &all).expect("above");
+    let step = plan_move(&good, &all).expect("a move is planned");
     assert!(is_sound(&step, &good, &all));
-    let mut silent = all.clone();
-    silent.members.get_mut(&location(4).storage).expect("exists").liveness = Liveness::Suspect;
+    let mut with_suspect = all.clone();
+    with_suspect.members.get_mut(&location(4).storage).expect("exists").liveness = Liveness::Suspect;
     let mut draining = all.clone();
     draining.standings.insert(location(4).node, Availability::Draining);
-    for facts in [&silent, &draining] {
-        assert_eq!(considered(&good, facts), None);
+    for facts in [&with_suspect, &draining] {
+        assert_eq!(plan_move(&good, facts), None);
         assert!(!is_sound(&step, &good, facts), "the earlier plan is stale");
     }
     assert!(!is_sound(&step, &BlockRow { generation: GenStamp::new(2), ..good.clone() }, &all));
@@ -185,8 +191,8 @@ fn case() -> impl Strategy<Value = (ClusterFacts, Vec<BlockRow>)> {
         let mut standings = BTreeMap::new();
         let members: Vec<VolumeFacts> = (0..)
             .zip(&members)
-            .map(|(id, (host, rack, free, liveness, standing))| {
-                if *standing == 0 {
+            .map(|(id, (host, rack, free, liveness, service))| {
+                if *service == 0 {
                     standings.insert(location(id).node, Availability::Draining);
                 }
                 let VolumeFacts { candidate, .. } = member(id, *free);
@@ -211,18 +217,18 @@ fn case() -> impl Strategy<Value = (ClusterFacts, Vec<BlockRow>)> {
 proptest! {
     #[test]
     fn moves_keep_copies_hosts_and_racks((facts, mut rows) in case(), threshold in 1_u32..200) {
-        let candidate = |at: &BlockLocation| &facts.members[&at.storage].candidate;
-        let racks = |row: &BlockRow| row.replicas.iter().map(|at| &candidate(at).rack).collect::<BTreeSet<_>>().len();
+        let candidate = |replica: &BlockLocation| &facts.members[&replica.storage].candidate;
+        let racks = |row: &BlockRow| row.replicas.iter().map(|replica| &candidate(replica).rack).collect::<BTreeSet<_>>().len();
         let before = rows.clone();
         let (moves, _) = plan(&rows, &facts, threshold);
-        for (at, step) in &moves {
-            prop_assert!(is_sound(step, &rows[*at], &facts));
-            prop_assert!(may_remove_source(&rows[*at], step.source.storage, step.target, &facts), "invariant 1");
+        for (index, step) in &moves {
+            prop_assert!(is_sound(step, &rows[*index], &facts));
+            prop_assert!(may_remove_source(&rows[*index], step.source.storage, step.target, &facts), "invariant 1");
         }
         apply_moves(&mut rows, &moves);
         for (before, after) in before.iter().zip(&rows) {
             prop_assert_eq!(before.replicas.len(), after.replicas.len(), "invariant 1");
-            let hosts: BTreeSet<_> = after.replicas.iter().map(|at| &candidate(at).host).collect();
+            let hosts: BTreeSet<_> = after.replicas.iter().map(|replica| &candidate(replica).host).collect();
             prop_assert_eq!(hosts.len(), after.replicas.len(), "invariant 2");
             prop_assert!(racks(after) >= racks(before), "invariant 2");
         }
@@ -245,8 +251,8 @@ proptest! {
             }
             let bytes: u64 = moves.iter().map(|(_, step)| step.length.get()).sum();
             let distance = imbalance(&rows);
-            for (at, step) in &moves {
-                prop_assert!(start[*at].replicas.contains(&step.source), "a replica moved twice");
+            for (index, step) in &moves {
+                prop_assert!(start[*index].replicas.contains(&step.source), "a replica moved twice");
                 *taken.entry(step.target.storage).or_default() += step.length.get();
             }
             apply_moves(&mut rows, &moves);

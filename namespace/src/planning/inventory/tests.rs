@@ -6,7 +6,7 @@ use crate::model::BlockLocation;
 use crate::planning::placement::Candidate;
 use crate::planning::repair::{Liveness, VolumeFacts};
 
-const HERE: StorageId = StorageId::from_bytes([1; 16]);
+const SCANNED: StorageId = StorageId::from_bytes([1; 16]);
 
 fn location(id: u8) -> BlockLocation {
     BlockLocation { node: NodeId::new(100 + u64::from(id)), storage: StorageId::from_bytes([id; 16]) }
@@ -68,7 +68,7 @@ fn facts(liveness: [Liveness; 5]) -> ClusterFacts {
 const ALIVE: [Liveness; 5] = [Liveness::Alive; 5];
 
 fn unexpected(row: Option<&BlockRow>, stored: Stored) -> InventoryVerdict {
-    judge(known(row), HERE, &Difference::Unexpected(stored), &facts(ALIVE))
+    judge(known(row), SCANNED, &Difference::Unexpected(stored), &facts(ALIVE))
 }
 
 fn known(row: Option<&BlockRow>) -> ExpectedReplica<'_> {
@@ -89,18 +89,18 @@ fn page_reports_missing_replicas_only_in_its_range() {
     assert_eq!(
         compare(&expected, &page),
         [Difference::Unexpected(stored(4, 1, 6)), Difference::Missing(block(2))],
-        "block 1 is before the page and block 9 behind it"
+        "blocks 1 and 9 are outside the page"
     );
     let last = InventorySlice { after: Some(block(5)), stored: vec![], until: None };
     assert_eq!(compare(&expected, &last), [Difference::Missing(block(9))]);
-    let nothing = InventorySlice { after: Some(block(5)), stored: vec![], until: Some(block(1)) };
-    assert_eq!(compare(&expected, &nothing), [], "a page that covers nothing proves nothing");
+    let empty_page = InventorySlice { after: Some(block(5)), stored: vec![], until: Some(block(1)) };
+    assert_eq!(compare(&expected, &empty_page), [], "an empty range has no differences");
 }
 
 #[test]
 fn unlisted_replica_of_a_restored_block_is_adopted() {
     let row = row(&[2, 3, 4], &[], &[]);
-    let verdict = |known, stored| judge(known, HERE, &Difference::Unexpected(stored), &facts(ALIVE));
+    let verdict = |known, stored| judge(known, SCANNED, &Difference::Unexpected(stored), &facts(ALIVE));
     assert_eq!(verdict(ExpectedReplica::Row(&row), stored(1, 2, 10)), InventoryVerdict::Drop);
     assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 2, 10)), InventoryVerdict::Adopt);
     assert_eq!(
@@ -113,13 +113,13 @@ fn unlisted_replica_of_a_restored_block_is_adopted() {
 #[test]
 fn missing_listed_replica_is_rechecked() {
     let check = InventoryVerdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
-    let missing = |row: Option<&BlockRow>| judge(known(row), HERE, &Difference::Missing(block(1)), &facts(ALIVE));
+    let missing = |row: Option<&BlockRow>| judge(known(row), SCANNED, &Difference::Missing(block(1)), &facts(ALIVE));
     assert_eq!(missing(Some(&row(&[1, 2, 3], &[], &[]))), check);
     assert_eq!(missing(Some(&row(&[2, 3], &[], &[1]))), InventoryVerdict::Wait, "already abandoned");
-    assert_eq!(missing(Some(&row(&[2, 3], &[1], &[]))), InventoryVerdict::Wait, "it is known to be bad");
+    assert_eq!(missing(Some(&row(&[2, 3], &[1], &[]))), InventoryVerdict::Wait, "already marked as corrupt");
     assert_eq!(missing(None), InventoryVerdict::Leave, "the file was removed meanwhile");
-    assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 2, 9)), check, "it is too short");
-    assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 1, 10)), check, "it is stale");
+    assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 2, 9)), check, "truncated replica");
+    assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 1, 10)), check, "stale generation");
 }
 
 #[test]
@@ -130,17 +130,17 @@ fn orphan_is_adopted_if_needed_and_otherwise_dropped() {
     assert_eq!(
         unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 1, 10)),
         InventoryVerdict::Wait,
-        "not while one is short"
+        "the block is under-replicated"
     );
     assert_eq!(
         unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 1, 10)),
         InventoryVerdict::Drop,
-        "stale after weeks"
+        "stale replica of a healthy block"
     );
     assert_eq!(
         unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 3, 10)),
         InventoryVerdict::Wait,
-        "from the future"
+        "newer generation"
     );
     assert_eq!(
         unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored(1, 1, 10)),
@@ -160,7 +160,10 @@ fn orphan_is_adopted_if_needed_and_otherwise_dropped() {
 #[test]
 fn replica_of_unallocated_inode_is_left_alone() {
     for difference in [Difference::Unexpected(stored(1, 1, 1)), Difference::Missing(block(1))] {
-        assert_eq!(judge(ExpectedReplica::NeverAllocated, HERE, &difference, &facts(ALIVE)), InventoryVerdict::Leave);
+        assert_eq!(
+            judge(ExpectedReplica::NeverAllocated, SCANNED, &difference, &facts(ALIVE)),
+            InventoryVerdict::Leave
+        );
     }
 }
 
@@ -171,9 +174,15 @@ fn liveness() -> impl Strategy<Value = Liveness> {
 fn any_row() -> impl Strategy<Value = BlockRow> {
     (prop::collection::vec(0_u8..4, 5), 1_u8..4, any::<bool>(), 1_u64..4).prop_map(
         |(roles, wanted, writing, generation)| {
-            let of = |role| (1..=5_u8).zip(&roles).filter(|(_, r)| **r == role).map(|(id, _)| id).collect::<Vec<_>>();
+            let with_role =
+                |role| (1..=5_u8).zip(&roles).filter(|(_, r)| **r == role).map(|(id, _)| id).collect::<Vec<_>>();
             let state = if writing { BlockState::Writing } else { BlockState::Committed };
-            BlockRow { wanted, state, generation: GenStamp::new(generation), ..row(&of(1), &of(2), &of(3)) }
+            BlockRow {
+                wanted,
+                state,
+                generation: GenStamp::new(generation),
+                ..row(&with_role(1), &with_role(2), &with_role(3))
+            }
         },
     )
 }
@@ -186,11 +195,11 @@ proptest! {
     ) {
         let facts = facts(alive);
         let found = stored(1, generation, length);
-        let verdict = judge(ExpectedReplica::Row(&row), HERE, &Difference::Unexpected(found), &facts);
-        let good_elsewhere = row.replicas.iter().filter(|at| {
-            at.storage != HERE && facts.members[&at.storage].liveness != Liveness::Dead
+        let verdict = judge(ExpectedReplica::Row(&row), SCANNED, &Difference::Unexpected(found), &facts);
+        let good_elsewhere = row.replicas.iter().filter(|replica| {
+            replica.storage != SCANNED && facts.members[&replica.storage].liveness != Liveness::Dead
         }).count();
-        let listed = [&row.replicas, &row.bad, &row.leaving].iter().any(|list| is_in(list, HERE));
+        let listed = [&row.replicas, &row.bad, &row.leaving].iter().any(|list| is_in(list, SCANNED));
         match verdict {
             InventoryVerdict::Drop => {
                 prop_assert!(!listed && row.state == BlockState::Committed);
@@ -198,14 +207,14 @@ proptest! {
                 prop_assert!(found.generation <= row.generation);
             }
             InventoryVerdict::Adopt => {
-                let alive = row.replicas.iter().filter(|at| facts.members[&at.storage].liveness == Liveness::Alive);
+                let alive = row.replicas.iter().filter(|replica| facts.members[&replica.storage].liveness == Liveness::Alive);
                 prop_assert!(!listed && alive.count() < usize::from(row.wanted));
                 prop_assert_eq!((found.generation, found.length), (row.generation, row.length));
             }
-            InventoryVerdict::Check { .. } => prop_assert!(is_in(&row.replicas, HERE)),
+            InventoryVerdict::Check { .. } => prop_assert!(is_in(&row.replicas, SCANNED)),
             // A replica elsewhere may change this without a change on either side of the comparison.
-            InventoryVerdict::Wait => prop_assert!(!is_in(&row.replicas, HERE) || row.state != BlockState::Committed),
-            InventoryVerdict::Leave => prop_assert!(is_in(&row.replicas, HERE) || is_in(&row.bad, HERE)),
+            InventoryVerdict::Wait => prop_assert!(!is_in(&row.replicas, SCANNED) || row.state != BlockState::Committed),
+            InventoryVerdict::Leave => prop_assert!(is_in(&row.replicas, SCANNED) || is_in(&row.bad, SCANNED)),
         }
     }
 
@@ -260,7 +269,7 @@ proptest! {
 }
 
 fn abandoned(known: ExpectedReplica<'_>, generation: u64, facts: &ClusterFacts) -> InventoryVerdict {
-    judge(known, HERE, &Difference::Abandoned { block: block(1), generation: GenStamp::new(generation) }, facts)
+    judge(known, SCANNED, &Difference::Abandoned { block: block(1), generation: GenStamp::new(generation) }, facts)
 }
 
 #[test]

@@ -55,20 +55,20 @@ fn spread_rule_uses_all_racks() {
 fn replicas_span_at_least_two_racks() {
     for racks in 2..5_u8 {
         let candidates: Vec<_> = (1..=8).map(|id| candidate(id, &format!("/r{}", id % racks))).collect();
-        for (policy, want) in [(SpreadRule::TwoRacks, 2), (SpreadRule::TwoRacks, 3), (SpreadRule::Spread, 3)] {
+        for (policy, replicas) in [(SpreadRule::TwoRacks, 2), (SpreadRule::TwoRacks, 3), (SpreadRule::Spread, 3)] {
             for seed in 0..50 {
-                let chosen = ids(&place(&candidates, want, Some("dn5"), policy, seed));
+                let chosen = ids(&place(&candidates, replicas, Some("dn5"), policy, seed));
                 let used: BTreeSet<_> = chosen.iter().map(|id| id % u64::from(racks)).collect();
-                assert_eq!(used.len(), policy.racks(want).min(racks.into()), "{policy:?} of {racks}: {chosen:?}");
+                assert_eq!(used.len(), policy.racks(replicas).min(racks.into()), "{policy:?} of {racks}: {chosen:?}");
             }
         }
     }
 }
 
 /// Counts the replicas that each candidate gets of 4,000 blocks.
-fn shares(candidates: &[Candidate], want: usize) -> Vec<usize> {
+fn shares(candidates: &[Candidate], replicas: usize) -> Vec<usize> {
     let chosen: Vec<u64> =
-        (0..4000).flat_map(|seed| ids(&place(candidates, want, None, SpreadRule::TwoRacks, seed))).collect();
+        (0..4000).flat_map(|seed| ids(&place(candidates, replicas, None, SpreadRule::TwoRacks, seed))).collect();
     (1..=candidates.len() as u64).map(|id| chosen.iter().filter(|other| **other == id).count()).collect()
 }
 
@@ -97,7 +97,8 @@ fn equal_volumes_are_chosen_evenly() {
     let candidates: Vec<_> = (1..=6).map(|id| candidate(id, "/r")).collect();
     let mut firsts = [0; 7];
     for seed in 0..600 {
-        firsts[usize::try_from(ids(&place(&candidates, 1, None, SpreadRule::TwoRacks, seed))[0]).expect("small")] += 1;
+        firsts[usize::try_from(ids(&place(&candidates, 1, None, SpreadRule::TwoRacks, seed))[0])
+            .expect("the value is in range")] += 1;
     }
     assert!(firsts[1..].iter().all(|count| (50..150).contains(count)), "{firsts:?}");
 }
@@ -106,7 +107,7 @@ proptest! {
     #[test]
     fn no_two_replicas_share_a_host(
         hosts in prop::collection::vec((0_u8..6, 0_u8..3, 0_u64..1000, 0_u32..3), 0..12),
-        want in 0_usize..6,
+        replicas in 0_usize..6,
         seed: u64,
     ) {
         let candidates: Vec<_> = (0..).zip(&hosts).map(|(id, (host, rack, free, writers))| Candidate {
@@ -115,17 +116,17 @@ proptest! {
             writers: *writers,
             ..candidate(id, &format!("/r{rack}"))
         }).collect();
-        let chosen = place(&candidates, want, Some("dn0"), SpreadRule::TwoRacks, seed);
+        let chosen = place(&candidates, replicas, Some("dn0"), SpreadRule::TwoRacks, seed);
         let host_of = |location: &BlockLocation| {
             candidates.iter().find(|candidate| candidate.location == *location).expect("a candidate").host.clone()
         };
         let used: BTreeSet<_> = chosen.iter().map(host_of).collect();
         let all: BTreeSet<_> = candidates.iter().map(|candidate| candidate.host.clone()).collect();
         prop_assert_eq!(used.len(), chosen.len());
-        prop_assert_eq!(chosen.len(), want.min(all.len()), "as many as there are hosts");
-        prop_assert_eq!(&chosen, &place(&candidates, want, Some("dn0"), SpreadRule::TwoRacks, seed));
+        prop_assert_eq!(chosen.len(), replicas.min(all.len()), "the host count limits the targets");
+        prop_assert_eq!(&chosen, &place(&candidates, replicas, Some("dn0"), SpreadRule::TwoRacks, seed));
         let mut reversed = candidates.clone();
         reversed.reverse();
-        prop_assert_eq!(&chosen, &place(&reversed, want, Some("dn0"), SpreadRule::TwoRacks, seed), "the order of candidates does not matter");
+        prop_assert_eq!(&chosen, &place(&reversed, replicas, Some("dn0"), SpreadRule::TwoRacks, seed), "the order of candidates does not matter");
     }
 }

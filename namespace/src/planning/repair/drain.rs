@@ -23,7 +23,7 @@ pub enum DrainReason {
 }
 
 /// Returns why a block still needs its replicas on draining datanodes, or `None` if it has enough others.
-pub fn hold(block: BlockId, row: &BlockRow, facts: &ClusterFacts) -> Option<DrainReason> {
+pub fn blocking_reason(block: BlockId, row: &BlockRow, facts: &ClusterFacts) -> Option<DrainReason> {
     if row.state != BlockState::Committed {
         return Some(DrainReason::Written);
     }
@@ -96,33 +96,33 @@ impl DrainCounts {
         {
             self.tallies.entry(last).or_default().last += 1;
         }
-        self.add_replicas(block, row, facts, || hold(block, row, facts));
+        self.add_replicas(block, row, facts, || blocking_reason(block, row, facts));
     }
 
-    /// Counts the replicas of a block. `hold` returns why the block still needs the draining ones.
+    /// Counts the replicas of a block. `find_reason` returns why the block still needs the draining ones.
     pub(in crate::planning) fn add_replicas(
         &mut self,
         block: BlockId,
         row: &BlockRow,
         facts: &ClusterFacts,
-        hold: impl Fn() -> Option<DrainReason>,
+        find_reason: impl Fn() -> Option<DrainReason>,
     ) {
-        let mut held = None;
+        let mut cached_reason = None;
         for location in &row.replicas {
             if facts.draining_volumes.contains(&location.storage) {
                 let tally = self.volumes.entry(location.storage).or_default();
                 tally.replicas += 1;
-                held.get_or_insert_with(&hold).iter().for_each(|reason| tally.count(*reason));
+                cached_reason.get_or_insert_with(&find_reason).iter().for_each(|reason| tally.count(*reason));
             }
             let tally = self.tallies.entry(location.node).or_default();
             tally.replicas += 1;
             if facts.standing(location.node) != Availability::Draining {
                 continue;
             }
-            let Some(hold) = *held.get_or_insert_with(&hold) else { continue };
-            tally.count(hold);
+            let Some(reason) = *cached_reason.get_or_insert_with(&find_reason) else { continue };
+            tally.count(reason);
             let listed = self.held.entry(location.node).or_default();
-            listed.insert(DrainBlocker { hold: Reverse(hold), block });
+            listed.insert(DrainBlocker { hold: Reverse(reason), block });
             if listed.len() > MAX_LISTED_BLOCKERS {
                 listed.pop_last();
             }
@@ -162,14 +162,14 @@ pub fn explain(block: BlockId, row: &BlockRow, facts: &ClusterFacts, node: NodeI
     if facts.standing(node) != Availability::Draining || row.replicas.iter().all(|location| location.node != node) {
         return None;
     }
-    let hold = hold(block, row, facts)?;
+    let reason = blocking_reason(block, row, facts)?;
     let is_committed = row.state == BlockState::Committed;
     let silent = row.replicas.iter().filter(|location| facts.live(location).is_none()).map(|location| location.node);
     Some(DrainExplanation {
-        hold,
+        hold: reason,
         last: is_committed && sole_holder(row, facts) == Some(node),
-        lacks_room: hold == DrainReason::NoTarget && lacks_room(row, facts),
-        silent: if hold == DrainReason::NoSource { silent.collect() } else { Vec::new() },
+        lacks_room: reason == DrainReason::NoTarget && lacks_room(row, facts),
+        silent: if reason == DrainReason::NoSource { silent.collect() } else { Vec::new() },
     })
 }
 

@@ -55,7 +55,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
     }
 }
 
-fn work(row: &BlockRow, facts: &ClusterFacts) -> Option<RepairStep> {
+fn next_step(row: &BlockRow, facts: &ClusterFacts) -> Option<RepairStep> {
     plan(BLOCK, row, facts, 1).map(|(_, work)| work)
 }
 
@@ -65,40 +65,40 @@ use Liveness::{Alive, Dead, Suspect};
 fn lost_replica_is_copied_from_least_busy_source() {
     let facts = facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]);
     let expected = RepairStep::Copy { sources: vec![location(2), location(3)], target: location(4) };
-    assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &facts), Some(expected));
+    assert_eq!(next_step(&row(&[1, 2, 3], &[], &[]), &facts), Some(expected));
 }
 
 #[test]
 fn suspect_counts_but_is_last_source_and_no_target() {
     let members = [(1, Suspect), (2, Alive), (3, Suspect), (4, Alive)];
-    assert_eq!(work(&row(&[1, 2, 4], &[], &[]), &facts(&members)), None);
+    assert_eq!(next_step(&row(&[1, 2, 4], &[], &[]), &facts(&members)), None);
     let expected = RepairStep::Copy { sources: vec![location(2), location(1)], target: location(4) };
-    assert_eq!(work(&row(&[1, 2], &[], &[]), &facts(&members)), Some(expected));
+    assert_eq!(next_step(&row(&[1, 2], &[], &[]), &facts(&members)), Some(expected));
 }
 
 #[test]
 fn healthy_unreadable_and_open_blocks_get_no_plan() {
     let all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
-    assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &all), None);
-    assert_eq!(work(&row(&[], &[1, 2], &[]), &all), None);
-    assert_eq!(work(&row(&[5], &[], &[]), &all), None);
+    assert_eq!(next_step(&row(&[1, 2, 3], &[], &[]), &all), None);
+    assert_eq!(next_step(&row(&[], &[1, 2], &[]), &all), None);
+    assert_eq!(next_step(&row(&[5], &[], &[]), &all), None);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
-    assert_eq!(work(&writing, &all), None);
+    assert_eq!(next_step(&writing, &all), None);
 }
 
 #[test]
 fn volume_with_pending_deletion_gets_no_copy() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
-    assert_eq!(work(&row(&[1, 2], &[], &[3]), &facts), None);
+    assert_eq!(next_step(&row(&[1, 2], &[], &[3]), &facts), None);
 }
 
 #[test]
 fn damaged_replica_is_dropped_to_free_only_target() {
     let three = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
-    assert_eq!(work(&row(&[1, 2], &[3], &[]), &three), Some(RepairStep::DropBad { replica: location(3) }));
+    assert_eq!(next_step(&row(&[1, 2], &[3], &[]), &three), Some(RepairStep::DropBad { replica: location(3) }));
     let four = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     assert!(
-        matches!(work(&row(&[1, 2], &[3], &[]), &four), Some(RepairStep::Copy { target, .. }) if target == location(4))
+        matches!(next_step(&row(&[1, 2], &[3], &[]), &four), Some(RepairStep::Copy { target, .. }) if target == location(4))
     );
 }
 
@@ -106,9 +106,9 @@ fn damaged_replica_is_dropped_to_free_only_target() {
 fn dead_surplus_replica_is_removed_first() {
     let facts = facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]);
     let remove = |id| Some(RepairStep::RemoveExcess { replica: location(id) });
-    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &facts), remove(1));
+    assert_eq!(next_step(&row(&[1, 2, 3, 4], &[], &[]), &facts), remove(1));
     // Hosts 3 and 5 share a rack with no other; 2 and 4 share the other one.
-    assert!(matches!(work(&row(&[2, 3, 4, 5], &[], &[]), &facts), Some(RepairStep::RemoveExcess { .. })));
+    assert!(matches!(next_step(&row(&[2, 3, 4, 5], &[], &[]), &facts), Some(RepairStep::RemoveExcess { .. })));
 }
 
 #[test]
@@ -127,8 +127,8 @@ fn surplus_replicas_leave_the_disk_with_the_least_room() {
     };
     assert!((0..20).all(|seed| removed(&all, seed) == location(3)));
     all.members.get_mut(&location(3).storage).expect("known").candidate.free = ByteSize::gib(60);
-    let turns: BTreeSet<_> = (0..20).map(|seed| removed(&all, seed).storage).collect();
-    assert!(turns.len() > 1, "equal disks take turns");
+    let chosen: BTreeSet<_> = (0..20).map(|seed| removed(&all, seed).storage).collect();
+    assert!(chosen.len() > 1, "equal disks must share the load");
 }
 
 #[test]
@@ -145,44 +145,44 @@ fn block_in_fewer_racks_than_its_rule_is_crowded() {
 #[test]
 fn blocks_most_at_risk_sort_first() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]);
-    let urgency = |row: &BlockRow| plan(BLOCK, row, &facts, 1).expect("there is work").0;
+    let urgency = |row: &BlockRow| plan(BLOCK, row, &facts, 1).expect("a repair is planned").0;
     let one = urgency(&row(&[1], &[], &[]));
     let two_on_a_rack = urgency(&row(&[1, 3], &[], &[]));
     let two = urgency(&row(&[1, 2], &[], &[]));
-    let tidying = urgency(&row(&[1, 2, 3, 4], &[], &[]));
-    assert!(one < two_on_a_rack && two_on_a_rack < two && two < tidying);
+    let cleanup = urgency(&row(&[1, 2, 3, 4], &[], &[]));
+    assert!(one < two_on_a_rack && two_on_a_rack < two && two < cleanup);
 }
 
 /// The copy to another rack comes first, and then the removal from the shared rack (invariant 5).
 #[test]
 fn replicas_that_share_one_rack_are_spread() {
     let all = facts(&[(1, Alive), (2, Alive), (3, Alive), (5, Alive)]);
-    let (urgency, work) = plan(BLOCK, &row(&[1, 3, 5], &[], &[]), &all, 1).expect("there is work");
+    let (urgency, work) = plan(BLOCK, &row(&[1, 3, 5], &[], &[]), &all, 1).expect("a repair is planned");
     assert_eq!(work, RepairStep::Copy { sources: vec![location(1), location(3), location(5)], target: location(2) });
-    let short = plan(BLOCK, &row(&[1, 2], &[], &[]), &all, 1).expect("there is work").0;
-    let tidying = plan(BLOCK, &row(&[1, 2, 3, 5], &[], &[]), &all, 1).expect("there is work");
-    assert!(short < urgency && urgency < tidying.0, "it is not as urgent as one that is short");
-    assert!(matches!(tidying.1, RepairStep::RemoveExcess { replica } if replica != location(2)), "{tidying:?}");
-    assert_eq!(work_of(&[1, 2, 5], &all), None, "two racks are enough");
+    let short = plan(BLOCK, &row(&[1, 2], &[], &[]), &all, 1).expect("a repair is planned").0;
+    let cleanup = plan(BLOCK, &row(&[1, 2, 3, 5], &[], &[]), &all, 1).expect("a repair is planned");
+    assert!(short < urgency && urgency < cleanup.0, "under-replication must be more urgent");
+    assert!(matches!(cleanup.1, RepairStep::RemoveExcess { replica } if replica != location(2)), "{cleanup:?}");
+    assert_eq!(next_step_for(&[1, 2, 5], &all), None, "two racks are enough");
     let no_other = facts(&[(1, Alive), (3, Alive), (5, Alive), (7, Alive)]);
-    assert_eq!(work_of(&[1, 3, 5], &no_other), None, "there is no other rack");
+    assert_eq!(next_step_for(&[1, 3, 5], &no_other), None, "there is no other rack");
     let suspect = facts(&[(1, Alive), (2, Suspect), (3, Alive), (5, Alive)]);
-    assert_eq!(work_of(&[1, 3, 5], &suspect), None, "the other rack has no available target");
+    assert_eq!(next_step_for(&[1, 3, 5], &suspect), None, "the other rack has no available target");
 }
 
-fn work_of(replicas: &[u8], facts: &ClusterFacts) -> Option<RepairStep> {
-    work(&row(replicas, &[], &[]), facts)
+fn next_step_for(replicas: &[u8], facts: &ClusterFacts) -> Option<RepairStep> {
+    next_step(&row(replicas, &[], &[]), facts)
 }
 
 #[test]
 fn spread_rule_needs_one_rack_per_replica() {
     let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     all.members.get_mut(&location(4).storage).expect("known").candidate.rack = "/third".to_owned();
-    assert_eq!(work_of(&[1, 2, 3], &all), None);
+    assert_eq!(next_step_for(&[1, 2, 3], &all), None);
     all.policy = SpreadRule::Spread;
-    assert!(matches!(work_of(&[1, 2, 3], &all), Some(RepairStep::Copy { target, .. }) if target == location(4)));
+    assert!(matches!(next_step_for(&[1, 2, 3], &all), Some(RepairStep::Copy { target, .. }) if target == location(4)));
     assert!(
-        matches!(work_of(&[1, 2, 3, 4], &all), Some(RepairStep::RemoveExcess { replica }) if [1, 3].map(location).contains(&replica))
+        matches!(next_step_for(&[1, 2, 3, 4], &all), Some(RepairStep::RemoveExcess { replica }) if [1, 3].map(location).contains(&replica))
     );
 }
 
@@ -190,21 +190,28 @@ fn spread_rule_needs_one_rack_per_replica() {
 fn block_rule_overrides_cluster_rule() {
     let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     all.members.get_mut(&location(4).storage).expect("known").candidate.rack = "/third".to_owned();
-    let of = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
+    let with_spread = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
     let is_spread = |work| matches!(work, Some(RepairStep::Copy { target, .. }) if target == location(4));
-    assert!(is_spread(work(&of(Some(SpreadRule::Spread)), &all)));
-    assert_eq!(work(&of(Some(SpreadRule::TwoRacks)), &all), None);
+    assert!(is_spread(next_step(&with_spread(Some(SpreadRule::Spread)), &all)));
+    assert_eq!(next_step(&with_spread(Some(SpreadRule::TwoRacks)), &all), None);
     all.policy = SpreadRule::Spread;
-    assert!(is_spread(work(&of(None), &all)) && is_spread(work(&of(Some(SpreadRule::Spread)), &all)));
-    assert_eq!(work(&of(Some(SpreadRule::TwoRacks)), &all), None, "two racks are enough for this one");
+    assert!(
+        is_spread(next_step(&with_spread(None), &all))
+            && is_spread(next_step(&with_spread(Some(SpreadRule::Spread)), &all))
+    );
+    assert_eq!(
+        next_step(&with_spread(Some(SpreadRule::TwoRacks)), &all),
+        None,
+        "the block's own rule needs only two racks"
+    );
 }
 
 #[test]
 fn full_volume_gets_no_copy() {
     let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
-    assert!(work_of(&[1, 2], &all).is_some());
+    assert!(next_step_for(&[1, 2], &all).is_some());
     all.members.get_mut(&location(3).storage).expect("known").candidate.free = ByteSize::new(9);
-    assert_eq!(work_of(&[1, 2], &all), None, "the block has 10 bytes");
+    assert_eq!(next_step_for(&[1, 2], &all), None, "the block has 10 bytes");
 }
 
 /// A renamed host or a moved disk must not hide a missing copy.
@@ -215,10 +222,10 @@ fn two_replicas_on_one_host_count_once() {
     let facts = ClusterFacts { members: members.into_iter().collect(), ..ClusterFacts::default() };
     let three = row(&[1, 2, 3], &[], &[]);
     assert_eq!(health(&three, &facts).counted, 2);
-    assert!(matches!(work(&three, &facts), Some(RepairStep::Copy { target, .. }) if target == location(4)));
+    assert!(matches!(next_step(&three, &facts), Some(RepairStep::Copy { target, .. }) if target == location(4)));
     let four = row(&[1, 2, 3, 4], &[], &[]);
     assert!(
-        matches!(work(&four, &facts), Some(RepairStep::RemoveExcess { replica }) if [1, 2].map(location).contains(&replica))
+        matches!(next_step(&four, &facts), Some(RepairStep::RemoveExcess { replica }) if [1, 2].map(location).contains(&replica))
     );
 }
 
@@ -240,10 +247,10 @@ fn case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
     let lists = prop::collection::vec(0_u8..5, 10);
     let rules = prop::sample::select(vec![None, Some(SpreadRule::TwoRacks), Some(SpreadRule::Spread)]);
     (members, lists, 1_u8..4, rules).prop_map(|(members, lists, wanted, spread)| {
-        let of = |list: u8| (0..10).filter(|id| lists[usize::from(*id)] == list).collect::<Vec<u8>>();
+        let in_list = |list: u8| (0..10).filter(|id| lists[usize::from(*id)] == list).collect::<Vec<u8>>();
         let members =
             (0..).zip(&members).map(|(id, (host, liveness))| (location(id).storage, member(id, *host, *liveness)));
-        let row = BlockRow { wanted, spread, ..row(&of(0), &of(1), &of(2)) };
+        let row = BlockRow { wanted, spread, ..row(&in_list(0), &in_list(1), &in_list(2)) };
         (ClusterFacts { members: members.collect(), ..ClusterFacts::default() }, row)
     })
 }
@@ -251,7 +258,7 @@ fn case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
 /// Returns whether the sources of a copy are all good replicas, and after them only damaged ones.
 fn are_sources(sources: &[BlockLocation], good: &[BlockLocation], row: &BlockRow) -> bool {
     let Some((first, last)) = sources.split_at_checked(good.len()) else { return false };
-    good.iter().all(|at| first.contains(at)) && last.iter().all(|at| row.bad.contains(at))
+    good.iter().all(|replica| first.contains(replica)) && last.iter().all(|replica| row.bad.contains(replica))
 }
 
 proptest! {
@@ -259,11 +266,11 @@ proptest! {
     fn plans_satisfy_invariants((facts, row) in case(), seed: u64) {
         let live = |location: &BlockLocation| facts.live(location).is_some();
         let good: Vec<_> = row.replicas.iter().copied().filter(live).collect();
-        let member = |at: &BlockLocation| &facts.members[&at.storage];
+        let member = |replica: &BlockLocation| &facts.members[&replica.storage];
         match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
             None => {}
             Some(RepairStep::RemoveExcess { replica }) => {
-                let left = good.iter().filter(|at| **at != replica);
+                let left = good.iter().filter(|other| **other != replica);
                 prop_assert!(hosts(left.map(member)) >= usize::from(row.wanted), "invariant 1");
                 prop_assert!(row.replicas.contains(&replica));
             }
@@ -271,17 +278,17 @@ proptest! {
                 prop_assert!(!good.is_empty() && row.bad.contains(&replica), "invariant 1");
             }
             Some(RepairStep::Copy { sources, target }) => {
-                let rack = |at: &BlockLocation| &facts.members[&at.storage].candidate.rack;
+                let rack = |replica: &BlockLocation| &facts.members[&replica.storage].candidate.rack;
                 let racks: BTreeSet<_> = good.iter().map(rack).collect();
                 let is_spread = good.len() == usize::from(row.wanted)
                     && racks.len() < facts.rule(&row).racks(good.len())
                     && !racks.contains(rack(&target));
                 prop_assert!(hosts(good.iter().map(member)) < usize::from(row.wanted) || is_spread, "invariant 5");
                 prop_assert!(are_sources(&sources, &good, &row), "{sources:?}");
-                let host = |at: &BlockLocation| &facts.members[&at.storage].candidate.host;
-                prop_assert!(good.iter().all(|at| host(at) != host(&target)), "invariant 2");
+                let host = |replica: &BlockLocation| &facts.members[&replica.storage].candidate.host;
+                prop_assert!(good.iter().all(|replica| host(replica) != host(&target)), "invariant 2");
                 let listed = || row.replicas.iter().chain(&row.bad).chain(&row.leaving);
-                prop_assert!(listed().all(|at| at.storage != target.storage), "invariant 3");
+                prop_assert!(listed().all(|replica| replica.storage != target.storage), "invariant 3");
                 prop_assert_eq!(facts.members[&target.storage].liveness, Alive);
             }
         }
@@ -295,14 +302,14 @@ proptest! {
             match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
                 None => break,
                 Some(RepairStep::Copy { target, .. }) => row.replicas.push(target),
-                Some(RepairStep::DropBad { replica }) => row.bad.retain(|at| *at != replica),
-                Some(RepairStep::RemoveExcess { replica }) => row.replicas.retain(|at| *at != replica),
+                Some(RepairStep::DropBad { replica }) => row.bad.retain(|other| *other != replica),
+                Some(RepairStep::RemoveExcess { replica }) => row.replicas.retain(|other| *other != replica),
             }
         }
         prop_assert_eq!(plan(BLOCK, &row, &facts, seed), None);
         let live = health(&row, &facts).live;
         let hosts: BTreeSet<_> = facts.members.values().filter(|member| member.liveness == Alive
-            && row.leaving.iter().all(|at| at.storage != member.candidate.location.storage))
+            && row.leaving.iter().all(|replica| replica.storage != member.candidate.location.storage))
             .map(|member| &member.candidate.host).collect();
         prop_assert!(live == 0 || live >= usize::from(row.wanted).min(hosts.len()));
     }

@@ -50,7 +50,8 @@ fn volumes_are_chosen_in_proportion_to_their_free_space() {
     let facts = cluster(&[10; 4]);
     let mut counts = BTreeMap::new();
     for seed in 0..16_000 {
-        let targets = sample(&facts, (1, None), None, SpreadRule::TwoRacks, seed, |_| true).expect("all have room");
+        let targets =
+            sample(&facts, (1, None), None, SpreadRule::TwoRacks, seed, |_| true).expect("all volumes have free space");
         *counts.entry(targets[0].node.get()).or_insert(0_u64) += 1;
     }
     assert_eq!(counts.len(), 40);
@@ -63,7 +64,7 @@ fn first_replica_is_on_the_host_of_the_writer_if_that_is_acceptable() {
     let first = |excluded: &str| {
         let targets =
             sample(&facts, (3, None), Some("host7"), SpreadRule::TwoRacks, 1, |volume| volume.host != excluded);
-        targets.expect("all have room")[0].node.get()
+        targets.expect("all volumes have free space")[0].node.get()
     };
     assert_eq!(first("host8"), 7);
     assert_ne!(first("host7"), 7);

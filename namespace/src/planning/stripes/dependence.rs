@@ -58,7 +58,8 @@ pub fn count_nodes(counts: &mut DrainCounts, stripe: &Stripe, work: &StripeWork,
     let erasures = Erasures::of(stripe, facts);
     for column in &stripe.columns {
         for (block, row) in &column.blocks {
-            counts.add_replicas(*block, row, facts, || hold((*block, row), column, (work, &erasures), facts));
+            counts
+                .add_replicas(*block, row, facts, || blocking_reason((*block, row), column, (work, &erasures), facts));
         }
     }
     if work.urgency.live <= 1 {
@@ -84,7 +85,7 @@ pub fn explain(
     if facts.standing(node) != Availability::Draining || row.replicas.iter().all(|at| at.node != node) {
         return None;
     }
-    let hold = hold((block, row), column, (work, &Erasures::of(stripe, facts)), facts)?;
+    let hold = blocking_reason((block, row), column, (work, &Erasures::of(stripe, facts)), facts)?;
     let silent =
         stripe.columns.iter().filter(|column| facts.live(&column.home).is_none()).map(|column| column.home.node);
     Some(DrainExplanation {
@@ -96,7 +97,7 @@ pub fn explain(
 }
 
 /// A block needs its replicas on volumes that leave until it has one at a home that stays.
-fn hold(
+fn blocking_reason(
     (block, row): (BlockId, &BlockRow),
     column: &Column,
     (work, erasures): (&StripeWork, &Erasures),

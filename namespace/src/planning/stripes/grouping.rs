@@ -254,7 +254,7 @@ impl<'a> Pool<'a> {
             }
         }
         for index in extended.split_off(best.unwrap_or(0)).into_iter().rev() {
-            let entry = columns[index].entries.pop().expect("it was pushed above");
+            let entry = columns[index].entries.pop().expect("the entry was pushed above");
             columns[index].length -= entry.0.0;
             self.insert(entry);
         }

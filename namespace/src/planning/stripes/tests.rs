@@ -54,7 +54,7 @@ fn grouped(
     };
     let rows: BTreeMap<BlockId, BlockRow> = (2..).zip(lengths).map(block).collect();
     let candidates =
-        rows.iter().map(|(block, row)| CodingCandidate::new(*block, row, code, facts).expect("it is healthy"));
+        rows.iter().map(|(block, row)| CodingCandidate::new(*block, row, code, facts).expect("the block is healthy"));
     let (plans, left) = group(candidates.collect(), (StorageGoal::default(), code), facts, 7);
     (plans, left.len(), rows)
 }
@@ -115,7 +115,7 @@ proptest! {
         let (plans, left, rows) = grouped(&lengths, code, &facts);
         let mut used = BTreeSet::new();
         for plan in &plans {
-            let homes = [plan.homes.clone(), parity_homes(plan, &facts, 3).expect("there is room")].concat();
+            let homes = [plan.homes.clone(), parity_homes(plan, &facts, 3).expect("parity targets exist")].concat();
             let volumes = || homes.iter().map(|home| &facts.members[&home.storage].candidate);
             prop_assert_eq!(volumes().map(|volume| &volume.host).collect::<BTreeSet<_>>().len(), code.width());
             let in_rack = |rack: &String| volumes().filter(|volume| volume.rack == *rack).count();

@@ -12,8 +12,8 @@ fn oracle(value: &[u8], principal: &Principal, (uid, gid): (u32, u32), requested
     let entries: Vec<(u16, u16, u32)> = value[4..]
         .chunks(8)
         .map(|entry| {
-            let half = |at: usize| u16::from_le_bytes([entry[at], entry[at + 1]]);
-            (half(0), half(2), u32::from_le_bytes([entry[4], entry[5], entry[6], entry[7]]))
+            let read_u16 = |offset: usize| u16::from_le_bytes([entry[offset], entry[offset + 1]]);
+            (read_u16(0), read_u16(2), u32::from_le_bytes([entry[4], entry[5], entry[6], entry[7]]))
         })
         .collect();
     let bits_of = |tag: u16| entries.iter().find(|entry| entry.0 == tag).map(|entry| entry.1);
@@ -81,7 +81,7 @@ proptest! {
         acl in acl(), principal in principal(), owner in (0_u32..6, 0_u32..6), requested in 1_u32..8,
     ) {
         let mut row = row(owner, InodeBody::Directory);
-        acl_xattr::set(AccessContext::SYSTEM, &mut row, AclKind::Access, &acl.to_xattr(), String::new).expect("the system may");
+        acl_xattr::set(AccessContext::SYSTEM, &mut row, AclKind::Access, &acl.to_xattr(), String::new).expect("permitted for the system");
         prop_assert_eq!(row.mode, acl.mode());
         prop_assert_eq!(row.acl.is_some(), acl.is_extended());
         let bits = u16::try_from(requested).expect("three bits");
@@ -101,9 +101,9 @@ proptest! {
         let ownership = OwnerAndMode { uid: 1, gid: 1, mode, umask: Some(umask) };
         let body = || if directory { InodeBody::Directory } else { special() };
         let new = || InodeRow::new(InodeId::new(8), ownership, Timestamp::EPOCH, body());
-        let mut plain = new();
-        inherit(&parent, &mut plain);
-        prop_assert_eq!(plain, InodeRow { withheld: None, mode: mode & !umask, ..new() });
+        let mut without_acl = new();
+        inherit(&parent, &mut without_acl);
+        prop_assert_eq!(without_acl, InodeRow { withheld: None, mode: mode & !umask, ..new() });
         parent.default_acl = Some(Box::new(default.clone()));
         let mut child = new();
         inherit(&parent, &mut child);

@@ -29,7 +29,7 @@ impl<'a, V: View> HolderIndex<'a, V> {
         Self { view, newest, known: BTreeMap::new() }
     }
 
-    pub(crate) fn of(&mut self, inode: InodeId) -> Result<Holders, ViewError> {
+    pub(crate) fn holders_of(&mut self, inode: InodeId) -> Result<Holders, ViewError> {
         if let Some(known) = self.known.get(&inode) {
             return Ok(known.clone());
         }
@@ -130,7 +130,7 @@ pub(crate) fn record<V: View>(
 /// Returns whether a snapshot may contain an inode.
 pub(crate) fn is_held<V: View>(txn: &Transaction<'_, V>, inode: InodeId) -> Result<bool, ViewError> {
     let Some(totals) = txn.system.snapshots else { return Ok(false) };
-    Ok(!HolderIndex::new(&txn.rows, totals.newest).of(inode)?.is_empty())
+    Ok(!HolderIndex::new(&txn.rows, totals.newest).holders_of(inode)?.is_empty())
 }
 
 fn merge(holders: &mut Holders, others: &Holders) {

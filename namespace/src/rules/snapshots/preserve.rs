@@ -21,7 +21,7 @@ pub(crate) fn preserve_writes<V: View>(txn: &mut Transaction<'_, V>) -> Result<(
     let mut held = Vec::new();
     let tags = key::TREE_TAGS.into_iter().filter(|tag| *tag != b'y' || txn.level() >= PORTABLE_VERSIONS);
     for (key, value) in tags.flat_map(|tag| txn.rows.writes_of(tag)) {
-        let holders = index.of(key::owner_of(key)?)?;
+        let holders = index.holders_of(key::owner_of(key)?)?;
         if !holders.is_empty() && key::is_tree_row(key) {
             held.push((RowWrite { key: key.to_vec(), value: value.map(<[u8]>::to_vec) }, holders));
         }

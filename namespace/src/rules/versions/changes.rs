@@ -43,8 +43,8 @@ pub(crate) fn put<V: View>(
         return Ok(None);
     };
     check_own(txn, bucket.inode, &slot, key)?;
-    let mut all = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
-    supersede(txn, &mut all, versioning, bucket, key)?;
+    let mut key_versions = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
+    supersede(txn, &mut key_versions, versioning, bucket, key)?;
     if versioning != Versioning::Suspended {
         row.version = Some(Box::new(FileVersion { id: next_id(txn, bucket.inode)?, is_null: false, lock }));
         count_version(txn, slot.directory, 1)?;
@@ -87,20 +87,20 @@ fn add_marker<V: View>(
     match upload::check_put(&txn.rows, txn.caller, bucket, key) {
         // No object can be at this key, so there is nothing to hide.
         Err(QueryError::Refused(Error::IsDirectory { .. } | Error::NotDirectory { .. })) => return Ok(None),
-        checked => checked?,
+        result => result?,
     }
-    let mut all = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
-    let parent = all.current.as_ref().map(|(slot, _)| slot.directory);
-    supersede(txn, &mut all, versioning, bucket, key)?;
-    let id = next_id(txn, all.bucket)?;
-    txn.put(key::version(all.bucket, &all.key, id), &VersionRow::marker(txn.now, txn.caller.uid()));
+    let mut key_versions = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
+    let parent = key_versions.current.as_ref().map(|(slot, _)| slot.directory);
+    supersede(txn, &mut key_versions, versioning, bucket, key)?;
+    let id = next_id(txn, key_versions.bucket)?;
+    txn.put(key::version(key_versions.bucket, &key_versions.key, id), &VersionRow::marker(txn.now, txn.caller.uid()));
     if versioning == Versioning::Suspended {
-        set_null(txn, &mut all, Some(id));
+        set_null(txn, &mut key_versions, Some(id));
     }
     if let Some(parent) = parent {
         bucket::prune(txn, bucket.inode, parent)?;
     }
-    Ok(all.latest(&txn.rows)?.map(|marker| marker.version))
+    Ok(key_versions.latest(&txn.rows)?.map(|marker| marker.version))
 }
 
 /// Deletes one version or marker permanently. If it was the latest, the next one becomes current.
@@ -108,12 +108,12 @@ pub(crate) fn delete_version<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
     key: &ObjectKey,
-    (mut all, found): (KeyVersions, StoredVersion),
+    (mut key_versions, found): (KeyVersions, StoredVersion),
     bypass_governance: bool,
 ) -> Outcome<()> {
     versions::check_access(&txn.rows, txn.caller, &found, bucket.inode, key)?;
     lock::check_deletion(txn, bucket, key, found.version.lock, bypass_governance)?;
-    let parent = all.current.as_ref().map(|(slot, _)| slot.directory);
+    let parent = key_versions.current.as_ref().map(|(slot, _)| slot.directory);
     match (&found.file, found.history) {
         (Some((slot, row)), None) => {
             check_own(txn, bucket.inode, slot, key)?;
@@ -121,9 +121,9 @@ pub(crate) fn delete_version<V: View>(
         }
         _ => txn.changes_versions = true,
     }
-    remove(txn, &mut all, &found)?;
+    remove(txn, &mut key_versions, &found)?;
     if found.version.is_latest {
-        promote(txn, bucket, key, &mut all)?;
+        promote(txn, bucket, key, &mut key_versions)?;
         if let Some(parent) = parent {
             bucket::prune(txn, bucket.inode, parent)?;
         }
@@ -134,31 +134,31 @@ pub(crate) fn delete_version<V: View>(
 /// Empties the path of a key for a new version or marker.
 fn supersede<V: View>(
     txn: &mut Transaction<'_, V>,
-    all: &mut KeyVersions,
+    key_versions: &mut KeyVersions,
     versioning: Versioning,
     bucket: &BucketRow,
     key: &ObjectKey,
 ) -> Outcome<()> {
-    if let Some((slot, row)) = &all.current {
+    if let Some((slot, row)) = &key_versions.current {
         check_own(txn, bucket.inode, slot, key)?;
         tree::check_remove(txn, &key.place(bucket), slot, row)?;
         check_closed(txn, row, key)?;
     }
     txn.changes_versions = true;
     if versioning == Versioning::Suspended
-        && let Some(null) = all.find(&txn.rows, VersionId::NULL)?
+        && let Some(null) = key_versions.find(&txn.rows, VersionId::NULL)?
     {
-        remove(txn, all, &null)?;
-        set_null(txn, all, None);
+        remove(txn, key_versions, &null)?;
+        set_null(txn, key_versions, None);
     }
-    let is_null = all.is_current_null();
-    let Some((slot, row)) = all.current.take() else { return Ok(()) };
-    let (id, row) = seal(txn, all.bucket, &slot, row)?;
+    let is_null = key_versions.is_current_null();
+    let Some((slot, row)) = key_versions.current.take() else { return Ok(()) };
+    let (id, row) = seal(txn, key_versions.bucket, &slot, row)?;
     count_version(txn, slot.directory, -1)?;
-    let history_slot = add_row(txn, all, id, &row, txn.now);
+    let history_slot = add_row(txn, key_versions, id, &row, txn.now);
     relocate(txn, &row, &slot, &history_slot)?;
     if is_null {
-        set_null(txn, all, Some(id));
+        set_null(txn, key_versions, Some(id));
     }
     Ok(())
 }
@@ -166,15 +166,15 @@ fn supersede<V: View>(
 /// Adds the row of a noncurrent version, and returns the slot for its inode.
 pub(super) fn add_row<V: View>(
     txn: &mut Transaction<'_, V>,
-    all: &KeyVersions,
+    key_versions: &KeyVersions,
     id: VersionId,
     file: &InodeRow,
     since: Timestamp,
 ) -> EntryRef {
     let slot = (txn.level() >= PORTABLE_VERSIONS).then(|| VersionId::new(file.inode.get()));
     let row = VersionRow { inode: Some(file.inode), slot, ..VersionRow::marker(since, file.uid) };
-    txn.put(key::version(all.bucket, &all.key, id), &row);
-    noncurrent_slot(all.bucket, id, &row)
+    txn.put(key::version(key_versions.bucket, &key_versions.key, id), &row);
+    noncurrent_slot(key_versions.bucket, id, &row)
 }
 
 /// Moves the newest noncurrent version back to the path of its key, unless a marker hides it.
@@ -182,9 +182,11 @@ fn promote<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
     key: &ObjectKey,
-    all: &mut KeyVersions,
+    key_versions: &mut KeyVersions,
 ) -> Outcome<()> {
-    let Some(StoredVersion { file: Some((from, mut row)), history: Some((id, _)), .. }) = all.latest(&txn.rows)? else {
+    let Some(StoredVersion { file: Some((from, mut row)), history: Some((id, _)), .. }) =
+        key_versions.latest(&txn.rows)?
+    else {
         return Ok(());
     };
     let slot = bucket::slot_for_file(txn, bucket, key, (row.uid, row.gid))?;
@@ -193,29 +195,29 @@ fn promote<V: View>(
     }
     check_own(txn, bucket.inode, &slot, key)?;
     tree::check_add(txn, &key.place(bucket), &slot)?;
-    let is_null = all.null == Some(id);
+    let is_null = key_versions.null == Some(id);
     row.version.iter_mut().for_each(|version| version.is_null = is_null);
     if is_null {
-        set_null(txn, all, None);
+        set_null(txn, key_versions, None);
     }
-    txn.remove(key::version(all.bucket, &all.key, id));
+    txn.remove(key::version(key_versions.bucket, &key_versions.key, id));
     relocate(txn, &row, &from, &slot)?;
     Ok(count_version(txn, slot.directory, 1)?)
 }
 
 pub(super) fn remove<V: View>(
     txn: &mut Transaction<'_, V>,
-    all: &mut KeyVersions,
+    key_versions: &mut KeyVersions,
     found: &StoredVersion,
 ) -> Outcome<()> {
     match found.history {
         Some((id, _)) => {
-            txn.remove(key::version(all.bucket, &all.key, id));
-            if all.null == Some(id) {
-                set_null(txn, all, None);
+            txn.remove(key::version(key_versions.bucket, &key_versions.key, id));
+            if key_versions.null == Some(id) {
+                set_null(txn, key_versions, None);
             }
         }
-        None => all.current = None,
+        None => key_versions.current = None,
     }
     let Some((slot, row)) = &found.file else { return Ok(()) };
     if found.history.is_none() && row.version.is_some() {
@@ -223,7 +225,12 @@ pub(super) fn remove<V: View>(
     }
     let usage = names::unlink(txn, slot, row)?;
     txn.remove(key::entry(slot.directory, &slot.name));
-    Ok(accounting::account(txn, slot.directory, listed(slot, EntryCountChange::removed(&row.body)), usage.negated())?)
+    Ok(accounting::account(
+        txn,
+        slot.directory,
+        change_if_listed(slot, EntryCountChange::removed(&row.body)),
+        usage.negated(),
+    )?)
 }
 
 /// Makes the current file of a key an immutable version, unless it is one. A file with other names is replaced by a copy that shares
@@ -260,10 +267,10 @@ pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -
     let inode = row.inode;
     if let InodeBody::File(file) = &mut row.body {
         let range = (0, file.length.get());
-        let wanted = file.requirements();
+        let requirements = file.requirements();
         if let FileData::Blocks { extents, .. } = &mut file.data {
             let found = upload::extents_to_share(&txn.rows, original.inode, range)?;
-            *extents = upload::share(txn, found, 0, inode, wanted)?;
+            *extents = upload::share(txn, found, 0, inode, requirements)?;
         }
     }
     Ok(row)
@@ -277,12 +284,17 @@ pub(super) fn relocate<V: View>(
 ) -> Result<(), ViewError> {
     txn.remove(key::entry(from.directory, &from.name));
     let usage = names::put(txn, row, from, to)?;
-    accounting::account(txn, from.directory, listed(from, EntryCountChange::removed(&row.body)), usage.negated())?;
-    accounting::account(txn, to.directory, listed(to, EntryCountChange::added(&row.body)), usage)
+    accounting::account(
+        txn,
+        from.directory,
+        change_if_listed(from, EntryCountChange::removed(&row.body)),
+        usage.negated(),
+    )?;
+    accounting::account(txn, to.directory, change_if_listed(to, EntryCountChange::added(&row.body)), usage)
 }
 
 /// Returns `change`, or no change for a noncurrent version, which does not count as an entry of its directory.
-fn listed(slot: &EntryRef, change: EntryCountChange) -> EntryCountChange {
+fn change_if_listed(slot: &EntryRef, change: EntryCountChange) -> EntryCountChange {
     if key::is_noncurrent_name(&slot.name) { EntryCountChange::SAME } else { change }
 }
 
@@ -292,17 +304,17 @@ pub(super) fn count_version<V: View>(
     directory: InodeId,
     change: i64,
 ) -> Result<(), ViewError> {
-    let mut at = directory;
+    let mut current = directory;
     loop {
-        let mut row: DirectoryRow = txn.rows.require(&key::directory(at))?;
+        let mut row: DirectoryRow = txn.rows.require(&key::directory(current))?;
         let protection = row.protection();
         if protection.versioning.is_some() {
             return Ok(());
         }
         let versions = protection.versions.saturating_add_signed(change);
         row.set_protection(DirectoryProtection { versions, ..protection });
-        txn.put_directory(at, &row);
-        at = row.parent;
+        txn.put_directory(current, &row);
+        current = row.parent;
     }
 }
 
@@ -322,20 +334,20 @@ pub(super) fn check_own<V: View>(
 
 /// Refuses a file that is open for writing.
 pub(super) fn check_closed<V: View>(txn: &Transaction<'_, V>, row: &InodeRow, key: &ObjectKey) -> Outcome<()> {
-    match open_for_writing::by(&txn.rows, row)? {
+    match open_for_writing::writing_session(&txn.rows, row)? {
         Some(holder) => Err(Error::LeaseHeld { place: key.show(), holder, soft_limit: None }.into()),
         None => Ok(()),
     }
 }
 
-pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, all: &mut KeyVersions, id: Option<VersionId>) {
-    let row_key = key::null_version(all.bucket, &all.key);
-    match (all.null, id) {
+pub(super) fn set_null<V: View>(txn: &mut Transaction<'_, V>, key_versions: &mut KeyVersions, id: Option<VersionId>) {
+    let row_key = key::null_version(key_versions.bucket, &key_versions.key);
+    match (key_versions.null, id) {
         (_, Some(id)) => txn.put(row_key, &id),
         (Some(_), None) => txn.remove(row_key),
         (None, None) => {}
     }
-    all.null = id;
+    key_versions.null = id;
 }
 
 pub(super) fn next_id<V: View>(txn: &mut Transaction<'_, V>, bucket: InodeId) -> Result<VersionId, ViewError> {
@@ -368,7 +380,7 @@ pub(crate) fn change_lock<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
     key: &ObjectKey,
-    (mut all, found): (KeyVersions, StoredVersion),
+    (mut key_versions, found): (KeyVersions, StoredVersion),
     change: LockChange,
 ) -> Outcome<()> {
     let Some((slot, row)) = found.file else { return Err(VersionError::IsMarker { place: key.show() }.into()) };
@@ -390,14 +402,14 @@ pub(crate) fn change_lock<V: View>(
     check_own(txn, bucket.inode, &slot, key)?;
     check_closed(txn, &row, key)?;
     if row.version.is_none() {
-        set_null(txn, &mut all, None);
+        set_null(txn, &mut key_versions, None);
     }
-    let (_, mut row) = seal(txn, all.bucket, &slot, row)?;
+    let (_, mut row) = seal(txn, key_versions.bucket, &slot, row)?;
     row.version.iter_mut().for_each(|version| version.lock = lock);
     txn.put_entry(slot.directory, &slot.name, &row);
     if let Some((id, history)) = found.history.filter(|_| txn.level() >= PORTABLE_VERSIONS) {
         let revision = Some(history.revision.unwrap_or(0).wrapping_add(1));
-        txn.put(key::version(all.bucket, &all.key, id), &VersionRow { revision, ..history });
+        txn.put(key::version(key_versions.bucket, &key_versions.key, id), &VersionRow { revision, ..history });
     }
     Ok(())
 }

@@ -66,7 +66,9 @@ impl BucketRules {
         let mut tags = Vec::new();
         if let Some((_, row)) = &found.file {
             let attributes = row.attributes(view.directory_of(row)?.as_ref());
-            if open_for_writing::by(view, row)?.is_some() || attributes.usage.is_some_and(|usage| usage.entries > 0) {
+            if open_for_writing::writing_session(view, row)?.is_some()
+                || attributes.usage.is_some_and(|usage| usage.entries > 0)
+            {
                 return Ok(None);
             }
             length = attributes.length.get();

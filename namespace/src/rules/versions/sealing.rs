@@ -46,7 +46,7 @@ pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket
 /// Files that are being written, or that have hard links, belong to another interface and stay ordinary files.
 fn is_older_object(view: &impl View, row: &InodeRow, next_inode: InodeId) -> Result<bool, ViewError> {
     let is_plain_file = matches!(row.body, InodeBody::File(_)) && row.version.is_none() && row.names.is_none();
-    if !is_plain_file || row.inode >= next_inode || open_for_writing::by(view, row)?.is_some() {
+    if !is_plain_file || row.inode >= next_inode || open_for_writing::writing_session(view, row)?.is_some() {
         return Ok(false);
     }
     // A handle that is not marked as writable may still belong to a writer, unless only S3 has ever written the file.

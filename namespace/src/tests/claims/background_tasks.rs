@@ -13,14 +13,14 @@ fn task_stays_paused_until_resumed() {
     assert_eq!(pause(BackgroundTask::Repair, true, "ann").since(), ClusterLevel::new(2));
     for (task, by) in [(BackgroundTask::Trash, "ann"), (BackgroundTask::Repair, "bob"), (BackgroundTask::Trash, "eve")]
     {
-        cluster.run(pause(task, true, by)).expect("it may be paused");
+        cluster.run(pause(task, true, by)).expect("paused");
     }
     let found = paused(&cluster.state).expect("readable");
     let names: Vec<_> = found.iter().map(|PausedTask { task, by, .. }| (task.name(), by.as_str())).collect();
     assert_eq!(names, [("repair", "bob"), ("trash", "ann")], "a repeated pause keeps the first record");
     assert!(found.iter().all(|paused| paused.since > Timestamp::EPOCH));
-    cluster.run(pause(BackgroundTask::Repair, false, "ann")).expect("it may be resumed");
-    cluster.run(pause(BackgroundTask::Ttl, false, "ann")).expect("it runs already");
+    cluster.run(pause(BackgroundTask::Repair, false, "ann")).expect("resumed");
+    cluster.run(pause(BackgroundTask::Ttl, false, "ann")).expect("resuming is idempotent");
     assert_eq!(paused(&cluster.state).expect("readable").len(), 1);
     assert!(BackgroundTask::ALL.iter().all(|task| BackgroundTask::named(task.name()) == Some(*task)));
 }

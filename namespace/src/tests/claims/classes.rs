@@ -48,9 +48,9 @@ fn table(cluster: &TestNamespace) -> ClassTable {
 }
 
 fn new_block(cluster: &mut TestNamespace, session: SessionId, length: u64) -> BlockDone {
-    let reply = cluster.by(session, AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
+    let reply = cluster.run_in(session, AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
     let Ok(Reply::Blocks { blocks }) = reply else { panic!("{reply:?}") };
-    done(blocks[0].block, length, &[1, 2, 3])
+    block_done(blocks[0].block, length, &[1, 2, 3])
 }
 
 /// Creates a file of `count` blocks of two bytes.
@@ -59,7 +59,7 @@ fn put_file(cluster: &mut TestNamespace, session: SessionId, path: &str, class: 
     let destination = to(path);
     let layout = FileLayout { class, ..LAYOUT };
     let put = PutBlocks { destination, ownership: OWNER, layout, blocks, min_replicas: 1, mtime: None };
-    cluster.by(session, put).expect("created");
+    cluster.run_in(session, put).expect("created");
 }
 
 fn append_block(cluster: &mut TestNamespace, session: SessionId, path: &str) {
@@ -69,7 +69,7 @@ fn append_block(cluster: &mut TestNamespace, session: SessionId, path: &str) {
     let blocks = vec![done];
     let edits = vec![edit];
     let write = WriteExtents { place, blocks, edits, append: true, min_replicas: 1, terms: TERMS, inline: None };
-    cluster.by(session, write).expect("appended");
+    cluster.run_in(session, write).expect("appended");
 }
 
 /// Returns the rows of the committed blocks of a file, from all pages.
@@ -100,7 +100,7 @@ fn join(cluster: &mut TestNamespace, session: SessionId, path: &str, count: usiz
     let extents = query::all_extents(&cluster.state, None, 100).expect("readable").into_iter();
     let pieces = extents.filter(|(owner, _)| *owner == inode).map(|(_, piece)| piece).take(count).collect();
     let block = new_block(cluster, session, 2 * count as u64);
-    cluster.by(session, JoinExtents { inode, block, pieces, min_replicas: 1, grace_nanos: 0 }).expect("joined");
+    cluster.run_in(session, JoinExtents { inode, block, pieces, min_replicas: 1, grace_nanos: 0 }).expect("joined");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn undefined_class_is_refused_with_the_known_ones() {
         Create { destination: None, ownership: OWNER, layout, targets: Vec::new() }.into(),
     ];
     for command in commands {
-        let message = cluster.by(session, command).expect_err("refused").to_string();
+        let message = cluster.run_in(session, command).expect_err("refused").to_string();
         assert_eq!(message, "\"#3\" is not a storage class; use one of STANDARD, STANDARD_IA, WARM");
     }
 }
@@ -166,14 +166,17 @@ fn written_blocks_get_the_class_of_their_file_and_a_commit_time() {
     let (mut cluster, session) = with_classes();
     let layout = FileLayout { class: WARM, ..LAYOUT };
     let targets = locations(&[1, 2, 3]);
-    let created = cluster.by(session, Create { destination: Some(to("/stream")), ownership: OWNER, layout, targets });
+    let created =
+        cluster.run_in(session, Create { destination: Some(to("/stream")), ownership: OWNER, layout, targets });
     let Ok(Reply::Created { attributes, block: Some(new) }) = created else { panic!("{created:?}") };
     assert_eq!((attributes.class, rows(&cluster, "/stream")), (WARM, Vec::new()));
     let check = |cluster: &TestNamespace, path| {
         let last = rows(cluster, path).pop().expect("a block");
         assert_eq!((last.class, last.committed_at), (WARM, Some(Timestamp::from_nanos(cluster.clock))), "{path}");
     };
-    cluster.by(session, complete(attributes.inode, Some(done(new.block, 5, &[1, 2, 3])), None)).expect("closed");
+    cluster
+        .run_in(session, complete(attributes.inode, Some(block_done(new.block, 5, &[1, 2, 3])), None))
+        .expect("closed");
     check(&cluster, "/stream");
     put_file(&mut cluster, session, "/whole", WARM, 1);
     check(&cluster, "/whole");
@@ -252,7 +255,7 @@ fn continuation_covers_an_extent_that_begins_before_it() {
     let clone =
         CloneRange { from, offset: 0, length: 4, to, to_offset: 4, terms: TERMS, snapshot: None, large_step: None };
     cluster.run(clone).expect("cloned");
-    assert_eq!(block_classes(&cluster, "/f"), [WARM, WARM, INFREQUENT], "sharing leaves the class");
+    assert_eq!(block_classes(&cluster, "/f"), [WARM, WARM, INFREQUENT], "cloning must not change the class");
     assert_eq!(next_offset(cluster.run(set_class("/f", WARM, 6))), None);
     assert_eq!(block_classes(&cluster, "/f"), [WARM; 3]);
     assert_eq!((cluster.stat("/source").class, block_classes(&cluster, "/source")), (INFREQUENT, vec![WARM]));
@@ -275,7 +278,7 @@ fn change_of_class_reaches_the_open_block() {
     let (mut cluster, session) = with_classes();
     let (inode, new) = cluster.create(session, Some(to("/f")));
     cluster.run(set_class("/f", WARM, 0)).expect("changed");
-    cluster.by(session, complete(inode, Some(done(new.block, 5, &[1, 2, 3])), None)).expect("closed");
+    cluster.run_in(session, complete(inode, Some(block_done(new.block, 5, &[1, 2, 3])), None)).expect("closed");
     assert_eq!((cluster.stat("/f").class, block_classes(&cluster, "/f")), (WARM, vec![WARM]));
 }
 
@@ -318,7 +321,7 @@ fn delegation_has_the_inherited_class_and_delays_changes() {
     put_file(&mut cluster, session, "/d/f", None, 1);
     cluster.run(set_policy("/", WARM)).expect("set");
     let delegate = Delegate { directory: cluster.stat("/d").inode, layout: LAYOUT, inline_max: ByteSize::ZERO };
-    let Ok(Reply::Granted { grant }) = cluster.by(session, delegate) else { panic!("not granted") };
+    let Ok(Reply::Granted { grant }) = cluster.run_in(session, delegate) else { panic!("not granted") };
     assert_eq!(grant.layout.class, WARM);
     let other = cluster.open_session();
     for command in [Command::from(set_class("/d/f", WARM, 0)), set_policy("/", None).into()] {

@@ -41,7 +41,9 @@ impl DelegationFixture {
             cluster.run(command).expect("created");
         }
         let session = cluster.open_session();
-        let Ok(Reply::Granted { grant }) = cluster.delegate(session, OWNER.uid, "/top/held") else { panic!("granted") };
+        let Ok(Reply::Granted { grant }) = cluster.delegate(session, OWNER.uid, "/top/held") else {
+            panic!("expected a grant")
+        };
         Self { cluster, session, grant: *grant }
     }
 
@@ -68,7 +70,7 @@ impl DelegationFixture {
     /// Commits changes and returns the delegation.
     fn commit(&mut self, changes: Vec<DeferredChange>) -> (u32, Option<Code>) {
         let commit = CommitDeferred { changes, returned: vec![self.directory()], next_inode: InodeId::NONE };
-        let reply = self.cluster.by(self.session, commit);
+        let reply = self.cluster.run_in(self.session, commit);
         let Ok(Reply::Committed { applied, refusal, .. }) = reply else { panic!("{reply:?}") };
         invariants::check(&self.cluster.state);
         crate::checks::rows::check(&self.cluster.state);
@@ -154,21 +156,21 @@ fn deferred_changes_keep_inodes_and_clamp_times() {
 #[test]
 fn batch_stops_at_first_refused_change() {
     let holder = DelegationFixture::new();
-    let held = holder.directory();
-    let beside = holder.cluster.stat("/top/beside").inode;
+    let delegated = holder.directory();
+    let sibling = holder.cluster.stat("/top/beside").inode;
     let refused = [
-        (holder.mkdir(held, "first", 1), Code::Exists),
-        (holder.mkdir(held, "same number", 0), Code::InvalidArgument),
-        (holder.mkdir(held, "not reserved", 1 << 20), Code::InvalidArgument),
-        (holder.mkdir(beside, "outside", 1), Code::InvalidArgument),
-        (DeferredChange { directory: beside, ..holder.mkdir(beside, "not held", 1) }, Code::LeaseLost),
-        (DeferredChange { principal: user(7), ..holder.mkdir(held, "no right", 1) }, Code::Denied),
+        (holder.mkdir(delegated, "first", 1), Code::Exists),
+        (holder.mkdir(delegated, "same number", 0), Code::InvalidArgument),
+        (holder.mkdir(delegated, "not reserved", 1 << 20), Code::InvalidArgument),
+        (holder.mkdir(sibling, "outside", 1), Code::InvalidArgument),
+        (DeferredChange { directory: sibling, ..holder.mkdir(sibling, "not held", 1) }, Code::LeaseLost),
+        (DeferredChange { principal: user(7), ..holder.mkdir(delegated, "no right", 1) }, Code::Denied),
     ];
     for (change, code) in refused {
         let mut holder = DelegationFixture::new();
         let last = holder.mkdir(holder.reserved(0), "last", 2);
-        assert_eq!(holder.commit(vec![holder.mkdir(held, "first", 0), change, last.clone()]), (1, Some(code)));
-        assert_eq!(holder.commit(vec![last]), (1, None), "it was not applied, and the delegation is still held");
+        assert_eq!(holder.commit(vec![holder.mkdir(delegated, "first", 0), change, last.clone()]), (1, Some(code)));
+        assert_eq!(holder.commit(vec![last]), (1, None), "the skipped change must succeed under the same delegation");
     }
 }
 
@@ -181,7 +183,7 @@ fn revocation_restore_and_close_end_delegations() {
     restored
         .cluster
         .state
-        .store(restore::writes(&restored.cluster.state, CLUSTER, Timestamp::EPOCH).expect("of this cluster"));
+        .store(restore::writes(&restored.cluster.state, CLUSTER, Timestamp::EPOCH).expect("the cluster id matches"));
     for mut holder in [revoked, restored] {
         assert_eq!(holder.commit(vec![holder.mkdir(holder.directory(), "late", 0)]), (0, Some(Code::LeaseLost)));
     }

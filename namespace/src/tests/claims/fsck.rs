@@ -13,7 +13,7 @@ fn fsck(cluster: &TestNamespace, path: &str) -> (Vec<PathFinding>, FsckProgress)
     let mut findings = Vec::new();
     while !fsck
         .step(&cluster.state, &ClusterFacts::default(), 1, &mut |finding| findings.push(finding))
-        .expect("memory does not fail")
+        .expect("in-memory reads cannot fail")
     {}
     (findings, fsck.progress())
 }
@@ -21,7 +21,7 @@ fn fsck(cluster: &TestNamespace, path: &str) -> (Vec<PathFinding>, FsckProgress)
 /// Returns the violated invariants with their paths.
 fn broken(cluster: &TestNamespace) -> Vec<(String, BrokenInvariant)> {
     let broken = fsck(cluster, "/").0.into_iter().filter_map(|finding| match finding.kind {
-        FindingKind::Broken(broken) => Some((String::from_utf8(finding.path).expect("text"), broken)),
+        FindingKind::Broken(broken) => Some((String::from_utf8(finding.path).expect("valid UTF-8"), broken)),
         FindingKind::Block { .. } => None,
     });
     broken.collect()
@@ -56,7 +56,7 @@ impl TestNamespace {
 fn every_block_is_reported_with_its_health() {
     let (cluster, block) = tree();
     let (findings, progress) = fsck(&cluster, "/a");
-    let row = cluster.state.block(block).expect("readable").expect("it lives");
+    let row = cluster.state.block(block).expect("readable").expect("the block exists");
     let health = Health { wanted: 3, live: 0, counted: 0, unreachable: 3, bad: 0 };
     let kind = FindingKind::Block { offset: 0, length: ByteSize::new(10), block, row, health };
     assert_eq!(findings, [PathFinding { path: b"/a/b/f".to_vec(), inode: block.inode(), kind }]);
@@ -125,16 +125,16 @@ fn inconsistent_extents_are_reported() {
     let held = ByteSize::new(10);
     assert_eq!(broken(&counted), only(BrokenInvariant::LiveBytes { offset: 0, block, live, held }));
 
-    let mut fewer = cluster.clone();
-    fewer.change(key::block(block), |row: &mut BlockRow| row.wanted = 2);
-    assert_eq!(broken(&fewer), only(BrokenInvariant::Wanted { block, wanted: 2, required: 3 }));
+    let mut low_replication = cluster.clone();
+    low_replication.change(key::block(block), |row: &mut BlockRow| row.wanted = 2);
+    assert_eq!(broken(&low_replication), only(BrokenInvariant::Wanted { block, wanted: 2, required: 3 }));
 
-    let mut closer = cluster.clone();
-    closer.change(key::block(block), |row: &mut BlockRow| row.spread = Some(SpreadRule::TwoRacks));
-    assert_eq!(broken(&closer), only(BrokenInvariant::Spread { block }));
+    let mut narrow_spread = cluster.clone();
+    narrow_spread.change(key::block(block), |row: &mut BlockRow| row.spread = Some(SpreadRule::TwoRacks));
+    assert_eq!(broken(&narrow_spread), only(BrokenInvariant::Spread { block }));
 
-    let over = ExtentRow { block, length: ByteSize::new(2), block_offset: BlockOffset::ZERO };
-    cluster.damage(key::extent(inode, 9), Some(codec::encode(&over)));
+    let overlapping = ExtentRow { block, length: ByteSize::new(2), block_offset: BlockOffset::ZERO };
+    cluster.damage(key::extent(inode, 9), Some(codec::encode(&overlapping)));
     let findings = broken(&cluster).into_iter().map(|(_, broken)| broken).collect::<Vec<_>>();
     let length = ByteSize::new(10);
     let expected = [
@@ -149,8 +149,9 @@ fn inconsistent_extents_are_reported() {
 fn fsck_requires_superuser() {
     let (cluster, _) = tree();
     let user = crate::model::principal::Principal { uid: 1000, gid: 1000, groups: vec![], path_check: None };
-    let refused = Fsck::new(&cluster.state, AccessContext::from(Some(&user)), &at("/a")).expect_err("it is refused");
+    let refused =
+        Fsck::new(&cluster.state, AccessContext::from(Some(&user)), &at("/a")).expect_err("the request must fail");
     assert!(matches!(refused, QueryError::Refused(Error::OnlySuperuser { .. })), "{refused}");
-    let refused = Fsck::new(&cluster.state, AccessContext::SYSTEM, &at("/none")).expect_err("it is refused");
+    let refused = Fsck::new(&cluster.state, AccessContext::SYSTEM, &at("/none")).expect_err("the request must fail");
     assert!(matches!(refused, QueryError::Refused(Error::NotFound { .. })), "{refused}");
 }

@@ -77,11 +77,11 @@ fn invitation_registers_one_key_idempotently() {
     assert_eq!(cluster.identity(1), ResolvedIdentity::Unknown);
     cluster.run(invite("dn5", 1, false)).expect("invited");
     assert_eq!(cluster.identity(1), ResolvedIdentity::Invitation { name: "dn5".to_owned() });
-    cluster.run(join(1, 2)).expect("joins");
+    cluster.run(join(1, 2)).expect("joined");
     assert_eq!(cluster.identity(2), node("dn5", None));
     let joined = cluster.state.clone();
-    cluster.run(join(1, 2)).expect("its reply may have been lost");
-    assert_eq!(code(cluster.run(join(1, 3))), Code::NotPermitted, "it is used");
+    cluster.run(join(1, 2)).expect("a retry succeeds");
+    assert_eq!(code(cluster.run(join(1, 3))), Code::NotPermitted, "the invitation is already used");
     assert_eq!(cluster.state, joined);
     for (invitation, number) in [(2, 3), (9, 3)] {
         assert_eq!(
@@ -97,7 +97,7 @@ fn invitation_registers_one_key_idempotently() {
 fn invitation_ends_on_expiry_or_replacement() {
     let mut cluster = TestNamespace::formatted();
     cluster.run(invite("dn5", 1, false)).expect("invited");
-    cluster.run(invite("dn5", 2, false)).expect("the first string was lost");
+    cluster.run(invite("dn5", 2, false)).expect("the invitation is replaced");
     assert_eq!((cluster.identity(1), code(cluster.run(join(1, 9)))), (ResolvedIdentity::Expired, Code::NotPermitted));
     cluster.clock += VALID;
     assert_eq!((cluster.identity(2), code(cluster.run(join(2, 9)))), (ResolvedIdentity::Expired, Code::NotPermitted));
@@ -105,22 +105,22 @@ fn invitation_ends_on_expiry_or_replacement() {
         cluster.run(invite(&format!("dn{number}"), number, false)).expect("expired invitations are dropped");
     }
     assert_eq!(code(cluster.run(invite("dn7", 7, false))), Code::NoSpace);
-    cluster.run(invite("dn6", 8, false)).expect("it takes the place of another one");
+    cluster.run(invite("dn6", 8, false)).expect("replacing an invitation needs no free slot");
     invariants::check(&cluster.state);
 }
 
 #[test]
 fn reinstalled_node_gets_new_key_and_keeps_disks() {
     let mut cluster = TestNamespace::formatted();
-    assert_eq!(code(cluster.run(invite("dn5", 1, true))), Code::NotFound, "it has no key that could be replaced");
+    assert_eq!(code(cluster.run(invite("dn5", 1, true))), Code::NotFound, "the node has no key to replace");
     cluster.run(invite("dn5", 1, false)).expect("invited");
-    cluster.run(join(1, 2)).expect("joins");
+    cluster.run(join(1, 2)).expect("joined");
     assert_eq!(cluster.run(register(0, 1, Some(2))), Ok(Reply::Node { node: NodeId::new(100) }));
     assert_eq!(code(cluster.run(invite("dn5", 3, false))), Code::Exists);
     cluster.run(invite("dn5", 3, true)).expect("invited");
-    assert_eq!(cluster.identity(2), node("dn5", Some(100)), "the old key counts until there is a new one");
+    assert_eq!(cluster.identity(2), node("dn5", Some(100)), "the old key is valid until it is replaced");
     assert_eq!(code(cluster.run(join(3, 2))), Code::Exists, "invariant 1");
-    cluster.run(join(3, 4)).expect("joins");
+    cluster.run(join(3, 4)).expect("joined");
     assert_eq!((cluster.identity(2), cluster.identity(4)), (ResolvedIdentity::Revoked, node("dn5", Some(100))));
     assert_eq!(cluster.run(register(0, 1, Some(4))), Ok(Reply::Node { node: NodeId::new(100) }));
     assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::NotPermitted, "invariant 2");
@@ -133,11 +133,11 @@ fn key_determines_datanode_and_its_disks() {
     let nodes = [("dn1", 1), ("dn2", 2)].map(|(name, number)| NodeKey { name: name.to_owned(), key: key(number) });
     cluster.run(AdoptNodeKeys { nodes: nodes.to_vec() }).expect("adopted");
     let registered = |id| Ok(Reply::Node { node: NodeId::new(id) });
-    assert_eq!(cluster.run(register(0, 1, None)), registered(100), "it had no key yet");
-    assert_eq!(cluster.run(register(100, 1, Some(1))), registered(100), "its disk is known");
-    assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::InvalidArgument, "that disk is dn1's");
-    assert_eq!(cluster.run(register(100, 2, Some(2))), registered(101), "an id that is named proves nothing");
-    assert_eq!(cluster.run(register(0, 3, Some(2))), registered(101), "it got another disk");
+    assert_eq!(cluster.run(register(0, 1, None)), registered(100), "registration without a key");
+    assert_eq!(cluster.run(register(100, 1, Some(1))), registered(100), "the datanode is identified by its disk");
+    assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::InvalidArgument, "the disk belongs to dn1");
+    assert_eq!(cluster.run(register(100, 2, Some(2))), registered(101), "the claimed id must be ignored");
+    assert_eq!(cluster.run(register(0, 3, Some(2))), registered(101), "a new disk must not change the id");
     assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::InvalidArgument);
     assert_eq!((cluster.identity(1), cluster.identity(2)), (node("dn1", Some(100)), node("dn2", Some(101))));
     assert!(
@@ -152,16 +152,16 @@ fn initial_keys_are_adopted_once() {
     let adopt = |names: &[(&str, u8)]| AdoptNodeKeys {
         nodes: names.iter().map(|(name, number)| NodeKey { name: (*name).to_owned(), key: key(*number) }).collect(),
     };
-    for (wrong, refusal) in [
+    for (invalid, refusal) in [
         (adopt(&[("dn1", 1), ("dn1", 2)]), Code::Exists),
         (adopt(&[("dn1", 1), ("dn2", 1)]), Code::Exists),
         (adopt(&[("a", 1), ("b", 2), ("c", 3), ("d", 4), ("e", 5)]), Code::NoSpace),
     ] {
-        assert_eq!(code(cluster.run(wrong)), refusal);
-        assert_eq!(query::keyed_nodes(&cluster.state), Ok(Vec::new()), "all or nothing");
+        assert_eq!(code(cluster.run(invalid)), refusal);
+        assert_eq!(query::keyed_nodes(&cluster.state), Ok(Vec::new()), "adoption must be atomic");
     }
     cluster.run(adopt(&[("dn1", 1)])).expect("adopted");
-    cluster.run(adopt(&[("dn1", 9), ("dn2", 2)])).expect("as a new leader does, which changes nothing");
+    cluster.run(adopt(&[("dn1", 9), ("dn2", 2)])).expect("repeated adoption is ignored");
     assert_eq!(
         [1, 2, 9].map(|number| cluster.identity(number)),
         [node("dn1", None), ResolvedIdentity::Unknown, ResolvedIdentity::Unknown]
@@ -173,10 +173,10 @@ fn expelled_node_is_drained_and_releases_disks() {
     let mut cluster = TestNamespace::formatted();
     for (name, invitation, number) in [("dn1", 1, 2), ("dn2", 3, 4), ("dn3", 5, 6)] {
         cluster.run(invite(name, invitation, false)).expect("invited");
-        cluster.run(join(invitation, number)).expect("joins");
+        cluster.run(join(invitation, number)).expect("joined");
     }
-    cluster.run(register(0, 1, Some(2))).expect("registers");
-    cluster.run(register(0, 2, Some(4))).expect("registers");
+    cluster.run(register(0, 1, Some(2))).expect("registered");
+    cluster.run(register(0, 2, Some(4))).expect("registered");
     cluster.run(expel("dn1")).expect("expelled");
     assert_eq!(cluster.identity(2), ResolvedIdentity::Revoked);
     assert_eq!(code(cluster.run(register(100, 1, Some(2)))), Code::NotPermitted);
@@ -185,7 +185,7 @@ fn expelled_node_is_drained_and_releases_disks() {
     };
     assert_eq!(services(&cluster), [ServiceState::Decommissioning, ServiceState::InService]);
     assert_eq!(cluster.run(register(0, 1, Some(6))), Ok(Reply::Node { node: NodeId::new(100) }), "dn3 has the disk");
-    cluster.run(expel("dn2")).expect("the last one in service, too");
+    cluster.run(expel("dn2")).expect("the last node in service can be expelled");
     assert_eq!(cluster.identity(4), ResolvedIdentity::Revoked);
     assert_eq!(code(cluster.run(expel("dn2"))), Code::NotFound);
     cluster.run(invite("dn9", 9, false)).expect("invited");
@@ -215,7 +215,7 @@ fn key_pair_follows_user_and_access_key() {
     assert_eq!(cluster.identity(1), ann);
     cluster.run(RemoveAccessKey { id: "KEY1".to_owned() }).expect("removed");
     assert_eq!(cluster.identity(1), ResolvedIdentity::Revoked);
-    cluster.run(put_key("KEY1", Some("ann"), 3, Vec::new())).expect("an id may come back, with another pair");
+    cluster.run(put_key("KEY1", Some("ann"), 3, Vec::new())).expect("an id can be reused with a new key pair");
     assert_eq!((cluster.identity(1), cluster.identity(3)), (ResolvedIdentity::Revoked, ann));
     cluster.run(user(UserOrder::Remove { with_keys: true })).expect("removed");
     assert_eq!(cluster.identity(3), ResolvedIdentity::Revoked);
@@ -230,8 +230,8 @@ fn invalid_or_unprivileged_requests_change_nothing() {
     for name in ["", "7", "100", "a b", "a/b", "a\0b", "-a", ".", "\u{e9}ve", &long] {
         assert_eq!(code(cluster.run(invite(name, 1, false))), Code::InvalidArgument, "{name:?}");
     }
-    let wrong = [vec![UidRange { first: 2, last: 1 }], vec![UidRange::ALL; 65]];
-    for acts_for in wrong {
+    let invalid = [vec![UidRange { first: 2, last: 1 }], vec![UidRange::ALL; 65]];
+    for acts_for in invalid {
         assert_eq!(code(cluster.run(put_key("KEY", None, 1, acts_for))), Code::InvalidArgument);
     }
     for command in [invite("dn1", 1, false), expel("dn1"), put_key("KEY", None, 1, Vec::new())] {
@@ -260,9 +260,9 @@ fn revoked_key_loses_its_sessions() {
     invariants::check(&cluster.state);
     cluster.run(RemoveAccessKey { id: "KEY1".to_owned() }).expect("removed");
     assert_eq!(query::sessions(&cluster.state, None, 9), Ok(vec![other]));
-    assert_eq!(query::writer(&cluster.state, inode), Ok(None), "its lease is free");
-    assert_eq!(code(cluster.by(second, mkdir("/d"))), Code::SessionExpired);
+    assert_eq!(query::writer(&cluster.state, inode), Ok(None), "the lease must be released");
+    assert_eq!(code(cluster.run_in(second, mkdir("/d"))), Code::SessionExpired);
     assert_eq!(code(cluster.run(open(1))), Code::NotPermitted);
-    cluster.by(other, mkdir("/d")).expect("it goes on");
+    cluster.run_in(other, mkdir("/d")).expect("the other session is unaffected");
     invariants::check(&cluster.state);
 }

@@ -6,7 +6,7 @@ use crate::model::incident::unacknowledged;
 
 fn report(cluster: &mut TestNamespace, client: &str, count: u64) {
     let report = ReportLostWrites { client: client.to_owned(), paths: "ü".repeat(1000), count };
-    cluster.run(report).expect("it is recorded");
+    cluster.run(report).expect("recorded");
 }
 
 fn finalized() -> TestNamespace {
@@ -24,7 +24,7 @@ fn incidents_merge_and_stay_until_their_last_event_is_acknowledged() {
     let found = unacknowledged(&cluster.state).expect("readable");
     let counts: Vec<_> = found.iter().map(|incident| (incident.subject.as_str(), incident.count)).collect();
     assert_eq!(counts, [("b", 1), ("a", 5)]);
-    cluster.run(AcknowledgeIncidents { until: found[0].last }).expect("it is allowed");
+    cluster.run(AcknowledgeIncidents { until: found[0].last }).expect("acknowledged");
     assert_eq!(unacknowledged(&cluster.state).expect("readable"), found[1..]);
 }
 

@@ -28,8 +28,8 @@ fn last_number_is_assigned_and_the_next_is_refused() {
 
     assert_eq!(cluster.run(mkdir("/next")), Err(Error::InodeNumbersExhausted));
     assert_eq!(code(cluster.run(put(to("/file"), b"x"))), Code::NoSpace);
-    cluster.run(rename("/last", "/renamed", false)).expect("it needs no number");
-    cluster.run(delete("/renamed")).expect("it needs no number");
+    cluster.run(rename("/last", "/renamed", false)).expect("no inode is allocated");
+    cluster.run(delete("/renamed")).expect("no inode is allocated");
     invariants::check(&cluster.state);
 }
 
@@ -42,13 +42,13 @@ fn reservation_of_a_delegation_ends_at_the_last_number() {
     let delegate = Delegate { directory: cluster.stat("/held").inode, layout: LAYOUT, inline_max: ByteSize::new(8) };
     let principal = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
     let request = Request { principal: Some(principal), ..cluster.request(Some(session), delegate) };
-    let Ok(Reply::Granted { grant }) = cluster.apply(&request).reply else { panic!("it is granted") };
+    let Ok(Reply::Granted { grant }) = cluster.apply(&request).reply else { panic!("expected a grant") };
     let ranges: Vec<_> = grant.reservation.inodes.iter().map(|range| range.start.get()..range.end.get()).collect();
     assert_eq!(ranges.as_slice(), std::slice::from_ref(&(RESERVED - 3..RESERVED)));
 
     // A refusal would lose changes that the holder has already acknowledged.
     let commit = CommitDeferred { changes: Vec::new(), returned: Vec::new(), next_inode: InodeId::new(RESERVED) };
-    let reply = cluster.by(session, commit);
+    let reply = cluster.run_in(session, commit);
     assert!(matches!(&reply, Ok(Reply::Committed { reservation, .. }) if reservation.inodes.is_empty()), "{reply:?}");
 }
 

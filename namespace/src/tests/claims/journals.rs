@@ -50,7 +50,7 @@ impl TestNamespace {
     /// Returns the block and the position in it of each byte of a file.
     fn sources(&self, path: &str) -> Vec<Option<(BlockId, u64)>> {
         let file = query::open(&self.state, AccessContext::SYSTEM, &at(path), 0, u64::MAX).expect("a file");
-        let query::OpenedContent::Blocks { blocks, .. } = file.content else { panic!("it is inline") };
+        let query::OpenedContent::Blocks { blocks, .. } = file.content else { panic!("expected blocks") };
         let mut sources = vec![None; file.attributes.length.get() as usize];
         for extent in blocks {
             place(&mut sources, extent.offset, extent.length.get(), (extent.block, extent.block_offset.get()));
@@ -91,12 +91,12 @@ impl JournalWriter {
     /// Commits a new block over a range. Returns the block.
     fn write_back(&mut self, checkpoint: u64, offset: u64, length: u64) -> BlockId {
         let allocated =
-            self.cluster.by(self.session, AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
+            self.cluster.run_in(self.session, AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
         let Ok(Reply::Blocks { blocks }) = allocated else { panic!("{allocated:?}") };
         let block = blocks[0].block;
         let write = WriteExtents {
             place: inode(self.block.inode().get(), ""),
-            blocks: vec![done(block, length, &[1, 2, 3])],
+            blocks: vec![block_done(block, length, &[1, 2, 3])],
             edits: vec![Edit::Block { offset, length: ByteSize::new(length), block, block_offset: BlockOffset::ZERO }],
             append: false,
             min_replicas: 2,
@@ -116,7 +116,7 @@ impl JournalWriter {
             return Ok(Reply::Done);
         };
         self.cluster.run(ReplayJournal {
-            recovered: BlockDone { generation, ..done(self.block, length, &[1, 2]) },
+            recovered: BlockDone { generation, ..block_done(self.block, length, &[1, 2]) },
             records: records.iter().map(|&(offset, length)| JournalRecord { offset, length }).collect(),
             mtime: Timestamp::from_nanos(77),
             grace_nanos: 0,
@@ -169,9 +169,9 @@ fn other_sessions_wait_for_a_journal() {
         let linked = writer.cluster.by_user(writer.session, 0, Link { from: at("/d/f"), to: at("/e/link") });
         assert_eq!(linked.is_ok(), !is_linked);
     }
-    writer.cluster.by(other, CloseJournal { block: writer.block, replay: false }).expect("ignored");
-    assert_eq!(writer.cluster.journal_counts(), (1, 0), "only its writer closes it");
-    writer.cluster.by(writer.session, CloseJournal { block: writer.block, replay: false }).expect("closed");
+    writer.cluster.run_in(other, CloseJournal { block: writer.block, replay: false }).expect("ignored");
+    assert_eq!(writer.cluster.journal_counts(), (1, 0), "only the writer can close its journal");
+    writer.cluster.run_in(writer.session, CloseJournal { block: writer.block, replay: false }).expect("closed");
     assert_eq!(writer.cluster.journal_counts(), (0, 0));
     writer.cluster.by_user(other, 0, delete("/d/f")).expect("the file is free");
 }
@@ -229,7 +229,7 @@ fn end_of_a_session_hands_over_only_confirmed_journals() {
 fn writer_that_lost_its_journal_is_fenced() {
     let mut writer = JournalWriter::new();
     writer.transfer_usage();
-    writer.cluster.by(writer.session, CloseJournal { block: writer.block, replay: false }).expect("ignored");
+    writer.cluster.run_in(writer.session, CloseJournal { block: writer.block, replay: false }).expect("ignored");
     assert_eq!(writer.cluster.journal_counts(), (0, 1));
     assert_eq!(code(writer.checkpoint(99, None)), Code::Busy);
     writer.replay(START, &[]).expect("recovered");
@@ -257,7 +257,7 @@ fn replay_ignores_quotas_and_refuses_records_outside_the_journal() {
 fn journal_of_a_removed_or_streamed_file_is_dropped() {
     for command in [delete("/d/f"), delete("/d"), Append { place: at("/d/f"), holder: None }.into()] {
         let mut writer = JournalWriter::new();
-        writer.cluster.by(writer.session, command).expect("its own session may");
+        writer.cluster.run_in(writer.session, command).expect("permitted for the journal's session");
         writer.cluster.collect();
         writer.transfer_usage();
         assert_eq!(writer.cluster.run(BeginRecovery { block: writer.block }), Ok(Reply::Done));

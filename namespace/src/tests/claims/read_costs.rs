@@ -73,7 +73,7 @@ fn allocation_counts_the_pending_blocks_only_when_the_allowance_is_used_up() {
     let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
     let allocate = |count| AllocateBlocks { wanted: 1, targets: vec![locations(&[1]); count] };
-    let Ok(Reply::Blocks { blocks }) = cluster.by(session, allocate(10)) else { panic!("no blocks") };
+    let Ok(Reply::Blocks { blocks }) = cluster.run_in(session, allocate(10)) else { panic!("expected blocks") };
     assert_eq!(cluster.state.session(session).expect("readable").expect("open").allowance, None);
     cluster.run(SetLevel { level: ClusterLevel::new(4) }).expect("raised");
     let requests: Vec<_> = (10..MAX_PENDING).map(|_| cluster.request(Some(session), allocate(1))).collect();
@@ -85,9 +85,9 @@ fn allocation_counts_the_pending_blocks_only_when_the_allowance_is_used_up() {
     }
     assert_eq!(view.rows.get(), 10);
     cluster.state = view.state;
-    assert_eq!(code(cluster.by(session, allocate(1))), Code::TooLarge);
-    cluster.by(session, ReleaseBlocks { blocks: vec![blocks[0].block] }).expect("released");
-    assert_eq!(code(cluster.by(session, allocate(2))), Code::TooLarge);
-    cluster.by(session, allocate(1)).expect("there is room for one");
+    assert_eq!(code(cluster.run_in(session, allocate(1))), Code::TooLarge);
+    cluster.run_in(session, ReleaseBlocks { blocks: vec![blocks[0].block] }).expect("released");
+    assert_eq!(code(cluster.run_in(session, allocate(2))), Code::TooLarge);
+    cluster.run_in(session, allocate(1)).expect("within the limit");
     invariants::check(&cluster.state);
 }

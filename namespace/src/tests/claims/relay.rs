@@ -57,10 +57,10 @@ impl Gateways {
         let lease = self.cluster.state.lease(inode).expect("readable").filter(|lease| lease.is_recovering());
         let Some(block) = lease.and_then(|lease| lease.block).map(|number| BlockId::new(inode, number)) else { return };
         let Ok(Reply::Generation { generation }) = self.cluster.run(BeginRecovery { block }) else {
-            panic!("no recovery")
+            panic!("expected a new generation")
         };
         self.cluster
-            .run(CommitRecovery { recovered: BlockDone { generation, ..done(block, 10, &[1, 2]) } })
+            .run(CommitRecovery { recovered: BlockDone { generation, ..block_done(block, 10, &[1, 2]) } })
             .expect("recovered");
         invariants::check(&self.cluster.state);
     }
@@ -110,7 +110,7 @@ fn lease_returns_to_its_writer_after_a_lost_gateway() {
         gateways.send(0, None, complete(inode, None, None)).expect_err("the old gateway is fenced");
         gateways.recover(inode);
         let Ok(Reply::Created { attributes, .. }) = gateways.as_writer(1, "w", TakeLease { inode }) else {
-            panic!("not returned")
+            panic!("expected the lease to be returned")
         };
         assert_eq!(attributes.length.get(), 10);
     }
@@ -132,15 +132,15 @@ fn recovery_exceeds_a_quota_only_after_the_first_flush() {
         let (mut gateways, inode) = Gateways::streaming();
         let block = BlockId::new(inode, 0);
         if is_flushed {
-            gateways.send(0, None, Extend { inode, written: done(block, 1, &[1, 2, 3]) }).expect("flushed");
+            gateways.send(0, None, Extend { inode, written: block_done(block, 1, &[1, 2, 3]) }).expect("flushed");
         }
         let quota = Quota { raw_bytes: Some(5), inodes: None };
         gateways.cluster.run(SetQuota { place: at("/"), quota }).expect("set");
         gateways.send(1, None, fence(at("/f"))).expect("fenced");
         let Ok(Reply::Generation { generation }) = gateways.cluster.run(BeginRecovery { block }) else {
-            panic!("no recovery")
+            panic!("expected a new generation")
         };
-        let recovered = BlockDone { generation, ..done(block, 10, &[1, 2]) };
+        let recovered = BlockDone { generation, ..block_done(block, 10, &[1, 2]) };
         let refusal = gateways.cluster.run(CommitRecovery { recovered }).err().map(|error| error.code());
         assert_eq!(refusal, (!is_flushed).then_some(Code::QuotaExceeded));
     }

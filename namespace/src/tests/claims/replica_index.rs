@@ -60,7 +60,7 @@ proptest! {
                 2 => drop(cluster.run(AddReplica { block, generation, location: location(volume) })),
                 3 => drop(cluster.run(RemoveReplica { block, generation, storage: storage(volume) })),
                 4 => drop(cluster.run(ReportBadReplica { block, generation, storage: storage(volume) })),
-                5 => drop(cluster.by(session, AllocateBlocks { wanted: 1, targets: vec![locations(&[volume])] })),
+                5 => drop(cluster.run_in(session, AllocateBlocks { wanted: 1, targets: vec![locations(&[volume])] })),
                 _ => drop(cluster.run(IndexReplicas { limit: volume.into() })),
             }
             invariants::check(&cluster.state);

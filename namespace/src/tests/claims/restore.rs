@@ -12,13 +12,12 @@ fn restore_never_reuses_ids() {
     let (lost, lost_block) = cluster.create(lost_session, Some(to("/lost")));
 
     cluster.state = backup;
-    let restored =
-        restore::writes(&cluster.state, CLUSTER, types::Timestamp::EPOCH).expect("it is a state of this cluster");
+    let restored = restore::writes(&cluster.state, CLUSTER, types::Timestamp::EPOCH).expect("the cluster id matches");
     cluster.state.store(restored);
     invariants::check(&cluster.state);
     assert_eq!(cluster.stat("/kept").inode, kept);
-    let on = policy::safe_mode(&cluster.state).expect("readable").expect("safe mode is on");
-    assert_eq!(on.by.as_deref(), Some("ashlar restore"));
+    let safe_mode = policy::safe_mode(&cluster.state).expect("readable").expect("safe mode is on");
+    assert_eq!(safe_mode.by.as_deref(), Some("ashlar restore"));
     let session = cluster.open_session();
     assert!(session > lost_session, "{session}");
     let (inode, block) = cluster.create(session, Some(to("/new")));
@@ -45,12 +44,13 @@ fn restore_cancels_only_the_removals_of_existing_blocks() {
     let session = cluster.open_session();
     let moved = cluster.write(session, "/moved");
     let deleted = cluster.write(session, "/deleted");
-    let row =
-        |cluster: &TestNamespace, block| query::block(&cluster.state, block).expect("readable").expect("it exists");
+    let row = |cluster: &TestNamespace, block| {
+        query::block(&cluster.state, block).expect("readable").expect("the block exists")
+    };
     let generation = row(&cluster, moved).generation;
     let step = crate::command::MoveReplica { block: moved, generation, source: storage(1), target: location(4) };
     cluster.run(step).expect("the replica moves");
-    cluster.by(session, delete("/deleted")).expect("the file exists");
+    cluster.run_in(session, delete("/deleted")).expect("the file exists");
     cluster.collect();
     let removals = |cluster: &TestNamespace| -> Vec<BlockId> {
         let removals = query::removals(&cluster.state, storage(1), None, 10).expect("readable");
@@ -59,7 +59,7 @@ fn restore_cancels_only_the_removals_of_existing_blocks() {
     assert_eq!(removals(&cluster), [moved, deleted]);
     assert!(!restore::is_restored(&cluster.state, &row(&cluster, moved)).expect("readable"));
 
-    let restored = restore::writes(&cluster.state, CLUSTER, types::Timestamp::EPOCH).expect("the same cluster");
+    let restored = restore::writes(&cluster.state, CLUSTER, types::Timestamp::EPOCH).expect("the cluster id matches");
     cluster.state.store(restored);
     invariants::check(&cluster.state);
     assert_eq!(removals(&cluster), [deleted]);

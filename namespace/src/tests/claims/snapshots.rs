@@ -94,7 +94,7 @@ fn name_is_reserved_only_where_snapshots_are_allowed() {
 fn directory_with_snapshots_cannot_be_removed() {
     let (mut cluster, _) = with_directory();
     cluster.snapshot("s");
-    cluster.run(rename("/top", "/b/top", false)).expect("it can move");
+    cluster.run(rename("/top", "/b/top", false)).expect("renamed");
     let named = Error::from(SnapshotError::HasSnapshots { place: "/b".to_owned(), directory: "/b/top/a".to_owned() });
     assert_eq!(cluster.run(delete("/b")), Err(named.clone()));
     assert_eq!(cluster.run(Trash { place: at("/b"), recursive: true, keep_nanos: 9 }), Err(named));
@@ -131,14 +131,14 @@ fn snapshot_holds_only_its_own_blocks() {
 fn open_file_keeps_its_visible_length_after_removal() {
     let (mut cluster, session) = with_directory();
     let (file, NewBlock { block, .. }) = cluster.create(session, Some(to("/top/a/log")));
-    cluster.by(session, Extend { inode: file, written: done(block, 4, &[1, 2, 3]) }).expect("flushed");
+    cluster.run_in(session, Extend { inode: file, written: block_done(block, 4, &[1, 2, 3]) }).expect("flushed");
     let (directory, id) = cluster.snapshot("s");
-    cluster.by(session, Extend { inode: file, written: done(block, 9, &[1, 2, 3]) }).expect("flushed");
+    cluster.run_in(session, Extend { inode: file, written: block_done(block, 9, &[1, 2, 3]) }).expect("flushed");
     cluster.run(delete("/top/a/log")).expect("removed");
     cluster.collect();
-    let view = SnapshotView::open(&cluster.state, AccessContext::SYSTEM, directory, id).expect("it exists");
+    let view = SnapshotView::open(&cluster.state, AccessContext::SYSTEM, directory, id).expect("the snapshot exists");
     let opened = query::open(&view, AccessContext::SYSTEM, &inode(directory.get(), "log"), 0, 99).expect("opened");
-    let query::OpenedContent::Blocks { blocks, .. } = opened.content else { panic!("blocks") };
+    let query::OpenedContent::Blocks { blocks, .. } = opened.content else { panic!("expected blocks") };
     assert_eq!((opened.attributes.length.get(), blocks[0].length.get()), (4, 4));
 }
 
@@ -184,7 +184,7 @@ fn snapshot_waits_for_delegations_below() {
     let (mut cluster, session) = with_directory();
     cluster.run(mkdir("/top/a/work")).expect("created");
     let directory = cluster.stat("/top/a/work").inode;
-    cluster.by(session, Delegate { directory, layout: LAYOUT, inline_max: ByteSize::ZERO }).expect("granted");
+    cluster.run_in(session, Delegate { directory, layout: LAYOUT, inline_max: ByteSize::ZERO }).expect("granted");
     cluster.run(ScheduleSnapshots { place: at("/top/a"), every_nanos: HOUR, keep: 1 }).expect("scheduled");
     let run = RunSnapshotSchedule { directory: cluster.stat("/top/a").inode, every_nanos: HOUR };
     assert!(matches!(cluster.run(run), Err(Error::Delegated { .. })));
@@ -263,7 +263,7 @@ fn difference_of_owner(
             query::difference(&cluster.state, AccessContext::from(Some(&owner)), directory, (from, None), &after)
                 .map_err(|error| error.to_string())?;
         let sides = page.changes.into_iter().filter_map(|change| change.after.or(change.before));
-        paths.extend(sides.map(|side| String::from_utf8(side.path).expect("text")));
+        paths.extend(sides.map(|side| String::from_utf8(side.path).expect("valid UTF-8")));
         position = page.resume;
     }
     paths.sort();

@@ -82,7 +82,7 @@ fn commit_keeps_all_replicas_and_trim_keeps_the_homes() {
     world.settle();
     assert!(world.is_complete());
     let opened = query::open(&world.cluster.state, AccessContext::SYSTEM, &at("/0"), 0, LENGTH).expect("a file");
-    let query::OpenedContent::Blocks { blocks, .. } = opened.content else { panic!("it is inline") };
+    let query::OpenedContent::Blocks { blocks, .. } = opened.content else { panic!("expected blocks") };
     assert_eq!(blocks[0].decoders, world.stripe().homes()[2..]);
 }
 
@@ -92,7 +92,7 @@ fn commit_is_refused_if_a_member_has_changed() {
         let (mut world, _) = written(4, "any:2+2", 2);
         let add = world.encode();
         change(&mut world, &add[0].1);
-        let refusal = world.commit(CommitStripes { add, retire: Vec::new() }).expect_err("it must be refused");
+        let refusal = world.commit(CommitStripes { add, retire: Vec::new() }).expect_err("the command must fail");
         invariants::check(&world.cluster.state);
         refusal
     };
@@ -172,7 +172,7 @@ fn retirement_keeps_the_grace_period_of_dead_members() {
         world.cluster.run(delete(path)).expect("deleted");
     }
     while world.cluster.run(GcStep { limit: 9, grace_nanos: 1 << 40 }) != Ok(Reply::Step { more: false }) {}
-    world.cluster.run(retire(stripe.id)).expect("it has no live member");
+    world.cluster.run(retire(stripe.id)).expect("the stripe has no live member");
     assert_eq!(world.row(blocks[0]), None);
     for (block, row) in stripe.blocks() {
         let removals = query::removals(&world.cluster.state, row.replicas[0].storage, None, 9).expect("readable");

@@ -25,13 +25,13 @@ impl TestNamespace {
                 return found;
             }
         }
-        panic!("the walk has no end");
+        panic!("the walk does not terminate");
     }
 
     /// Finds and removes expired files, as the leader does.
     fn remove_expired(&mut self, budget: usize) {
-        let aged = self.expired_files(budget);
-        self.run(RemoveAged { aged }).expect("never refused");
+        let expired = self.expired_files(budget);
+        self.run(RemoveAged { aged: expired }).expect("expiry cannot fail");
         invariants::check(&self.state);
     }
 
@@ -65,14 +65,14 @@ fn nearest_ttl_decides_expiry() {
     cluster.wait(6);
     cluster.remove_expired(2);
     assert_eq!(existing(&cluster), [false, false, false, true, true]);
-    assert!(cluster.exists("/d/short/deep"), "directories stay");
+    assert!(cluster.exists("/d/short/deep"), "directories must not expire");
     cluster.run(ttl("/d/long", None)).expect("lifted");
     cluster.remove_expired(3);
-    assert_eq!(existing(&cluster), [false, false, false, false, true], "the one above decides now");
+    assert_eq!(existing(&cluster), [false, false, false, false, true], "the parent's TTL must apply");
     cluster.run(ttl("/d", None)).expect("lifted");
     cluster.run(ttl("/d/short", None)).expect("lifted");
     assert_eq!(cluster.expired_files(1), []);
-    assert!(!invariants::tags(&cluster.state).contains('z'), "no mark is left");
+    assert!(!invariants::tags(&cluster.state).contains('z'), "TTL index rows leaked");
 }
 
 /// Checks invariant 3 of module `ttl`.
@@ -86,16 +86,16 @@ fn file_changed_after_scan_is_kept() {
         cluster.run(put(to(path), b"x")).expect("put");
     }
     cluster.wait(20);
-    let aged = cluster.expired_files(100);
-    assert_eq!(aged.len(), 6);
+    let expired = cluster.expired_files(100);
+    assert_eq!(expired.len(), 6);
     let change = AttrChange { touch: true, ..AttrChange::default() };
     cluster.run(SetAttr { place: at("/d/touched"), change }).expect("touched");
     cluster.run(rename("/d/moved", "/moved", false)).expect("moved");
     cluster.run(put(over("/d/replaced"), b"y")).expect("replaced");
-    cluster.by(session, Append { place: at("/d/written"), holder: None }).expect("opened");
+    cluster.run_in(session, Append { place: at("/d/written"), holder: None }).expect("opened");
     cluster.run(ttl("/d/in", Some(100))).expect("set");
-    cluster.run(RemoveAged { aged: aged.clone() }).expect("never refused");
-    cluster.run(RemoveAged { aged }).expect("idempotent");
+    cluster.run(RemoveAged { aged: expired.clone() }).expect("expiry cannot fail");
+    cluster.run(RemoveAged { aged: expired }).expect("idempotent");
     invariants::check(&cluster.state);
     for path in ["/d/touched", "/moved", "/d/replaced", "/d/written", "/d/in/lifted"] {
         assert!(cluster.exists(path), "{path}");
@@ -154,7 +154,7 @@ fn removed_trees_do_not_expire_or_leak_index_rows() {
     cluster.run(ttl("/d", Some(1))).expect("set");
     cluster.run(ttl("/d/in", Some(1))).expect("set");
     let command = Command::Trash(Trash { place: at("/d"), recursive: true, keep_nanos: 100 * SECOND });
-    let Ok(Reply::Trashed { item, .. }) = cluster.run(command) else { panic!("to the trash") };
+    let Ok(Reply::Trashed { item, .. }) = cluster.run(command) else { panic!("expected a trash item") };
     cluster.wait(2);
     assert_eq!(cluster.expired_files(10), []);
     cluster.run(RestoreTrash { uid: 0, item, to: None, parents: false }).expect("restored");
@@ -163,12 +163,12 @@ fn removed_trees_do_not_expire_or_leak_index_rows() {
     assert_eq!(cluster.expired_files(10), []);
     invariants::check(&cluster.state);
     cluster.collect();
-    assert!(!invariants::tags(&cluster.state).contains('z'), "no mark is left");
+    assert!(!invariants::tags(&cluster.state).contains('z'), "TTL index rows leaked");
     cluster.run(mkdir("/e")).expect("created");
     cluster.run(ttl("/e", Some(1))).expect("set");
     cluster.run(delete("/e")).expect("removed while empty");
     invariants::check(&cluster.state);
-    assert!(!invariants::tags(&cluster.state).contains('z'), "no mark is left");
+    assert!(!invariants::tags(&cluster.state).contains('z'), "TTL index rows leaked");
 }
 
 #[test]
@@ -186,25 +186,25 @@ fn ttl_requires_permission_to_remove_subtree() {
     }
     cluster.run(put(to("/f"), b"x")).expect("put");
     let before = cluster.state.clone();
-    let mut by = |command| {
+    let mut run_as_user = |command| {
         let principal = Some(Principal { uid: 1001, gid: 100, groups: vec![], path_check: None });
         let request = Request { principal, ..cluster.request(None, command) };
         cluster.apply(&request).reply
     };
-    assert_eq!(code(by(ttl("/his", Some(9)))), Code::NotPermitted);
-    assert_eq!(code(by(ttl("/mine", Some(9)))), Code::Denied);
-    assert_eq!(code(by(ttl("/none", Some(9)))), Code::NotFound);
-    assert_eq!(code(by(ttl("/f", Some(9)))), Code::NotPermitted);
-    let short = by(Command::SetTtl(SetTtl { place: at("/mine"), ttl_nanos: Some(SECOND - 1) }));
+    assert_eq!(code(run_as_user(ttl("/his", Some(9)))), Code::NotPermitted);
+    assert_eq!(code(run_as_user(ttl("/mine", Some(9)))), Code::Denied);
+    assert_eq!(code(run_as_user(ttl("/none", Some(9)))), Code::NotFound);
+    assert_eq!(code(run_as_user(ttl("/f", Some(9)))), Code::NotPermitted);
+    let short = run_as_user(Command::SetTtl(SetTtl { place: at("/mine"), ttl_nanos: Some(SECOND - 1) }));
     assert_eq!(code(short), Code::InvalidArgument);
     assert_eq!(cluster.state, before);
     assert_eq!(code(cluster.run(ttl("/f", Some(9)))), Code::NotDirectory);
-    cluster.run(SetTtl { place: at("/mine"), ttl_nanos: Some(u64::MAX) }).expect("for ever, or nearly");
+    cluster.run(SetTtl { place: at("/mine"), ttl_nanos: Some(u64::MAX) }).expect("the maximum TTL is accepted");
     cluster.run(put(to("/mine/f"), b"x")).expect("put");
     cluster.wait(1 << 30);
     assert_eq!(cluster.expired_files(9), []);
     let unknown = ExpiredFile { directory: InodeId::new(99), name: b"x".to_vec(), inode: InodeId::new(98) };
-    cluster.run(RemoveAged { aged: vec![unknown] }).expect("is not there any more");
+    cluster.run(RemoveAged { aged: vec![unknown] }).expect("a missing file is ignored");
 }
 
 #[test]

@@ -87,7 +87,7 @@ impl TestNamespace {
         let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
         let page = version::list(&self.state, AccessContext::SYSTEM, &bucket(), &everything, None).expect("listed");
         let entry = |item| match item {
-            VersionItem::Version { key, version, .. } => (String::from_utf8(key).expect("text"), version.id),
+            VersionItem::Version { key, version, .. } => (String::from_utf8(key).expect("valid UTF-8"), version.id),
             VersionItem::Prefix(_) => unreachable!("there is no delimiter"),
         };
         page.items.into_iter().map(entry).collect()
@@ -142,7 +142,7 @@ fn version_is_immutable_for_every_interface() {
             attribute(&place, "trusted.s3.properties").into(),
         ];
         for command in changes {
-            assert_eq!(code(cluster.by(session, command.clone())), Code::NotPermitted, "{command:?}");
+            assert_eq!(code(cluster.run_in(session, command.clone())), Code::NotPermitted, "{command:?}");
         }
         cluster.run(attribute(&place, "user.s3.tags")).expect("tags can change");
     }
@@ -189,7 +189,9 @@ fn file_of_another_interface_is_the_null_version() {
 fn version_cannot_return_to_a_path_that_is_a_directory() {
     let mut cluster = with_bucket(&[Versioning::Enabled]);
     cluster.put_version("k", None);
-    let Ok(Reply::Version { version: marker }) = cluster.run(delete_key("k")) else { panic!("a marker") };
+    let Ok(Reply::Version { version: marker }) = cluster.run(delete_key("k")) else {
+        panic!("expected a delete marker")
+    };
     cluster.put_version("k/below", None);
     assert_eq!(code(cluster.run(delete_version("k", marker.id, false))), Code::IsDirectory);
     assert_eq!(cluster.versions().len(), 3);
@@ -254,7 +256,7 @@ fn default_retention_applies_to_new_versions_only() {
     cluster.run(SetVersioning { bucket: bucket(), versioning: Versioning::Locking { default } }).expect("configured");
     let after = cluster.put_version("k", hold);
     assert_eq!(after.lock.retention.map(|retention| retention.until), Some(after.modified.saturating_add(2 * DAY)));
-    cluster.run(delete_version("k", before.id, false)).expect("it is not locked");
+    cluster.run(delete_version("k", before.id, false)).expect("the version is not locked");
 
     cluster.run(put(to("/b/plain"), b"x")).expect("stored");
     cluster.run(set_lock("plain", LockChange::LegalHold { is_on: true })).expect("held");

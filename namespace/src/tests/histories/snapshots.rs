@@ -67,8 +67,8 @@ impl SnapshotTestHistory {
         invariants::check(state);
         self.inodes.extend(Tree::read(state, InodeId::ROOT).nodes.keys());
         for (index, snapshot) in self.snapshots.iter().enumerate() {
-            let view =
-                SnapshotView::open(state, AccessContext::SYSTEM, snapshot.directory, snapshot.id).expect("it exists");
+            let view = SnapshotView::open(state, AccessContext::SYSTEM, snapshot.directory, snapshot.id)
+                .expect("the snapshot exists");
             assert_eq!(Tree::read(&view, snapshot.directory), snapshot.tree, "{}", snapshot.id);
             for inode in self.inodes.iter().filter(|inode| **inode != InodeId::ROOT) {
                 let is_found = query::stat(&view, AccessContext::SYSTEM, &by_inode(*inode)).is_ok();
@@ -92,7 +92,8 @@ impl SnapshotTestHistory {
             let page =
                 query::difference(state, AccessContext::SYSTEM, from.directory, range, &position).expect("a page");
             for change in page.changes {
-                let path = &change.after.as_ref().or(change.before.as_ref()).expect("one side").path;
+                let path =
+                    &change.after.as_ref().or(change.before.as_ref()).expect("a change has at least one side").path;
                 let name = path.rsplit(|byte| *byte == b'/').next().expect("a name").to_vec();
                 let [old, new] = [&change.before, &change.after].map(|side| Some(side.as_ref()?.attributes.inode));
                 match change.directory {
@@ -103,7 +104,7 @@ impl SnapshotTestHistory {
             after = page.resume;
         }
         let present = to.is_none().then(|| Tree::read(state, from.directory));
-        let to = to.map(|to| &to.tree).or(present.as_ref()).expect("one of the two");
+        let to = to.map(|to| &to.tree).or(present.as_ref()).expect("a snapshot or the live tree");
         assert_eq!(entries, from.tree.changed_entries(to), "from {}", from.id);
         let (necessary, possible) = from.tree.modified_inodes(to);
         let reported: BTreeSet<InodeId> = modified.iter().copied().collect();
@@ -118,7 +119,7 @@ impl SnapshotTestHistory {
         rows::check(&self.cluster.state);
         for snapshot in &self.snapshots {
             let place = PathRef { base: snapshot.directory, path: format!(".snapshot/{}", snapshot.name).into_bytes() };
-            let mut fsck = Fsck::new(&self.cluster.state, AccessContext::SYSTEM, &place).expect("it exists");
+            let mut fsck = Fsck::new(&self.cluster.state, AccessContext::SYSTEM, &place).expect("the snapshot exists");
             let mut report =
                 |found: crate::fsck::PathFinding| assert!(!matches!(found.kind, FindingKind::Broken(_)), "{found:?}");
             while !fsck.step(&self.cluster.state, &ClusterFacts::default(), 9, &mut report).expect("readable") {}

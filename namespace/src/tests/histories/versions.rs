@@ -146,7 +146,7 @@ impl VersionTestHistory {
             let page =
                 version::list(&self.cluster.state, AccessContext::SYSTEM, BUCKET, &query, version).expect("a page");
             assert!(page.items.len() <= max && listed.len() < 200, "{listed:?}");
-            let text = |key| String::from_utf8(key).expect("text");
+            let text = |key| String::from_utf8(key).expect("valid UTF-8");
             let start = listed.len();
             listed.extend(page.items.into_iter().map(|item| match item {
                 VersionItem::Prefix(prefix) => (text(prefix), None),
@@ -179,7 +179,7 @@ impl VersionTestHistory {
             for (id, content) in versions.iter().map(|(id, content)| (Some(*id), content)).chain(latest) {
                 let opened =
                     query::open_version(state, AccessContext::SYSTEM, (BUCKET, key.as_bytes()), id, (0, 99), false);
-                let found = opened.expect("it exists").object.map(|object| object.opened.content);
+                let found = opened.expect("the version exists").object.map(|object| object.opened.content);
                 assert_eq!(found, content.clone().map(|text| Stored::Inline(text.into_bytes())), "{key} {id:?}");
             }
         }
@@ -197,7 +197,7 @@ impl VersionTestHistory {
         });
         assert_eq!(self.cluster.run(delete), Ok(Reply::Done));
         invariants::check(&self.cluster.state);
-        assert_eq!(invariants::tags(&self.cluster.state), "Sdn", "something leaked");
+        assert_eq!(invariants::tags(&self.cluster.state), "Sdn", "rows leaked");
     }
 }
 

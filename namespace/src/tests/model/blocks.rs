@@ -3,36 +3,36 @@
 use super::*;
 
 impl ReferenceModel {
-    pub(super) fn finish_block(&mut self, inode: InodeId, done: &BlockDone, min_replicas: u8) -> Outcome<()> {
-        let mut row = self.current_block(inode, done.block, Some(done.generation))?;
-        if done.length < row.length {
+    pub(super) fn finish_block(&mut self, inode: InodeId, written: &BlockDone, min_replicas: u8) -> Outcome<()> {
+        let mut row = self.current_block(inode, written.block, Some(written.generation))?;
+        if written.length < row.length {
             return Err(Code::InvalidArgument);
         }
-        if done.length == ByteSize::ZERO {
-            self.file_mut(inode).blocks.remove(&done.block);
+        if written.length == ByteSize::ZERO {
+            self.file_mut(inode).blocks.remove(&written.block);
             return Ok(());
         }
-        discard_others(&mut row, &done.replicas)?;
+        discard_others(&mut row, &written.replicas)?;
         if row.replicas.len() < usize::from(min_replicas.min(row.wanted).max(1)) {
             return Err(Code::NoDatanodes);
         }
-        self.set_length(inode, done)?;
-        row.length = done.length;
-        row.live = done.length;
+        self.set_length(inode, written)?;
+        row.length = written.length;
+        row.live = written.length;
         row.state = BlockState::Committed;
-        self.file_mut(inode).blocks.insert(done.block, row);
+        self.file_mut(inode).blocks.insert(written.block, row);
         Ok(())
     }
 
-    pub(super) fn set_length(&mut self, inode: InodeId, done: &BlockDone) -> Outcome<()> {
-        if done.length > self.file(inode).block_size {
+    pub(super) fn set_length(&mut self, inode: InodeId, written: &BlockDone) -> Outcome<()> {
+        if written.length > self.file(inode).block_size {
             return Err(Code::InvalidArgument);
         }
         let now = self.now;
-        let row = self.file_mut(inode).blocks.get_mut(&done.block).expect("the caller has found it");
-        let grown = done.length != row.length;
-        row.length = done.length;
-        row.live = done.length;
+        let row = self.file_mut(inode).blocks.get_mut(&written.block).expect("the block exists");
+        let grown = written.length != row.length;
+        row.length = written.length;
+        row.live = written.length;
         if grown {
             let object = self.object_mut(inode);
             object.mtime = now;
@@ -111,7 +111,7 @@ impl ReferenceModel {
         if let Some(ModelInode { body: ModelBody::File(file), .. }) = self.objects.get_mut(&block.inode())
             && let Some(row) = file.blocks.get_mut(&block)
         {
-            row.leaving.retain(|at| at.storage != storage);
+            row.leaving.retain(|replica| replica.storage != storage);
         }
     }
 
@@ -125,11 +125,11 @@ impl ReferenceModel {
 }
 
 pub(super) fn discard_others(row: &mut BlockRow, kept: &[StorageId]) -> Outcome<()> {
-    if kept.iter().any(|storage| row.replicas.iter().all(|at| at.storage != *storage)) {
+    if kept.iter().any(|storage| row.replicas.iter().all(|replica| replica.storage != *storage)) {
         return Err(Code::InvalidArgument);
     }
-    row.leaving.extend(row.replicas.iter().copied().filter(|at| !kept.contains(&at.storage)));
-    row.replicas.retain(|at| kept.contains(&at.storage));
+    row.leaving.extend(row.replicas.iter().copied().filter(|replica| !kept.contains(&replica.storage)));
+    row.replicas.retain(|replica| kept.contains(&replica.storage));
     Ok(())
 }
 

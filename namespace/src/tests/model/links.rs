@@ -40,7 +40,7 @@ impl ReferenceModel {
         Ok(self.attributes_reply(inode))
     }
 
-    pub(super) fn make_other(
+    pub(super) fn create_special(
         &mut self,
         place: &PathRef,
         ownership: OwnerAndMode,
@@ -84,8 +84,8 @@ impl ReferenceModel {
             names.insert(0, counted.clone());
         }
         let first = names.first().ok_or(Code::NotFound)?;
-        let open = names.iter().find(|(parent, _)| self.require_ancestors(*parent).is_ok());
-        match open {
+        let reachable = names.iter().find(|(parent, _)| self.require_ancestors(*parent).is_ok());
+        match reachable {
             Some(name) => Ok(name.clone()),
             None => self.require_ancestors(first.0).map(|()| first.clone()),
         }
@@ -123,7 +123,7 @@ impl ReferenceModel {
             return self.doom(inode);
         };
         self.object_mut(inode).ctime = now;
-        let counted = self.names.counted.get(&inode).is_some_and(|at| *at == (parent, name.to_vec()));
+        let counted = self.names.counted.get(&inode).is_some_and(|entry| *entry == (parent, name.to_vec()));
         if counted {
             self.names.counted.insert(inode, successor.clone());
             if self.objects.contains_key(&parent) {
@@ -136,7 +136,7 @@ impl ReferenceModel {
     }
 
     pub(super) fn counts(&self, inode: InodeId, parent: InodeId, name: &[u8]) -> bool {
-        self.names.counted.get(&inode).is_some_and(|at| (at.0, at.1.as_slice()) == (parent, name))
+        self.names.counted.get(&inode).is_some_and(|entry| (entry.0, entry.1.as_slice()) == (parent, name))
     }
 
     /// Adds the usage that the last command transferred into `directory` to its usage before that command.
@@ -151,7 +151,7 @@ impl ReferenceModel {
                 ModelBody::Directory(_) | ModelBody::Other(_) => 0,
             };
             files += factor;
-            raw += factor * i64::try_from(length).expect("small");
+            raw += factor * i64::try_from(length).expect("the value is in range");
         }
         usage.files += u64::try_from(files).unwrap_or(0);
         usage.raw_bytes += u64::try_from(raw).unwrap_or(0);

@@ -17,7 +17,7 @@ impl ReferenceModel {
     }
 
     /// Returns whether the caller has a permission: 4 for read, 2 for write, 1 for search.
-    pub(crate) fn may(&self, inode: InodeId, bit: u32) -> bool {
+    pub(crate) fn has_permission(&self, inode: InodeId, bit: u32) -> bool {
         let Some(caller) = self.restricted() else { return true };
         let object = &self.objects[&inode];
         if caller.uid == object.uid {
@@ -30,7 +30,7 @@ impl ReferenceModel {
     }
 
     pub(super) fn require(&self, inode: InodeId, bit: u32) -> Outcome<()> {
-        if self.may(inode, bit) { Ok(()) } else { Err(Code::Denied) }
+        if self.has_permission(inode, bit) { Ok(()) } else { Err(Code::Denied) }
     }
 
     pub(super) fn require_ancestors(&self, directory: InodeId) -> Outcome<()> {

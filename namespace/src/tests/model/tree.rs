@@ -4,62 +4,62 @@ use super::*;
 
 impl ReferenceModel {
     pub(super) fn slot(&self, place: &PathRef) -> Outcome<(InodeId, Vec<u8>)> {
-        let path = Path::parse(&place.path).expect("the test gives legal paths");
+        let path = Path::parse(&place.path).expect("valid path");
         let Some((parents, last)) = path.split_last() else {
             return match place.base {
                 InodeId::ROOT => Ok((InodeId::NONE, Vec::new())),
                 base => self.resolve_inode(base),
             };
         };
-        let mut at = place.base;
-        if !self.objects.contains_key(&at) {
+        let mut current = place.base;
+        if !self.objects.contains_key(&current) {
             return Err(Code::NotFound);
         }
-        if self.is_directory(at) {
-            self.require_ancestors(at)?;
+        if self.is_directory(current) {
+            self.require_ancestors(current)?;
         }
         for name in parents.names() {
-            at = match self.children(at) {
+            current = match self.children(current) {
                 Some(children) => *children.get(name.as_bytes()).ok_or(Code::NotFound)?,
-                None => return Err(self.no_directory(at, place.base)),
+                None => return Err(self.no_directory(current, place.base)),
             };
-            if self.is_directory(at) {
-                self.require(at, 1)?;
+            if self.is_directory(current) {
+                self.require(current, 1)?;
             }
         }
-        match self.is_directory(at) {
-            true => Ok((at, last.as_bytes().to_vec())),
-            false => Err(self.no_directory(at, place.base)),
+        match self.is_directory(current) {
+            true => Ok((current, last.as_bytes().to_vec())),
+            false => Err(self.no_directory(current, place.base)),
         }
     }
 
     pub(super) fn make_parents(&mut self, place: &PathRef, uid: u32, gid: u32) -> Outcome<(InodeId, Vec<u8>)> {
-        let path = Path::parse(&place.path).expect("the test gives legal paths");
+        let path = Path::parse(&place.path).expect("valid path");
         let Some((parents, last)) = path.split_last() else { return self.slot(place) };
-        let mut at = place.base;
-        if !self.objects.contains_key(&at) {
+        let mut current = place.base;
+        if !self.objects.contains_key(&current) {
             return Err(Code::NotFound);
         }
-        if self.is_directory(at) {
-            self.require_ancestors(at)?;
+        if self.is_directory(current) {
+            self.require_ancestors(current)?;
         }
         for name in parents.names() {
-            let children = self.children(at).ok_or(self.no_directory(at, place.base))?;
-            at = match children.get(name.as_bytes()) {
+            let children = self.children(current).ok_or(self.no_directory(current, place.base))?;
+            current = match children.get(name.as_bytes()) {
                 Some(existing) if self.is_directory(*existing) => {
                     self.require(*existing, 1)?;
                     *existing
                 }
                 Some(existing) => *existing,
                 None => {
-                    self.require(at, 2)?;
-                    self.add_directory(at, name.as_bytes(), (uid, gid), 0o755)
+                    self.require(current, 2)?;
+                    self.add_directory(current, name.as_bytes(), (uid, gid), 0o755)
                 }
             };
         }
-        match self.is_directory(at) {
-            true => Ok((at, last.as_bytes().to_vec())),
-            false => Err(self.no_directory(at, place.base)),
+        match self.is_directory(current) {
+            true => Ok((current, last.as_bytes().to_vec())),
+            false => Err(self.no_directory(current, place.base)),
         }
     }
 
@@ -101,10 +101,10 @@ impl ReferenceModel {
 
     pub(super) fn ancestors(&self, inode: InodeId) -> BTreeSet<InodeId> {
         let mut chain = BTreeSet::from([inode]);
-        let mut at = inode;
-        while let Some((parent, _)) = self.parent_of(at) {
+        let mut current = inode;
+        while let Some((parent, _)) = self.parent_of(current) {
             chain.insert(parent);
-            at = parent;
+            current = parent;
         }
         chain
     }
@@ -167,8 +167,8 @@ impl ReferenceModel {
         let (kind, links, other) = match &object.body {
             ModelBody::File(_) => (InodeKind::File, self.names_of(inode).len(), None),
             ModelBody::Directory(children) => {
-                let below = children.values().filter(|child| self.is_directory(**child)).count();
-                (InodeKind::Directory, 2 + below, None)
+                let subdirectories = children.values().filter(|child| self.is_directory(**child)).count();
+                (InodeKind::Directory, 2 + subdirectories, None)
             }
             ModelBody::Other(other) => (other.kind, self.names_of(inode).len(), Some(other)),
         };
@@ -184,7 +184,7 @@ impl ReferenceModel {
             atime: object.atime,
             mtime: object.mtime,
             ctime: object.ctime,
-            links: u32::try_from(links).expect("a small number"),
+            links: u32::try_from(links).expect("the value is in range"),
             replication: file.map_or(0, |file| file.replication),
             block_size: file.map_or(ByteSize::ZERO, |file| file.block_size),
             writing: file.is_some_and(|file| file.writer.is_some()),
@@ -218,11 +218,11 @@ impl ReferenceModel {
                     sums.raw_bytes += file.length() * u64::from(file.replication);
                 }
                 ModelBody::Directory(_) => {
-                    let below = self.usage(*child);
-                    sums.directories += 1 + below.directories;
-                    sums.files += below.files;
-                    sums.bytes += below.bytes;
-                    sums.raw_bytes += below.raw_bytes;
+                    let subtree = self.usage(*child);
+                    sums.directories += 1 + subtree.directories;
+                    sums.files += subtree.files;
+                    sums.bytes += subtree.bytes;
+                    sums.raw_bytes += subtree.raw_bytes;
                 }
             }
         }

@@ -15,44 +15,55 @@ fn node(id: u8) -> NodeId {
     location(id).node
 }
 
-fn standing(mut facts: ClusterFacts, standings: &[(u8, Availability)]) -> ClusterFacts {
-    facts.standings = standings.iter().map(|(id, standing)| (node(*id), *standing)).collect();
+fn with_states(mut facts: ClusterFacts, standings: &[(u8, Availability)]) -> ClusterFacts {
+    facts.standings = standings.iter().map(|(id, state)| (node(*id), *state)).collect();
     facts
 }
 
 #[test]
 fn draining_replica_is_copied_and_kept_while_live() {
     let all = [(1, Alive), (2, Alive), (3, Alive), (4, Alive)];
-    let draining = standing(facts(&all), &[(1, Draining)]);
+    let draining = with_states(facts(&all), &[(1, Draining)]);
     let all_sources = vec![location(1), location(2), location(3)];
     let copy = RepairStep::Copy { sources: all_sources, target: location(4) };
-    assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &draining), Some(copy), "it is a source, and does not count");
-    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &draining), None, "nothing is taken from it");
-    let gone = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]), &[(1, Draining)]);
-    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &gone), Some(RepairStep::RemoveExcess { replica: location(1) }));
-    let back = facts(&all);
-    assert!(matches!(work(&row(&[1, 2, 3, 4], &[], &[]), &back), Some(RepairStep::RemoveExcess { .. })));
+    assert_eq!(
+        next_step(&row(&[1, 2, 3], &[], &[]), &draining),
+        Some(copy),
+        "a draining replica is a source but does not count"
+    );
+    assert_eq!(next_step(&row(&[1, 2, 3, 4], &[], &[]), &draining), None, "a draining replica must not be removed");
+    let dead = with_states(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]), &[(1, Draining)]);
+    assert_eq!(
+        next_step(&row(&[1, 2, 3, 4], &[], &[]), &dead),
+        Some(RepairStep::RemoveExcess { replica: location(1) })
+    );
+    let in_service = facts(&all);
+    assert!(matches!(next_step(&row(&[1, 2, 3, 4], &[], &[]), &in_service), Some(RepairStep::RemoveExcess { .. })));
 }
 
 #[test]
 fn draining_node_gets_no_copy() {
-    let facts = standing(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]), &[(4, Draining)]);
+    let facts = with_states(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]), &[(4, Draining)]);
     let copy = RepairStep::Copy { sources: vec![location(1), location(2)], target: location(3) };
-    assert_eq!(work(&row(&[1, 2], &[], &[]), &facts), Some(copy));
-    assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &facts), None);
+    assert_eq!(next_step(&row(&[1, 2], &[], &[]), &facts), Some(copy));
+    assert_eq!(next_step(&row(&[1, 2, 3], &[], &[]), &facts), None);
 }
 
 #[test]
 fn maintenance_causes_neither_copy_nor_removal() {
-    let away = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]), &[(1, Maintenance)]);
-    assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &away), None);
-    let four_live = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]), &[(1, Maintenance)]);
-    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &four_live), None, "one of four may be permanently lost");
-    assert!(matches!(work(&row(&[1, 2, 3, 4, 5], &[], &[]), &four_live), Some(RepairStep::RemoveExcess { .. })));
+    let in_maintenance = with_states(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]), &[(1, Maintenance)]);
+    assert_eq!(next_step(&row(&[1, 2, 3], &[], &[]), &in_maintenance), None);
+    let four_live =
+        with_states(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]), &[(1, Maintenance)]);
+    assert_eq!(next_step(&row(&[1, 2, 3, 4], &[], &[]), &four_live), None, "one of four may be permanently lost");
+    assert!(matches!(next_step(&row(&[1, 2, 3, 4, 5], &[], &[]), &four_live), Some(RepairStep::RemoveExcess { .. })));
     let copy = RepairStep::Copy { sources: vec![location(2)], target: location(4) };
-    let two = standing(facts(&[(1, Dead), (2, Alive), (4, Alive)]), &[(1, Maintenance)]);
-    assert_eq!(work(&row(&[1, 2], &[], &[]), &two), Some(copy), "other losses are still repaired");
-    assert_eq!(health(&row(&[1], &[], &[]), &away), Health { wanted: 3, live: 0, counted: 1, unreachable: 1, bad: 0 });
+    let two = with_states(facts(&[(1, Dead), (2, Alive), (4, Alive)]), &[(1, Maintenance)]);
+    assert_eq!(next_step(&row(&[1, 2], &[], &[]), &two), Some(copy), "other losses are still repaired");
+    assert_eq!(
+        health(&row(&[1], &[], &[]), &in_maintenance),
+        Health { wanted: 3, live: 0, counted: 1, unreachable: 1, bad: 0 }
+    );
 }
 
 #[test]
@@ -62,10 +73,14 @@ fn replica_in_maintenance_counts_for_its_rack() {
         |id, name: &str| all.members.get_mut(&location(id).storage).expect("known").candidate.rack = name.to_owned();
     (1..=4).for_each(|id| rack(id, if id == 1 { "/away" } else { "/here" }));
     rack(5, "/there");
-    let away = standing(all.clone(), &[(1, Maintenance)]);
-    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &away), None, "it comes back");
+    let in_maintenance = with_states(all.clone(), &[(1, Maintenance)]);
+    assert_eq!(
+        next_step(&row(&[1, 2, 3, 4], &[], &[]), &in_maintenance),
+        None,
+        "a node in maintenance is expected to return"
+    );
     let spread = Some(RepairStep::Copy { sources: vec![location(2), location(3), location(4)], target: location(5) });
-    assert_eq!(work(&row(&[2, 3, 4], &[], &[]), &away), spread);
+    assert_eq!(next_step(&row(&[2, 3, 4], &[], &[]), &in_maintenance), spread);
 }
 
 #[test]
@@ -73,28 +88,28 @@ fn maintenance_expires() {
     let service = ServiceState::Maintenance { until: Timestamp::from_nanos(10) };
     assert_eq!(service.standing(Timestamp::from_nanos(9)), Maintenance);
     assert_eq!(service.standing(Timestamp::from_nanos(10)), InService);
-    for (service, standing) in [
+    for (service, expected) in [
         (ServiceState::InService, InService),
         (ServiceState::Decommissioning, Draining),
         (ServiceState::Decommissioned, Draining),
     ] {
-        assert_eq!(service.standing(Timestamp::EPOCH), standing);
+        assert_eq!(service.standing(Timestamp::EPOCH), expected);
     }
 }
 
 #[test]
 fn drain_blockers_are_counted_by_reason() {
     let alive = [(1, Alive), (2, Alive), (3, Alive), (4, Alive)];
-    let draining = standing(facts(&alive), &[(1, Draining)]);
-    let reason_for = |row: &BlockRow, facts: &ClusterFacts| drain::hold(BLOCK, row, facts);
+    let draining = with_states(facts(&alive), &[(1, Draining)]);
+    let reason_for = |row: &BlockRow, facts: &ClusterFacts| drain::blocking_reason(BLOCK, row, facts);
     assert_eq!(reason_for(&row(&[1, 2, 3], &[], &[]), &draining), Some(DrainReason::Waiting));
     assert_eq!(reason_for(&row(&[1, 2, 3, 4], &[], &[]), &draining), None);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1, 2, 3], &[], &[]) };
     assert_eq!(reason_for(&writing, &draining), Some(DrainReason::Written));
-    let three = standing(facts(&alive[..3]), &[(1, Draining)]);
+    let three = with_states(facts(&alive[..3]), &[(1, Draining)]);
     assert_eq!(reason_for(&row(&[1, 2, 3], &[], &[]), &three), Some(DrainReason::NoTarget));
-    let silent = standing(facts(&[(1, Dead), (2, Alive)]), &[(1, Draining)]);
-    assert_eq!(reason_for(&row(&[1], &[], &[]), &silent), Some(DrainReason::NoSource));
+    let unreachable = with_states(facts(&[(1, Dead), (2, Alive)]), &[(1, Draining)]);
+    assert_eq!(reason_for(&row(&[1], &[], &[]), &unreachable), Some(DrainReason::NoSource));
     let mut counts = DrainCounts::default();
     for row in [row(&[1, 2, 3], &[], &[]), writing, row(&[1], &[], &[]), row(&[2, 3, 4], &[], &[])] {
         counts.add(BLOCK, &row, &draining);
@@ -102,14 +117,14 @@ fn drain_blockers_are_counted_by_reason() {
     let first = DrainTally { replicas: 3, last: 1, written: 1, waiting: 2, ..DrainTally::default() };
     assert_eq!((counts.tallies[&node(1)], first.left()), (first, 3));
     assert_eq!(counts.tallies[&node(2)], DrainTally { replicas: 3, ..DrainTally::default() });
-    assert!(!counts.held.contains_key(&node(2)), "it stays");
+    assert!(!counts.held.contains_key(&node(2)), "node 2 is not draining");
 }
 
 #[test]
 fn block_depends_on_its_only_readable_node() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Dead), (4, Dead)]);
     let depends = |replicas: &[u8], id| drain::depends_on(&row(replicas, &[], &[]), &facts, node(id));
-    assert!(depends(&[1], 1) && depends(&[1, 3], 1) && depends(&[3, 4], 3), "the node may be silent itself");
+    assert!(depends(&[1], 1) && depends(&[1, 3], 1) && depends(&[3, 4], 3), "the node itself may be unreachable");
     assert!(!depends(&[1, 2], 1) && !depends(&[2], 1) && !depends(&[2, 3], 3));
     let damaged = row(&[1], &[2], &[]);
     assert!(drain::depends_on(&damaged, &facts, node(1)), "a damaged replica does not count");
@@ -119,46 +134,59 @@ fn block_depends_on_its_only_readable_node() {
 
 #[test]
 fn listed_blockers_are_bounded_and_worst_first() {
-    let draining =
-        standing(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (9, Dead)]), &[(1, Draining), (9, Draining)]);
+    let draining = with_states(
+        facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (9, Dead)]),
+        &[(1, Draining), (9, Draining)],
+    );
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
     let mut counts = DrainCounts::default();
-    let block = |number: usize| BlockId::new(InodeId::new(9), u32::try_from(number).expect("a small number"));
+    let block = |number: usize| BlockId::new(InodeId::new(9), u32::try_from(number).expect("the value is in range"));
     for number in 0..2 * MAX_LISTED_BLOCKERS {
         counts.add(block(number), &row(&[1, 2, 3], &[], &[]), &draining);
     }
     counts.add(block(50), &writing, &draining);
     counts.add(block(51), &row(&[9], &[], &[]), &draining);
-    let held = |hold, number| DrainBlocker { hold: Reverse(hold), block: block(number) };
+    let blocker = |reason, number| DrainBlocker { hold: Reverse(reason), block: block(number) };
     assert_eq!(counts.tallies[&node(1)].left(), 2 * MAX_LISTED_BLOCKERS as u64 + 1);
-    let named: Vec<DrainBlocker> = counts.held[&node(1)].iter().copied().collect();
-    let waiting = (0..MAX_LISTED_BLOCKERS - 1).map(|number| held(DrainReason::Waiting, number));
-    assert_eq!(named, [held(DrainReason::Written, 50)].into_iter().chain(waiting).collect::<Vec<_>>());
-    assert_eq!(counts.held[&node(9)].iter().copied().collect::<Vec<_>>(), [held(DrainReason::NoSource, 51)]);
+    let listed: Vec<DrainBlocker> = counts.held[&node(1)].iter().copied().collect();
+    let waiting = (0..MAX_LISTED_BLOCKERS - 1).map(|number| blocker(DrainReason::Waiting, number));
+    assert_eq!(listed, [blocker(DrainReason::Written, 50)].into_iter().chain(waiting).collect::<Vec<_>>());
+    assert_eq!(counts.held[&node(9)].iter().copied().collect::<Vec<_>>(), [blocker(DrainReason::NoSource, 51)]);
 }
 
 #[test]
 fn drain_blocker_is_explained() {
     let alive = [(1, Alive), (2, Alive), (3, Alive)];
-    let draining = |members: &[(u8, Liveness)]| standing(facts(members), &[(1, Draining)]);
+    let draining = |members: &[(u8, Liveness)]| with_states(facts(members), &[(1, Draining)]);
     let reason_for = |row: &BlockRow, facts: &ClusterFacts| drain::explain(BLOCK, row, facts, node(1));
-    let of = |hold| DrainExplanation { hold, last: false, lacks_room: false, silent: Vec::new() };
+    let explanation = |reason| DrainExplanation { hold: reason, last: false, lacks_room: false, silent: Vec::new() };
     let all = row(&[1, 2, 3], &[], &[]);
-    assert_eq!(reason_for(&all, &draining(&alive)), Some(of(DrainReason::NoTarget)), "every host has one");
+    assert_eq!(
+        reason_for(&all, &draining(&alive)),
+        Some(explanation(DrainReason::NoTarget)),
+        "every host has a replica"
+    );
     let mut full = draining(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     full.members.get_mut(&location(4).storage).expect("exists").candidate.free = ByteSize::new(9);
-    assert_eq!(reason_for(&all, &full), Some(DrainExplanation { lacks_room: true, ..of(DrainReason::NoTarget) }));
+    assert_eq!(
+        reason_for(&all, &full),
+        Some(DrainExplanation { lacks_room: true, ..explanation(DrainReason::NoTarget) })
+    );
     let silent = draining(&[(1, Dead), (2, Alive), (3, Dead)]);
-    let lost = DrainExplanation { silent: vec![node(1), node(3)], ..of(DrainReason::NoSource) };
+    let lost = DrainExplanation { silent: vec![node(1), node(3)], ..explanation(DrainReason::NoSource) };
     assert_eq!(reason_for(&row(&[1, 3], &[], &[]), &silent), Some(lost));
     assert_eq!(
         reason_for(&row(&[1], &[], &[]), &draining(&alive)),
-        Some(DrainExplanation { last: true, ..of(DrainReason::Waiting) })
+        Some(DrainExplanation { last: true, ..explanation(DrainReason::Waiting) })
     );
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
-    assert_eq!(reason_for(&writing, &draining(&alive)), Some(of(DrainReason::Written)), "the block is not committed");
-    assert_eq!(drain::explain(BLOCK, &all, &draining(&alive), node(2)), None, "it stays");
-    assert_eq!(reason_for(&row(&[2], &[], &[]), &draining(&alive)), None, "it has none");
+    assert_eq!(
+        reason_for(&writing, &draining(&alive)),
+        Some(explanation(DrainReason::Written)),
+        "the block is not committed"
+    );
+    assert_eq!(drain::explain(BLOCK, &all, &draining(&alive), node(2)), None, "node 2 is not draining");
+    assert_eq!(reason_for(&row(&[2], &[], &[]), &draining(&alive)), None, "the node has no replica");
 }
 
 #[test]
@@ -190,7 +218,7 @@ fn standings() -> impl Strategy<Value = Vec<Availability>> {
 fn drain_case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
     (case(), standings()).prop_map(|((facts, row), standings)| {
         let standings: Vec<(u8, Availability)> = (0..10).zip(standings).collect();
-        (standing(facts, &standings), row)
+        (with_states(facts, &standings), row)
     })
 }
 
@@ -199,9 +227,9 @@ proptest! {
     #[test]
     fn approved_stops_leave_every_block_readable((facts, row) in drain_case(), stopping in prop::collection::btree_set(0..10_u8, 0..4)) {
         let stopping: BTreeSet<_> = stopping.into_iter().map(node).collect();
-        let runs = |at: &&BlockLocation| facts.members.get(&at.storage).is_some_and(|member| member.liveness <= Liveness::Held);
-        let (stopped, others): (Vec<&BlockLocation>, Vec<_>) = row.replicas.iter().filter(runs).partition(|at| stopping.contains(&at.node));
-        let survives = others.iter().any(|at| facts.standing(at.node) != Maintenance);
+        let runs = |replica: &&BlockLocation| facts.members.get(&replica.storage).is_some_and(|member| member.liveness <= Liveness::Held);
+        let (stopped, others): (Vec<&BlockLocation>, Vec<_>) = row.replicas.iter().filter(runs).partition(|replica| stopping.contains(&replica.node));
+        let survives = others.iter().any(|replica| facts.standing(replica.node) != Maintenance);
         prop_assert_eq!(availability::becomes_unreadable(&row, &facts, &stopping), !stopped.is_empty() && !survives);
     }
 
@@ -209,7 +237,7 @@ proptest! {
     #[test]
     fn healthy_blocks_have_their_replicas((facts, row) in drain_case()) {
         let health = health(&row, &facts);
-        let members = row.replicas.iter().filter_map(|at| facts.members.get(&at.storage));
+        let members = row.replicas.iter().filter_map(|replica| facts.members.get(&replica.storage));
         let reliable = members.filter(|member| match facts.standing(member.candidate.location.node) {
             InService => member.liveness != Dead,
             other => other == Maintenance,
@@ -220,13 +248,13 @@ proptest! {
 
     #[test]
     fn plans_satisfy_invariants_during_drain((facts, row) in drain_case(), seed: u64) {
-        let state_of = |at: &BlockLocation| facts.standing(at.node);
-        let live: Vec<_> = row.replicas.iter().copied().filter(|at| facts.live(at).is_some()).collect();
-        let stays = |at: &&BlockLocation| state_of(at) != Draining;
+        let state_of = |replica: &BlockLocation| facts.standing(replica.node);
+        let live: Vec<_> = row.replicas.iter().copied().filter(|replica| facts.live(replica).is_some()).collect();
+        let stays = |replica: &&BlockLocation| state_of(replica) != Draining;
         match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
             None => {}
             Some(RepairStep::RemoveExcess { replica }) => {
-                let left = live.iter().filter(stays).filter(|at| **at != replica).count();
+                let left = live.iter().filter(stays).filter(|other| **other != replica).count();
                 prop_assert!(left >= usize::from(row.wanted), "invariant 1");
                 let leaves = state_of(&replica) == Draining;
                 prop_assert!(!(leaves && live.contains(&replica)), "a live draining replica is kept as a source");
@@ -235,14 +263,14 @@ proptest! {
                 prop_assert!(!live.is_empty() && row.bad.contains(&replica), "invariant 1");
             }
             Some(RepairStep::Copy { sources, target }) => {
-                let counted = || row.replicas.iter().filter_map(|at| facts.counted(at));
+                let counted = || row.replicas.iter().filter_map(|replica| facts.counted(replica));
                 let racks: BTreeSet<_> = counted().map(|member| &member.candidate.rack).collect();
                 let is_spread = racks.len() < facts.rule(&row).racks(row.wanted.into())
                     && !racks.contains(&facts.members[&target.storage].candidate.rack);
                 prop_assert!(hosts(counted()) < usize::from(row.wanted) || is_spread, "invariants 4 and 5");
                 prop_assert!(are_sources(&sources, &live, &row), "{sources:?}");
-                let host = |at: &BlockLocation| &facts.members[&at.storage].candidate.host;
-                prop_assert!(live.iter().all(|at| host(at) != host(&target)), "invariant 2");
+                let host = |replica: &BlockLocation| &facts.members[&replica.storage].candidate.host;
+                prop_assert!(live.iter().all(|replica| host(replica) != host(&target)), "invariant 2");
                 prop_assert_eq!((state_of(&target), facts.members[&target.storage].liveness), (InService, Alive));
             }
         }
@@ -256,28 +284,28 @@ proptest! {
             match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
                 None => break,
                 Some(RepairStep::Copy { target, .. }) => row.replicas.push(target),
-                Some(RepairStep::DropBad { replica }) => row.bad.retain(|at| *at != replica),
-                Some(RepairStep::RemoveExcess { replica }) => row.replicas.retain(|at| *at != replica),
+                Some(RepairStep::DropBad { replica }) => row.bad.retain(|other| *other != replica),
+                Some(RepairStep::RemoveExcess { replica }) => row.replicas.retain(|other| *other != replica),
             }
         }
         prop_assert_eq!(plan(BLOCK, &row, &facts, seed), None);
-        let counted = hosts(row.replicas.iter().filter_map(|at| facts.counted(at)));
-        let live: Vec<_> = row.replicas.iter().filter_map(|at| facts.live(at)).collect();
+        let counted = hosts(row.replicas.iter().filter_map(|replica| facts.counted(replica)));
+        let live: Vec<_> = row.replicas.iter().filter_map(|replica| facts.live(replica)).collect();
         let taken = |member: &&VolumeFacts| {
-            let hosts = row.replicas.iter().filter_map(|at| facts.counted(at).or(facts.live(at)));
+            let hosts = row.replicas.iter().filter_map(|replica| facts.counted(replica).or(facts.live(replica)));
             hosts.into_iter().any(|other| other.candidate.host == member.candidate.host)
-                || row.bad.iter().chain(&row.leaving).any(|at| at.storage == member.candidate.location.storage)
+                || row.bad.iter().chain(&row.leaving).any(|replica| replica.storage == member.candidate.location.storage)
         };
         let free = facts.members.values().filter(|member| {
             member.liveness == Alive && facts.standing(member.candidate.location.node) == InService
         });
-        match drain::hold(BLOCK, &row, &facts) {
+        match drain::blocking_reason(BLOCK, &row, &facts) {
             None => prop_assert!(counted >= usize::from(row.wanted)),
             Some(DrainReason::NoSource) => prop_assert!(live.is_empty() && counted < usize::from(row.wanted)),
             Some(DrainReason::NoTarget) => {
                 prop_assert!(counted < usize::from(row.wanted) && free.filter(|member| !taken(member)).count() == 0);
             }
-            Some(held @ (DrainReason::Written | DrainReason::Waiting)) => prop_assert!(false, "{:?} although nothing is left to do", held),
+            Some(reason @ (DrainReason::Written | DrainReason::Waiting)) => prop_assert!(false, "{:?} although nothing is left to do", reason),
         }
     }
 }

@@ -48,12 +48,12 @@ fn upload(cluster: &mut TestNamespace, session: SessionId, class: Option<ClassId
     let upload = UploadName { bucket: bucket(), key: "k".into(), id };
     let (inode, new) = cluster.create(session, None);
     let contents = [
-        PartContent::Written { inode, last: Some(done(new.block, 5, &[1, 2, 3])), min_replicas: 1 },
+        PartContent::Written { inode, last: Some(block_done(new.block, 5, &[1, 2, 3])), min_replicas: 1 },
         PartContent::Shared { source: source(cluster, "source"), offset: 0, length: 2, replication: 3, spread: None },
     ];
     let put = |(number, content)| {
         let part = NewPart { content, etag: String::new(), properties: Vec::new() };
-        let reply = cluster.by(session, PutPart { upload: upload.clone(), number, part });
+        let reply = cluster.run_in(session, PutPart { upload: upload.clone(), number, part });
         let Ok(Reply::Part { inode, .. }) = reply else { panic!("{reply:?}") };
         PartName { number, inode }
     };

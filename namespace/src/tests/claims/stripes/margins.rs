@@ -56,7 +56,7 @@ impl StripeWorld {
             let old = before[&block].0;
             assert!(
                 margin.keeps(old, wanted),
-                "{block} has {margin:?} instead of {old:?}, and wants {wanted:?} in {self}"
+                "{block} has {margin:?} instead of {old:?}, and requires {wanted:?} in {self}"
             );
         }
         result

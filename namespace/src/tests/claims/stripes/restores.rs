@@ -30,7 +30,7 @@ impl StripeWorld {
         self.cluster.state = backup.clone();
         self.cluster.clock += 1 << 58;
         let writes = restore::writes(backup, CLUSTER, Timestamp::from_nanos(self.cluster.clock));
-        self.cluster.state.store(writes.expect("the same cluster"));
+        self.cluster.state.store(writes.expect("the cluster id matches"));
         for description in &disks.descriptions {
             let outcome = self.cluster.run(AdoptStripe { description: description.clone() });
             assert!(matches!(outcome, Ok(_) | Err(Error::Stripe(StripeError::Obsolete(_)))), "{outcome:?}");
@@ -78,13 +78,13 @@ fn block_that_was_open_in_the_backup_is_committed() {
     let other = world.write("/other", LENGTH);
     let layout = FileLayout { block_size: ByteSize::mib(1), ..LAYOUT };
     let create = Create { destination: Some(to("/open")), ownership: OWNER, layout, targets: locations(&[1, 2, 3]) };
-    let Ok(Reply::Created { attributes, block: Some(open) }) = world.cluster.by(world.session, create) else {
-        panic!("no file")
+    let Ok(Reply::Created { attributes, block: Some(open) }) = world.cluster.run_in(world.session, create) else {
+        panic!("expected a file")
     };
     let inode = attributes.inode;
     let backup = world.cluster.state.clone();
-    let last = done(open.block, LENGTH, &[1, 2, 3]);
-    world.cluster.by(world.session, complete(inode, Some(last), None)).expect("closed");
+    let last = block_done(open.block, LENGTH, &[1, 2, 3]);
+    world.cluster.run_in(world.session, complete(inode, Some(last), None)).expect("closed");
     world.settle();
     let disks = world.disks();
     world.restore(&backup, &disks);
@@ -104,8 +104,8 @@ fn member_of_another_generation_is_not_trusted() {
     member.generation = GenStamp::new(2);
     let foreign = member.block;
     world.restore(&backup, &disks);
-    assert_eq!(world.row(foreign).expect("it stays").stripe, None);
-    assert_eq!(world.margin(&world.stripe()), 1, "its column is lost");
+    assert_eq!(world.row(foreign).expect("the block is kept").stripe, None);
+    assert_eq!(world.margin(&world.stripe()), 1, "one column is lost");
     world.settle();
     assert_eq!(world.hosts_margins(&blocks), [2, 2]);
 }

@@ -84,19 +84,19 @@ impl StripeWorld {
         let replicas = targets.iter().map(|target| target.storage).collect();
         let layout = FileLayout { block_size: ByteSize::mib(1), replication: self.replication, ..LAYOUT };
         let create = Create { destination: Some(over(path)), ownership: OWNER, layout, targets };
-        let Ok(Reply::Created { attributes, block: Some(new) }) = self.cluster.by(self.session, create) else {
+        let Ok(Reply::Created { attributes, block: Some(new) }) = self.cluster.run_in(self.session, create) else {
             panic!("{path}")
         };
-        let last = BlockDone { replicas, ..done(new.block, length, &[]) };
+        let last = BlockDone { replicas, ..block_done(new.block, length, &[]) };
         let last = BlockDone { generation: new.generation, ..last };
         let complete =
             Complete { inode: attributes.inode, last: Some(last), min_replicas: 1, publish: None, mtime: None };
-        self.cluster.by(self.session, complete).expect("closed");
+        self.cluster.run_in(self.session, complete).expect("closed");
         new.block
     }
 
     pub(super) fn delete(&mut self, path: &str) {
-        self.cluster.run(delete(path)).expect("it exists");
+        self.cluster.run(delete(path)).expect("deleted");
         self.cluster.collect();
     }
 
@@ -146,7 +146,9 @@ impl StripeWorld {
     fn allocate_parity(&mut self, plan: StripePlan, facts: &ClusterFacts) -> Option<(StripeId, StripeRow)> {
         let parity = stripes::parity_homes(&plan, facts, self.cluster.clock).ok()?;
         let allocate = AllocateBlocks { wanted: 1, targets: parity.iter().map(|home| vec![*home]).collect() };
-        let Ok(Reply::Blocks { blocks }) = self.cluster.by(self.session, allocate) else { panic!("no parity") };
+        let Ok(Reply::Blocks { blocks }) = self.cluster.run_in(self.session, allocate) else {
+            panic!("expected parity blocks")
+        };
         let homes = [plan.homes, parity].concat();
         let checksums = vec![7; plan.code.parity()];
         let row = StripeRow {
@@ -162,12 +164,13 @@ impl StripeWorld {
     /// Returns whether a stripe was made.
     pub(super) fn code(&mut self) -> bool {
         let add = self.encode();
-        !add.is_empty() && self.commit(CommitStripes { add, retire: Vec::new() }).map(|_| true).expect("a sound plan")
+        !add.is_empty()
+            && self.commit(CommitStripes { add, retire: Vec::new() }).map(|_| true).expect("the plan is valid")
     }
 
     pub(super) fn commit(&mut self, commit: CommitStripes) -> Result<Reply, Error> {
         let command = self.checked(commit.into());
-        self.cluster.by(self.session, command)
+        self.cluster.run_in(self.session, command)
     }
 
     /// Runs a background step as the leader proposes it.
@@ -220,7 +223,7 @@ impl StripeWorld {
                 needed.next().map(|step| stripe_command(stripe, step, &facts.facts))
             };
             match self.stripes().iter().filter(|stripe| commit.retire.contains(&stripe.id)).find_map(next) {
-                Some(command) => drop(self.propose(command).expect("a sound step")),
+                Some(command) => drop(self.propose(command).expect("the step is valid")),
                 None => return self.commit(commit).map_or_else(|refusal| self.abandon(&refusal), |_| copies),
             }
         }

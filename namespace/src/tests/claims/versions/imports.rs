@@ -71,8 +71,8 @@ fn transfer_cannot_change_or_destroy_a_version_in_compliance_mode() {
     cluster.run(ReleaseVersion { place: at("/b/d/k") }).expect("released");
     let bucket = cluster.stat("/b").inode;
     let unlocked = FileVersion { id, ..version(1) };
-    cluster.run(PurgeVersion { bucket, key: b"d/k".to_vec(), version: id }).expect("it keeps the version");
-    cluster.run(import(&cluster, "d/k", id.get(), Some("/b/d/k"))).expect("it keeps the lock");
+    cluster.run(PurgeVersion { bucket, key: b"d/k".to_vec(), version: id }).expect("the purge succeeds");
+    cluster.run(import(&cluster, "d/k", id.get(), Some("/b/d/k"))).expect("imported");
 
     // A forgery has the length and the time of the version.
     cluster.run(delete("/b/d/k")).expect("an ordinary file");

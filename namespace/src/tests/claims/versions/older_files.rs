@@ -14,7 +14,7 @@ impl TestNamespace {
 
     fn open_handle(&mut self, session: SessionId, path: &str, write: bool) {
         let rights = HandleRights { read: true, write };
-        self.by(session, OpenHandle { place: at(path), rights, create: None, is_writer: write.then_some(true) })
+        self.run_in(session, OpenHandle { place: at(path), rights, create: None, is_writer: write.then_some(true) })
             .expect("opened");
     }
 }
@@ -35,7 +35,7 @@ fn enabling_versioning_seals_older_objects_in_steps() {
     for command in [delete("/b/d"), rename("/b/d/f", "/f", false), put(over("/b/i"), b"x")] {
         assert_eq!(code(cluster.run(command)), Code::NotPermitted);
     }
-    cluster.run(delete_version("d/f/g", VersionId::NULL, false)).expect("S3 can delete it");
+    cluster.run(delete_version("d/f/g", VersionId::NULL, false)).expect("deleted by version id");
     assert_eq!(cluster.versions().len(), keys.len());
 }
 
@@ -73,7 +73,7 @@ fn writable_handle_keeps_a_file_from_becoming_a_version() {
         assert_eq!(code(cluster.run(command)), Code::LeaseHeld);
     }
     let closed = vec![ClosedHandles { inode: cluster.stat("/b/k").inode, count: 1, writers: None }];
-    cluster.by(writer, CloseHandles { closed }).expect("closed");
+    cluster.run_in(writer, CloseHandles { closed }).expect("closed");
     cluster.put_version("k", None);
 }
 
@@ -84,12 +84,12 @@ fn reader_does_not_protect_a_file_after_the_writer_of_its_session_has_left() {
     cluster.write(session, "/b/k");
     let inode = cluster.stat("/b/k").inode;
     let release = |count| CloseHandles { closed: vec![ClosedHandles { inode, count, writers: Some(1) }] };
-    assert_eq!(code(cluster.by(session, release(0))), Code::InvalidArgument);
+    assert_eq!(code(cluster.run_in(session, release(0))), Code::InvalidArgument);
     cluster.open_handle(session, "/b/k", true);
     cluster.open_handle(session, "/b/k", true);
-    cluster.by(session, release(1)).expect("one writer is closed");
+    cluster.run_in(session, release(1)).expect("one writer is closed");
     assert_eq!(code(cluster.run(publish("k", None))), Code::LeaseHeld);
-    cluster.by(session, release(0)).expect("the other one only reads");
+    cluster.run_in(session, release(0)).expect("the read-only handle is closed");
     cluster.put_version("k", None);
 }
 
@@ -100,7 +100,7 @@ fn write_permission_alone_does_not_make_a_writer() {
     let session = cluster.open_session();
     cluster.write(session, "/b/k");
     let rights = HandleRights { read: true, write: true };
-    cluster.by(session, OpenHandle { place: at("/b/k"), rights, create: None, is_writer: None }).expect("opened");
+    cluster.run_in(session, OpenHandle { place: at("/b/k"), rights, create: None, is_writer: None }).expect("opened");
     cluster.put_version("k", None);
 }
 

@@ -107,7 +107,7 @@ pub(super) fn step() -> impl Strategy<Value = SnapshotTestStep> {
     })
 }
 
-fn done(block: BlockId, length: u64) -> BlockDone {
+fn block_done(block: BlockId, length: u64) -> BlockDone {
     BlockDone { block, generation: GenStamp::FIRST, length: ByteSize::new(length), replicas: storages(&[1, 2, 3]) }
 }
 
@@ -117,7 +117,7 @@ fn replacing(place: PathRef) -> FileDestination {
 
 impl SnapshotTestHistory {
     fn send(&mut self, command: impl Into<Command>) -> Option<Reply> {
-        self.cluster.by(self.session, command).ok()
+        self.cluster.run_in(self.session, command).ok()
     }
 
     pub(super) fn populate(&mut self) {
@@ -131,7 +131,7 @@ impl SnapshotTestHistory {
     fn new_block(&mut self, length: u64) -> BlockDone {
         let reply = self.send(AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
         let Some(Reply::Blocks { blocks }) = reply else { panic!("{reply:?}") };
-        done(blocks[0].block, length)
+        block_done(blocks[0].block, length)
     }
 
     fn put_blocks(&mut self, place: PathRef) {
@@ -228,7 +228,7 @@ impl SnapshotTestHistory {
         let lease = self.cluster.state.lease(inode).expect("readable").expect("a lease");
         let written = lease.block.map(|block| BlockId::new(inode, block)).map(|block| {
             let visible = self.cluster.state.block(block).expect("readable").expect("a block").length.get();
-            done(block, (visible + u64::from(number % 5)).min(LAYOUT.block_size.get()))
+            block_done(block, (visible + u64::from(number % 5)).min(LAYOUT.block_size.get()))
         });
         let is_unnamed =
             query::stat(&self.cluster.state, AccessContext::SYSTEM, &by_inode(inode)).is_ok_and(|file| file.links == 0);
@@ -250,7 +250,7 @@ impl SnapshotTestHistory {
         self.session = self.cluster.open_session();
         for (block, row) in query::blocks(&self.cluster.state, None, usize::MAX).expect("readable") {
             if let Ok(Reply::Generation { generation }) = self.cluster.run(BeginRecovery { block }) {
-                let recovered = BlockDone { generation, ..done(block, row.length.get()) };
+                let recovered = BlockDone { generation, ..block_done(block, row.length.get()) };
                 self.cluster.run(CommitRecovery { recovered }).expect("recovered");
             }
         }
@@ -320,7 +320,7 @@ impl SnapshotTestHistory {
                 };
                 let content = PublishedContent::Written {
                     inode: attributes.inode,
-                    last: Some(done(new.block, 5)),
+                    last: Some(block_done(new.block, 5)),
                     min_replicas: 1,
                 };
                 let (properties, attributes) = Default::default();

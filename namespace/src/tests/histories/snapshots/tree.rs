@@ -88,7 +88,7 @@ impl Tree {
 impl ModelInode {
     fn read(view: &impl View, inode: InodeId) -> Self {
         let place = by_inode(inode);
-        let stated = query::stat(view, AccessContext::SYSTEM, &place).expect("it has a name");
+        let stated = query::stat(view, AccessContext::SYSTEM, &place).expect("the inode is linked");
         let attributes = Attributes { atime: Timestamp::EPOCH, writing: false, allows_snapshots: None, ..stated };
         let value = |name: Vec<u8>| (query::xattr(view, AccessContext::SYSTEM, &place, &name).expect("listed"), name);
         let xattrs =
