@@ -41,9 +41,9 @@ pub(crate) struct CsiArgs {
 }
 
 fn driver_name(text: &str) -> Result<String, &'static str> {
-    let is_end = |letter: char| letter.is_ascii_alphanumeric();
-    let has_valid_letters = text.chars().all(|letter| is_end(letter) || letter == '-' || letter == '.');
-    if has_valid_letters && text.len() <= 63 && text.starts_with(is_end) && text.ends_with(is_end) {
+    let is_alphanumeric = |letter: char| letter.is_ascii_alphanumeric();
+    let has_valid_letters = text.chars().all(|letter| is_alphanumeric(letter) || letter == '-' || letter == '.');
+    if has_valid_letters && text.len() <= 63 && text.starts_with(is_alphanumeric) && text.ends_with(is_alphanumeric) {
         Ok(text.to_owned())
     } else {
         Err("write a domain name of at most 63 characters")
@@ -54,7 +54,7 @@ pub(crate) async fn run(args: CsiArgs) -> Result<(), CliError> {
     logging::to_stderr(logging::filter(args.log_level.as_deref(), None, "info")?, LogFormat::Auto);
     let mut stop = ShutdownSignal::listen()?;
     let client = match args.controller {
-        Some(_) => Some(stop.or(args.cluster.connect()).await?),
+        Some(_) => Some(stop.run_startup(args.cluster.connect()).await?),
         None => None,
     };
     let served = tokio::select! {
@@ -77,7 +77,7 @@ async fn serve(args: CsiArgs, client: Option<Client>) -> Result<(), CliError> {
         None => None,
     };
     let paths = NodePaths::beside(&args.endpoint);
-    // The service works without it, for example if the longer name does not fit into the address of a socket.
+    // The keeper is optional. It can fail to start, for example, if its path is too long for a socket address.
     if args.node_id.is_some()
         && let Err(error) = start_keeper(&paths.keeper()).await
     {

@@ -40,7 +40,7 @@ pub(crate) async fn run(args: CsiMountsArgs) -> Result<(), CliError> {
     let paths = NodePaths::beside(&args.endpoint);
     let socket = paths.supervisor();
     let failed = |error| CliError::local(&socket, &error);
-    // First, because it fails while another supervisor runs.
+    // Bind the socket first: this fails if another supervisor is running.
     let listener = csi_driver::listen_privately(&socket).await.map_err(failed)?;
     let program = std::env::current_exe().map_err(|error| CliError::local(Path::new("/proc/self/exe"), &error))?;
     let root =

@@ -55,7 +55,7 @@ mod tests {
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut CliArgs::command(), "ashlar", &mut script);
-            let script = String::from_utf8(script).expect("text");
+            let script = String::from_utf8(script).expect("valid UTF-8");
             assert!(script.contains("quickstart") && script.contains("decommission"), "{shell}");
         }
     }

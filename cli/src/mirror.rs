@@ -16,9 +16,9 @@ use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
 use crate::copy::transfer;
 
-/// The longest wait after a round has failed.
-const RETRY: Duration = Duration::from_secs(30);
-/// A directory has at most 1,024 snapshots, and a round needs some of them.
+/// The maximum delay before a failed round is retried.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
+/// The maximum count for `--keep`. A directory can have 1,024 snapshots, and a round needs some of them.
 const MAX_KEPT: u32 = 1000;
 /// The lowest bandwidth limit. Below it, the pauses between chunks would exceed the timeouts of datanodes.
 const MIN_BANDWIDTH: ByteSize = ByteSize::mib(1);
@@ -36,7 +36,7 @@ pub(crate) struct MirrorArgs {
     #[arg(long, value_name = "CONFIG:DIR", value_parser = clap::builder::OsStringValueParser::new().try_map(MirrorTargetArg::parse))]
     to: MirrorTargetArg,
     /// Keep running, and start a round at this interval
-    #[arg(long, value_name = "DURATION", value_parser = interval)]
+    #[arg(long, value_name = "DURATION", value_parser = parse_interval)]
     every: Option<Duration>,
     /// After each round, read both copies completely and compare them
     #[arg(long)]
@@ -45,7 +45,7 @@ pub(crate) struct MirrorArgs {
     #[arg(long)]
     force: bool,
     /// Keep a recovery point of each interval on the target, and of these the newest COUNT; for example 1h:24,1d:7
-    #[arg(long, value_name = "INTERVAL:COUNT", value_delimiter = ',', value_parser = retention)]
+    #[arg(long, value_name = "INTERVAL:COUNT", value_delimiter = ',', value_parser = parse_retention)]
     keep: Vec<(Duration, u32)>,
     /// Give files and directories the storage classes of their originals
     #[arg(long)]
@@ -74,14 +74,14 @@ impl MirrorTargetArg {
     }
 }
 
-fn interval(text: &str) -> Result<Duration, String> {
+fn parse_interval(text: &str) -> Result<Duration, String> {
     let every = types::duration::parse(text).map_err(|error| error.to_string())?;
     if every < Duration::from_secs(1) { Err("the interval must be at least 1s".to_owned()) } else { Ok(every) }
 }
 
-fn retention(text: &str) -> Result<(Duration, u32), String> {
+fn parse_retention(text: &str) -> Result<(Duration, u32), String> {
     let (every, count) = text.split_once(':').ok_or("expected an interval, a colon and a count, such as 1h:24")?;
-    let every = interval(every)?;
+    let every = parse_interval(every)?;
     if every.subsec_nanos() != 0 {
         return Err("the interval must be a whole number of seconds".to_owned());
     }
@@ -108,8 +108,8 @@ impl From<client::Error> for RoundError {
 }
 
 impl RoundError {
-    /// Returns whether the error needs a decision of the user, so that another round is pointless.
-    fn is_final(&self) -> bool {
+    /// Returns whether the error needs user intervention, so that a retry cannot succeed.
+    fn is_fatal(&self) -> bool {
         match self {
             Self::Cluster(error) => {
                 [Code::PreconditionFailed, Code::InvalidArgument, Code::NotSupported, Code::Incompatible]
@@ -142,9 +142,9 @@ pub(crate) async fn run(args: MirrorArgs) -> Result<(), CliError> {
                 options.force = false;
                 every.saturating_sub(started.elapsed())
             }
-            Err(error) if error.is_final() => return Err(error.into_failure()),
+            Err(error) if error.is_fatal() => return Err(error.into_failure()),
             Err(error) => {
-                let pause = every.min(RETRY);
+                let pause = every.min(MAX_RETRY_DELAY);
                 print_error(&format!("{}; retrying in {}", error.into_failure(), humantime::format_duration(pause)));
                 pause
             }
@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn target_splits_at_first_colon_before_a_slash() {
+    fn target_splits_at_first_colon_slash() {
         let target = MirrorTargetArg::parse("/etc/a:b.toml:/x:/y".into()).expect("valid");
         assert_eq!((target.config, target.directory.to_string()), ("/etc/a:b.toml".into(), "/x:/y".to_owned()));
         for invalid in ["", ":/data", "standby.toml", "standby.toml:data", "a:/../b"] {
@@ -234,9 +234,9 @@ mod tests {
 
     #[test]
     fn retention_needs_whole_seconds_and_a_count() {
-        assert_eq!(retention("1h:24"), Ok((Duration::from_secs(3600), 24)));
+        assert_eq!(parse_retention("1h:24"), Ok((Duration::from_secs(3600), 24)));
         for invalid in ["", "24", "1h", "1h:", ":24", "1h:0", "1h:-1", "1h:1001", "1500ms:2", "0s:2", "1h:2:3"] {
-            assert!(retention(invalid).is_err(), "{invalid:?}");
+            assert!(parse_retention(invalid).is_err(), "{invalid:?}");
         }
     }
 }

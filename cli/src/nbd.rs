@@ -69,7 +69,7 @@ pub(crate) async fn run(args: NbdArgs) -> Result<(), CliError> {
         authenticates_clients: args.tls_client_ca.is_some(),
     };
     let mut stop = ShutdownSignal::listen()?;
-    let client = stop.or(args.cluster.connect()).await?;
+    let client = stop.run_startup(args.cluster.connect()).await?;
     let served = serve(&client, settings, &mut stop).await;
     session::close(&client).await;
     served
@@ -77,22 +77,22 @@ pub(crate) async fn run(args: NbdArgs) -> Result<(), CliError> {
 
 async fn serve(client: &Client, settings: ServerSettings, stop: &mut ShutdownSignal) -> Result<(), CliError> {
     let path = settings.path.to_string();
-    let server = stop.or(async { NbdServer::start(client, settings).await.map_err(failure) }).await?;
+    let server = stop.run_startup(async { NbdServer::start(client, settings).await.map_err(to_cli_error) }).await?;
     readiness::announce("nbd", &path, server.address())?;
     let shutdown = async {
         let reason = stop.recv().await;
         tracing::info!(reason, "stopping");
     };
-    server.run(shutdown).await.map_err(failure)
+    server.run(shutdown).await.map_err(to_cli_error)
 }
 
-fn failure(error: ServerError) -> CliError {
+fn to_cli_error(error: ServerError) -> CliError {
     match error {
         ServerError::Unauthenticated(_) => {
             CliError::Usage(format!("{error}; add --tls-cert, --tls-key and --tls-client-ca"))
         }
         ServerError::Export(ExportError::Cluster(error)) => {
-            exit::advise(&error, &[(Code::NotFound, "create a disk with `ashlar fs truncate --size SIZE PATH`")])
+            exit::with_advice(&error, &[(Code::NotFound, "create a disk with `ashlar fs truncate --size SIZE PATH`")])
         }
         error => CliError::Failed(error.to_string()),
     }

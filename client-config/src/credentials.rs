@@ -27,16 +27,16 @@ impl CredentialsSection {
         }
     }
 
-    /// Reads the keys that the file at `path` has or names. Returns `None` if the cluster uses no keys.
+    /// Reads the keys that the file at `path` contains or refers to. Returns `None` if the cluster uses no keys.
     pub fn read(&self, path: &Path, cluster_key: Option<PublicKey>) -> Result<Option<Credentials>, ConfigError> {
-        let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
+        let missing_key = |key, example| ConfigError::MissingSetting { path: path.to_owned(), key, example };
         let Self { key, key_file, .. } = self;
         let key_pair = match (key, key_file) {
             (None, None) if cluster_key.is_none() => return Ok(None),
             (None, None) => {
-                return Err(needed("credentials.key_file", "the file of the secret key: key_file = \"node.key\""));
+                return Err(missing_key("credentials.key_file", "the file of the secret key: key_file = \"node.key\""));
             }
-            (Some(_), Some(_)) => return Err(ConfigError::TwoKeys { path: path.to_owned() }),
+            (Some(_), Some(_)) => return Err(ConfigError::ConflictingKeys { path: path.to_owned() }),
             (Some(key), None) => {
                 let metadata = std::fs::metadata(path);
                 let metadata = metadata.map_err(|reason| ConfigError::Unreadable { path: path.to_owned(), reason })?;
@@ -46,7 +46,7 @@ impl CredentialsSection {
             (None, Some(file)) => key_file::read(file)?,
         };
         let cluster_key = cluster_key.ok_or_else(|| {
-            needed(
+            missing_key(
                 "cluster_key",
                 "the public key that other files of the cluster have: cluster_key = \"<52 characters>\"",
             )

@@ -18,8 +18,8 @@ pub struct Variable {
 /// Returns the variables that override a key of a section, sorted by name.
 ///
 /// Names without a double underscore are ignored, because scripts use the same prefix.
-pub fn variables(all: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variable> {
-    let mut found: Vec<_> = all
+pub fn variables(environment: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variable> {
+    let mut overrides: Vec<_> = environment
         .filter_map(|(name, value)| {
             let name = name.into_string().ok()?;
             let value = value.into_string().ok()?;
@@ -31,8 +31,8 @@ pub fn variables(all: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variabl
             Some(Variable { name, keys, value })
         })
         .collect();
-    found.sort_by(|a, b| a.name.cmp(&b.name));
-    found
+    overrides.sort_by(|a, b| a.name.cmp(&b.name));
+    overrides
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Errors of a configuration.
+//! Configuration errors.
 
 use std::path::PathBuf;
 
@@ -15,15 +15,15 @@ pub enum ConfigError {
     #[error("{}: {reason}", .path.display())]
     NotText { path: PathBuf, reason: TextError },
     #[error(transparent)]
-    Wrong(#[from] ConfigProblem),
+    Invalid(#[from] ConfigProblem),
     #[error("{}: has no [{section}] section: it is not the file of a {section}{}", .path.display(), .is.map(|is| format!(" but of a {is}")).unwrap_or_default())]
-    OtherRole { path: PathBuf, section: &'static str, is: Option<&'static str> },
+    WrongRole { path: PathBuf, section: &'static str, is: Option<&'static str> },
     #[error("{}: namenodes: {text:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020", .path.display())]
     Address { path: PathBuf, text: String },
     #[error("{}: {key:?} is missing; write {example}", .path.display())]
-    Needed { path: PathBuf, key: &'static str, example: &'static str },
+    MissingSetting { path: PathBuf, key: &'static str, example: &'static str },
     #[error("{}: [credentials] has both `key` and `key_file`; remove one of them", .path.display())]
-    TwoKeys { path: PathBuf },
+    ConflictingKeys { path: PathBuf },
     #[error(transparent)]
     Key(#[from] tls::KeyFileError),
     #[error("{0:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020")]
@@ -32,7 +32,7 @@ pub enum ConfigError {
     NoNamenodes(PathBuf),
     #[error("expected \"leader\" or \"any\"")]
     ReadFrom,
-    /// The caller adds the names of its own arguments.
+    /// No cluster was selected. The caller appends a hint with the names of its own arguments.
     #[error("no cluster is named")]
     NoCluster,
 }

@@ -44,7 +44,8 @@ fn variable(name: &str) -> Option<OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }
 
-/// Returns the file to read: the named one or, if neither a file nor addresses are named, the user's or else the machine's.
+/// Returns the configuration file to read. If neither a file nor addresses are given, this is the user's default file,
+/// or else the system's.
 pub fn select_file(cluster: Option<&str>, file: Option<&Path>) -> Option<PathBuf> {
     let directory =
         variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(|| Some(Path::new(&variable("HOME")?).join(".config")));
@@ -96,7 +97,7 @@ pub fn parse_read_from(text: &str) -> Result<ReadFrom, ConfigError> {
 fn parse_addresses(text: &str) -> Result<Vec<String>, ConfigError> {
     let addresses: Vec<_> = text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(str::to_owned).collect();
     match addresses.iter().find(|address| !is_address(address)) {
-        Some(wrong) => Err(ConfigError::AddressArgument(wrong.clone())),
+        Some(invalid) => Err(ConfigError::AddressArgument(invalid.clone())),
         None if addresses.is_empty() => Err(ConfigError::NoCluster),
         None => Ok(addresses),
     }
@@ -111,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn default_file_is_used_only_if_nothing_is_named() {
+    fn default_file_is_only_a_fallback() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let [absent, present, named] = ["absent", "present", "named"].map(|name| directory.path().join(name));
         std::fs::write(&present, "").expect("written");
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn file_of_a_server_is_accepted_and_an_unknown_key_is_not() {
+    fn server_file_loads_but_unknown_key_fails() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("node.toml");
         let load = |text: &str| {

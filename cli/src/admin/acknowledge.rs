@@ -17,7 +17,7 @@ pub(crate) async fn run(config: Config) -> Result<(), CliError> {
     let volumes = admin.volumes().await?;
     admin.acknowledge(until).await?;
     for Incident { kind, subject, detail, count: events, first, last, .. } in &incidents {
-        let what = match kind {
+        let description = match kind {
             IncidentKind::LostReplicas => {
                 let volume =
                     volumes.iter().find(|volume| volume.storage.is_some_and(|storage| storage.to_string() == *subject));
@@ -30,7 +30,7 @@ pub(crate) async fn run(config: Config) -> Result<(), CliError> {
             IncidentKind::Restore => format!("restore from a backup of {}", local_minutes(*first)),
             _ => format!("{} of {subject}: {detail}", count(*events, "lost write", "lost writes")),
         };
-        out.line(format!("acknowledged: {}  {what}", local_minutes(*last)))?;
+        out.line(format!("acknowledged: {}  {description}", local_minutes(*last)))?;
     }
     out.flush()
 }

@@ -13,10 +13,10 @@ use super::{admin, nodes};
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, SizeFormat, Table, count};
 
-/// The most volumes that a plan lists in full. Larger plans show only the emptiest and the fullest ones.
+/// The maximum number of volumes that a plan lists in full. Larger plans show only the emptiest and the fullest ones.
 const MAX_LISTED: usize = 48;
 /// The number of volumes shown from each end of an abridged plan.
-const EXAMPLES: usize = 5;
+const ABRIDGED_ROWS: usize = 5;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -54,17 +54,17 @@ pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), CliErro
     let admin = admin(&leader_first(&config, leader));
     let options = BalanceOptions { threshold_permille: args.threshold, bandwidth: args.bandwidth };
     let mut out = CommandOutput::stdout();
-    let outline = admin.plan_balance(options).await?;
+    let plan = admin.plan_balance(options).await?;
     if args.dry_run {
         if args.json {
-            out.json(&BalancePlanJson::of(&outline))?;
+            out.json(&BalancePlanJson::new(&plan))?;
         } else {
-            print_plan(&outline, &admin, &mut out).await?;
+            print_plan(&plan, &admin, &mut out).await?;
         }
         return out.flush();
     }
     if !args.json {
-        print_plan(&outline, &admin, &mut out).await?;
+        print_plan(&plan, &admin, &mut out).await?;
         out.flush()?;
     }
     let id = admin.balance(options, new_token()).await?;
@@ -92,8 +92,8 @@ struct PlannedVolumeJson {
 }
 
 impl BalancePlanJson {
-    fn of(outline: &BalanceOutline) -> Self {
-        let volumes = outline.volumes.iter().map(|volume| PlannedVolumeJson {
+    fn new(plan: &BalanceOutline) -> Self {
+        let volumes = plan.volumes.iter().map(|volume| PlannedVolumeJson {
             node: volume.node.get(),
             storage: volume.storage.to_string(),
             capacity: volume.capacity.get(),
@@ -102,10 +102,10 @@ impl BalancePlanJson {
             outside: volume.outside,
         });
         Self {
-            moves: outline.moves,
-            bytes: outline.bytes.get(),
-            eta_ms: u64::try_from(outline.eta.as_millis()).unwrap_or(u64::MAX),
-            mean: outline.mean_millionths as f64 / 1_000_000.0,
+            moves: plan.moves,
+            bytes: plan.bytes.get(),
+            eta_ms: u64::try_from(plan.eta.as_millis()).unwrap_or(u64::MAX),
+            mean: plan.mean_millionths as f64 / 1_000_000.0,
             volumes: volumes.collect(),
         }
     }
@@ -115,19 +115,19 @@ fn percent(part: u64, whole: u64) -> String {
     format!("{:.1}%", part as f64 * 100.0 / whole.max(1) as f64)
 }
 
-async fn print_plan(outline: &BalanceOutline, admin: &Admin, out: &mut CommandOutput) -> Result<(), CliError> {
+async fn print_plan(plan: &BalanceOutline, admin: &Admin, out: &mut CommandOutput) -> Result<(), CliError> {
     use Align::{Left, Right};
     let datanodes = admin.report().await?;
     let details = admin.volumes().await?;
     let mut table = Table::new(&[Right, Left, Right, Right, Right, Left]);
     table.row(["NODE", "VOLUME", "CAPACITY", "NOW", "THEN", ""]);
-    let mut volumes: Vec<_> = outline.volumes.iter().collect();
+    let mut volumes: Vec<_> = plan.volumes.iter().collect();
     let is_abridged = volumes.len() > MAX_LISTED;
     if is_abridged {
         volumes.sort_by_cached_key(|volume| {
             u128::from(volume.used.get()) * 1_000_000 / u128::from(volume.capacity.get().max(1))
         });
-        volumes.drain(EXAMPLES..volumes.len() - EXAMPLES);
+        volumes.drain(ABRIDGED_ROWS..volumes.len() - ABRIDGED_ROWS);
     }
     volumes.sort_by_key(|volume| volume.node);
     for volume in volumes {
@@ -145,13 +145,13 @@ async fn print_plan(outline: &BalanceOutline, admin: &Admin, out: &mut CommandOu
         ]);
     }
     table.print(out)?;
-    let included: BTreeSet<_> = outline.volumes.iter().map(|volume| volume.node).collect();
+    let included: BTreeSet<_> = plan.volumes.iter().map(|volume| volume.node).collect();
     let mut skipped: Vec<_> = datanodes.iter().filter(|datanode| !included.contains(&datanode.node)).collect();
     if is_abridged {
-        let all = outline.volumes.len();
-        let outside = outline.volumes.iter().filter(|volume| volume.outside).count();
+        let all = plan.volumes.len();
+        let outside = plan.volumes.iter().filter(|volume| volume.outside).count();
         out.line(format!("these are the emptiest and fullest of {all} volumes; {outside} stay outside the threshold; --dry-run --json lists all"))?;
-        if skipped.len() > EXAMPLES {
+        if skipped.len() > ABRIDGED_ROWS {
             out.line(format!("{} datanodes are skipped; see ashlar admin report", std::mem::take(&mut skipped).len()))?;
         }
     }
@@ -164,11 +164,11 @@ async fn print_plan(outline: &BalanceOutline, admin: &Admin, out: &mut CommandOu
         };
         out.line(format!("{} is skipped: {reason}", nodes::name(datanode)))?;
     }
-    let mean = percent(outline.mean_millionths, 1_000_000);
-    let moves = count(outline.moves, "replica", "replicas");
-    let seconds = Duration::from_secs(outline.eta.as_secs());
+    let mean = percent(plan.mean_millionths, 1_000_000);
+    let moves = count(plan.moves, "replica", "replicas");
+    let seconds = Duration::from_secs(plan.eta.as_secs());
     let eta = humantime::format_duration(seconds);
-    out.line(format!("mean {mean}; to be moved: {moves}, {}, about {eta}", outline.bytes.human()))
+    out.line(format!("mean {mean}; to be moved: {moves}, {}, about {eta}", plan.bytes.human()))
 }
 
 #[cfg(test)]

@@ -32,9 +32,9 @@ struct SettingJson<'a> {
 }
 
 impl<'a> SettingJson<'a> {
-    fn of(explained: &'a EffectiveSetting) -> Self {
-        let EffectiveSetting { key, value, origin } = explained;
-        Self { key, value: serde_json::from_str(value).expect("it was written as JSON"), origin }
+    fn new(setting: &'a EffectiveSetting) -> Self {
+        let EffectiveSetting { key, value, origin } = setting;
+        Self { key, value: serde_json::from_str(value).expect("the value is valid JSON"), origin }
     }
 }
 
@@ -46,11 +46,11 @@ pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(),
     let (file, settings) = config::explain(&path, &args.set)?;
     let mut out = CommandOutput::stdout();
     if args.json {
-        out.json(&settings.iter().map(SettingJson::of).collect::<Vec<_>>())?;
+        out.json(&settings.iter().map(SettingJson::new).collect::<Vec<_>>())?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
-        for explained in &settings {
-            table.row([explained.key.clone(), explained.value.clone(), explained.origin.clone()]);
+        for setting in &settings {
+            table.row([setting.key.clone(), setting.value.clone(), setting.origin.clone()]);
         }
         table.print(&mut out)?;
     }

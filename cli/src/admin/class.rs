@@ -50,7 +50,7 @@ struct ClassView {
 
 #[derive(Debug, Serialize)]
 struct StageView {
-    /// The stage as `class set` takes it.
+    /// The stage in the syntax of `class set`.
     stage: String,
     age_ms: u64,
     medium: Option<&'static str>,
@@ -61,7 +61,7 @@ struct StageView {
 
 impl ClassView {
     /// Shows the blocks that are younger than all stages as a first stage `any`, which is equivalent.
-    fn of(usage: ClassUsage) -> Self {
+    fn new(usage: ClassUsage) -> Self {
         let ClassUsage { class, is_default, young, stages, .. } = usage;
         let starts_late = class.stages.first().is_some_and(|first| !first.age.is_zero());
         let young = starts_late.then_some((ClassStage::default(), young));
@@ -80,7 +80,7 @@ pub(crate) async fn run(config: Config, args: ClassArgs) -> Result<(), CliError>
     match args.command {
         ClassCommand::Ls { bytes, json } => {
             let usage = connect(&config).await.class_usage().await?;
-            let classes: Vec<_> = usage.into_iter().map(ClassView::of).collect();
+            let classes: Vec<_> = usage.into_iter().map(ClassView::new).collect();
             print_lines(&classes, json, |_| table(&classes, SizeFormat::exact(bytes)))
         }
         ClassCommand::Set { name, stages, ignore_racks } => {

@@ -11,7 +11,7 @@ use tls::key_file;
 use crate::base::exit::CliError;
 use crate::base::output::CommandOutput;
 use crate::cluster::args::ClusterArgs;
-use crate::config::{ConfigEditor, ConfigError, write_key_like};
+use crate::config::{ConfigEditor, ConfigError, write_key_with_owner_of};
 
 const CREDENTIALS: &[&str] = &["credentials"];
 
@@ -94,8 +94,8 @@ fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(),
         let old = editor.file.credentials.key_file.as_ref();
         let old = old.ok_or_else(|| failed("contains the key itself; move it to a file, and name that in key_file"))?;
         let name = format!("cluster-{}.key", &public.to_string()[..8]);
-        write_key_like(&path.with_file_name(&name), pair, old)?;
-        let old = editor.set(CREDENTIALS, "key_file", name).expect("the file has this value");
+        write_key_with_owner_of(&path.with_file_name(&name), pair, old)?;
+        let old = editor.set(CREDENTIALS, "key_file", name).expect("key_file is set");
         editor.set(CREDENTIALS, "old_key_file", old);
     }
     editor.set(&[], "cluster_key", public.to_string());
@@ -115,7 +115,7 @@ fn retire(path: &Path) -> Result<String, CliError> {
 
 async fn status(config: Config, mut out: CommandOutput) -> Result<(), CliError> {
     // Include the members that the configuration does not list.
-    let namenodes = Assessment::ask(&config).await.facts.namenodes.into_iter().map(|answer| answer.address).collect();
+    let namenodes = Assessment::ask(&config).await.facts.namenodes.into_iter().map(|reply| reply.address).collect();
     let reports = Admin::unconnected(&Config { namenodes, ..config }).examine_network().await;
     // The time since each peer last connected, or `None` if it is still connected.
     let mut peers: BTreeMap<String, Option<Duration>> = BTreeMap::new();

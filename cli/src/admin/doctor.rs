@@ -21,7 +21,7 @@ pub(crate) struct DoctorArgs {
 
 pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), CliError> {
     let mut cluster = Assessment::ask(&config).await;
-    let source = AddressSource::of_process();
+    let source = AddressSource::current();
     cluster.origin = source.origin();
     cluster.probe(&config).await;
     let mut findings = cluster.findings();

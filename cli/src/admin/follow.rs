@@ -18,10 +18,10 @@ pub(super) struct FollowOptions {
     pub(super) json: bool,
 }
 
-/// Returns a nonzero number by which the leader recognizes a repeated request for a job.
+/// Returns a nonzero idempotency token, with which the leader detects a repeated job request.
 pub(super) fn new_token() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX).max(1)
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX).max(1)
 }
 
 /// Prints the progress of a job and its result. Fails unless the job succeeds.
@@ -32,13 +32,13 @@ pub(super) async fn follow(
 ) -> Result<(), CliError> {
     let mut job = admin.job(id).await?;
     let mut out = CommandOutput::stdout();
-    let mut printed = Instant::now();
+    let mut last_printed = Instant::now();
     while !no_wait && !job.state.has_ended() {
         tokio::time::sleep(POLL_INTERVAL).await;
         // The next leader continues the job.
         job = admin.job(id).await.unwrap_or(job);
-        if printed.elapsed() >= PROGRESS_INTERVAL {
-            printed = Instant::now();
+        if last_printed.elapsed() >= PROGRESS_INTERVAL {
+            last_printed = Instant::now();
             let parts = [progress(&job), job.note.clone()];
             let line = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
             print_error(if line.is_empty() { "the leader is starting the job" } else { &line });
@@ -46,7 +46,7 @@ pub(super) async fn follow(
     }
     let result = job.result.clone().unwrap_or_default();
     if json {
-        out.json(&JobJson::of(&job))?;
+        out.json(&JobJson::new(&job))?;
     } else if no_wait {
         out.line(format!("{id} is already running; see ashlar admin job show {}", id.get()))?;
     } else if job.state == JobState::Done {

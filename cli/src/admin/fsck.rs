@@ -107,14 +107,14 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> 
     let mut array = args.json.then(JsonArray::default);
     let bar = spinner();
     let mut fsck = Admin::unconnected(&config).fsck(&args.path.path, args.blocks, args.verify).await?;
-    while let Some((findings, so_far)) = fsck.next_detailed().await? {
-        scanned = so_far;
+    while let Some((findings, progress)) = fsck.next_detailed().await? {
+        scanned = progress;
         for DetailedFinding { finding, stripe, margin, is_exposed, .. } in &findings {
             let protection = FindingProtection { stripe: *stripe, margin: *margin, is_exposed: *is_exposed };
             tally.add(&finding.what, protection);
             let terminal = out.is_terminal();
             bar.suspend(|| match &mut array {
-                Some(array) => array.push(&mut out, &FindingJson::of(finding, protection)),
+                Some(array) => array.push(&mut out, &FindingJson::new(finding, protection)),
                 None => out.line(escape_name(&line(finding, protection, sizes), terminal)),
             })?;
         }
@@ -156,7 +156,7 @@ async fn restored_backup(config: &Config) -> Option<Timestamp> {
 fn spinner() -> ProgressBar {
     let terminal = std::io::stderr().is_terminal();
     let target = if terminal { ProgressDrawTarget::stderr_with_hz(8) } else { ProgressDrawTarget::hidden() };
-    let style = ProgressStyle::with_template("{spinner} {msg}  {elapsed}").expect("the template is a constant");
+    let style = ProgressStyle::with_template("{spinner} {msg}  {elapsed}").expect("valid template");
     ProgressBar::with_draw_target(None, target).with_style(style)
 }
 
@@ -275,12 +275,12 @@ struct FsckSummaryJson {
 }
 
 impl FindingJson {
-    fn of(finding: &Finding, protection: FindingProtection) -> Self {
+    fn new(finding: &Finding, protection: FindingProtection) -> Self {
         let path = String::from_utf8_lossy(&finding.path).into_owned();
         let inode = finding.inode.map(types::InodeId::get);
         let nodes = |places: &[ReplicaPlace]| places.iter().map(|place| place.node.get()).collect();
         match &finding.what {
-            Found::Broken(what) => Self { path, inode, broken: Some(what.clone()), block: None },
+            Found::Broken(description) => Self { path, inode, broken: Some(description.clone()), block: None },
             Found::Block(block) => {
                 let json = CheckedBlockJson {
                     block: block.block.to_string(),
@@ -331,17 +331,19 @@ mod tests {
 
     #[test]
     fn each_finding_is_described_on_one_line() {
-        let of = |what| Finding { path: b"/a".to_vec(), inode: None, what };
-        let text =
-            |what| String::from_utf8(line(&of(what), FindingProtection::default(), SizeFormat::Human)).expect("text");
-        assert_eq!(text(Found::Broken("so".to_owned())), "/a: BROKEN so");
+        let finding = |kind| Finding { path: b"/a".to_vec(), inode: None, what: kind };
+        let render = |kind| {
+            String::from_utf8(line(&finding(kind), FindingProtection::default(), SizeFormat::Human))
+                .expect("valid UTF-8")
+        };
+        assert_eq!(render(Found::Broken("so".to_owned())), "/a: BROKEN so");
         let id = block(0, 0).block;
         assert_eq!(
-            text(Found::Block(block(0, 0))),
+            render(Found::Block(block(0, 0))),
             format!("/a: {id} at 0 (10B): MISSING no good copy can be read, 3 on dead datanodes")
         );
         assert_eq!(
-            text(Found::Block(block(2, 1))),
+            render(Found::Block(block(2, 1))),
             format!(
                 "/a: {id} at 0 (10B): SHORT 2 of 3 copies, 1 on dead datanodes, DAMAGED: node 2 (dn2 127.0.0.1:9867)"
             )
@@ -350,7 +352,7 @@ mod tests {
 
     #[test]
     fn decodable_block_is_degraded_and_not_missing() {
-        let mut tally = ProblemCounts::default();
+        let mut counts = ProblemCounts::default();
         for (live, margin, decodable, state) in [
             (1, 3, false, "coded in stripe_42 (6+3, margin 3)"),
             (1, 2, false, "DEGRADED readable, in stripe_42 (6+3, margin 2)"),
@@ -361,20 +363,20 @@ mod tests {
             let protection =
                 FindingProtection { stripe: Some(checked_stripe(margin, decodable)), ..FindingProtection::default() };
             assert_eq!(describe(&block, protection, SizeFormat::Human), format!("{} at 0 (10B): {state}", block.block));
-            tally.add(&Found::Block(block), protection);
+            counts.add(&Found::Block(block), protection);
         }
-        assert_eq!(tally.line(), "1 missing block, 2 degraded blocks");
+        assert_eq!(counts.line(), "1 missing block, 2 degraded blocks");
     }
 
     #[test]
     fn blocks_being_written_are_not_counted_as_problems() {
-        let mut tally = ProblemCounts::default();
-        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), FindingProtection::default());
-        tally.add(&Found::Block(block(3, 0)), FindingProtection::default());
-        assert!(tally.is_healthy());
-        tally.add(&Found::Block(block(0, 1)), FindingProtection::default());
-        tally.add(&Found::Block(block(1, 0)), FindingProtection::default());
-        tally.add(&Found::Broken(String::new()), FindingProtection::default());
-        assert_eq!(tally.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
+        let mut counts = ProblemCounts::default();
+        counts.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), FindingProtection::default());
+        counts.add(&Found::Block(block(3, 0)), FindingProtection::default());
+        assert!(counts.is_healthy());
+        counts.add(&Found::Block(block(0, 1)), FindingProtection::default());
+        counts.add(&Found::Block(block(1, 0)), FindingProtection::default());
+        counts.add(&Found::Broken(String::new()), FindingProtection::default());
+        assert_eq!(counts.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
     }
 }

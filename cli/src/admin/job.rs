@@ -98,7 +98,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
             let mut jobs = admin.jobs().await?;
             jobs.retain(|job| !running || !job.state.has_ended());
             if json {
-                out.json(&jobs.iter().map(JobJson::of).collect::<Vec<_>>())?;
+                out.json(&jobs.iter().map(JobJson::new).collect::<Vec<_>>())?;
             } else if jobs.is_empty() {
                 out.line("there are no jobs")?;
             } else {
@@ -120,7 +120,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
         JobCommand::Show { job, json } => {
             let job = admin.job(job).await?;
             if json {
-                out.json(&JobJson::of(&job))?;
+                out.json(&JobJson::new(&job))?;
             } else {
                 details(&job, &admin.report().await?).print(&mut out)?;
                 held_block_lines(&job).into_iter().try_for_each(|line| out.line(line))?;
@@ -188,17 +188,17 @@ struct HeldBlockJson<'a> {
 }
 
 impl<'a> HeldBlockJson<'a> {
-    fn of(held: &'a HeldBlock) -> Self {
+    fn new(block: &'a HeldBlock) -> Self {
         Self {
-            block: held.block.to_string(),
-            path: held.path.as_deref(),
-            length: held.length.get(),
-            reason: held.reason,
-            why: held.why(),
-            last: held.last,
-            session: held.session.map(|session| session.get()),
-            client: held.client.as_deref(),
-            silent: held.silent.iter().map(|node| node.get()).collect(),
+            block: block.block.to_string(),
+            path: block.path.as_deref(),
+            length: block.length.get(),
+            reason: block.reason,
+            why: block.why(),
+            last: block.last,
+            session: block.session.map(|session| session.get()),
+            client: block.client.as_deref(),
+            silent: block.silent.iter().map(|node| node.get()).collect(),
         }
     }
 }
@@ -212,7 +212,7 @@ struct JobPlanJson {
 }
 
 impl<'a> JobJson<'a> {
-    pub(super) fn of(job: &'a Job) -> Self {
+    pub(super) fn new(job: &'a Job) -> Self {
         let plan = match job.plan {
             JobPlan::Balance { threshold_permille, bandwidth } => JobPlanJson {
                 threshold: Some(f64::from(threshold_permille) / 1000.0),
@@ -240,7 +240,7 @@ impl<'a> JobJson<'a> {
             eta_ms: job.eta.map(|eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX)),
             note: &job.note,
             result: job.result.as_deref(),
-            held: job.held.iter().map(HeldBlockJson::of).collect(),
+            held: job.held.iter().map(HeldBlockJson::new).collect(),
             held_total: job.held_total,
         }
     }
@@ -347,7 +347,7 @@ fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
 
 /// Returns one line for each listed block that delays a drain, and one that counts the rest.
 fn held_block_lines(job: &Job) -> Vec<String> {
-    let mut lines: Vec<String> = job.held.iter().map(held_line).collect();
+    let mut lines: Vec<String> = job.held.iter().map(held_block_line).collect();
     let more = job.held_total.saturating_sub(job.held.len() as u64);
     if more > 0 && !job.held.is_empty() {
         lines.push(format!("  and {}", count(more, "more block", "more blocks")));
@@ -356,8 +356,8 @@ fn held_block_lines(job: &Job) -> Vec<String> {
 }
 
 /// Formats a block that delays a drain: `  /a/b (blk_17.0): to be copied`.
-pub(super) fn held_line(held: &HeldBlock) -> String {
-    format!("  {}: {}", types::Printable::new(&held.name()), held.why())
+pub(super) fn held_block_line(block: &HeldBlock) -> String {
+    format!("  {}: {}", types::Printable::new(&block.name()), block.why())
 }
 
 #[cfg(test)]
@@ -405,8 +405,8 @@ mod tests {
         assert!(lines[1].contains("within 2.5%, 100MiB per second"), "{lines:?}");
         assert!(lines[1].ends_with("1.00MiB of 4.00MiB (25%)  1m 1s"), "{lines:?}");
         assert!(lines[2].contains("scrub    all datanodes"), "{lines:?}");
-        let leaving = Job { total: 0, ..job(JobPlan::Decommission { node: NodeId::new(101) }) };
-        let json = serde_json::to_value(JobJson::of(&leaving)).expect("plain values");
+        let draining = Job { total: 0, ..job(JobPlan::Decommission { node: NodeId::new(101) }) };
+        let json = serde_json::to_value(JobJson::new(&draining)).expect("the job serializes");
         assert_eq!((&json["kind"], &json["plan"]["node"]), (&"decommission".into(), &101.into()));
         assert_eq!(
             (&json["state"], &json["unit"], &json["eta_ms"]),
@@ -423,11 +423,14 @@ mod tests {
             client: None,
             silent: vec![NodeId::new(103)],
         };
-        let stuck = Job { held: vec![held], held_total: 3, ..leaving.clone() };
+        let stuck = Job { held: vec![held], held_total: 3, ..draining.clone() };
         let line = "  /a\\u{1b}b (blk_17.0): no copy can be read: bring back datanode 103";
         assert_eq!(held_block_lines(&stuck), [line, "  and 2 more blocks"]);
-        let json = serde_json::to_value(JobJson::of(&stuck)).expect("plain values");
+        let json = serde_json::to_value(JobJson::new(&stuck)).expect("the job serializes");
         assert_eq!((&json["held"][0]["reason"], &json["held_total"]), (&"no-source".into(), &3.into()));
-        assert!(!details(&leaving, &[]).lines().iter().any(|line| line.starts_with("done")), "the total is unknown");
+        assert!(
+            !details(&draining, &[]).lines().iter().any(|line| line.starts_with("done")),
+            "progress must be hidden if the total is unknown"
+        );
     }
 }

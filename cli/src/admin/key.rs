@@ -129,18 +129,18 @@ async fn execute(client: &Client, file: Option<PathBuf>, command: KeyCommand) ->
         KeyCommand::Create(args) => create(client, file.as_deref(), args).await,
         KeyCommand::Ls { json } => {
             let keys = client.objects().access_keys().await?;
-            let lines = keys.into_iter().map(|key| {
+            let rows = keys.into_iter().map(|key| {
                 let User { uid, gid, groups } = key.user;
                 let user = key.name;
                 let disabled = key.disabled;
                 AccessKeyJson { access_key: key.id, uid, gid, groups, user, disabled, created: key.created }
             });
-            let lines: Vec<AccessKeyJson> = lines.collect();
+            let rows: Vec<AccessKeyJson> = rows.collect();
             let mut out = CommandOutput::stdout();
             if json {
-                out.json(&lines)?
+                out.json(&rows)?
             } else {
-                print(&lines, &mut out)?
+                print(&rows, &mut out)?
             }
             out.flush()
         }
@@ -229,17 +229,17 @@ fn as_rfc3339<S: serde::Serializer>(time: &types::Timestamp, serializer: S) -> R
     serializer.collect_str(&rfc3339(*time))
 }
 
-fn print(lines: &[AccessKeyJson], out: &mut CommandOutput) -> Result<(), CliError> {
+fn print(rows: &[AccessKeyJson], out: &mut CommandOutput) -> Result<(), CliError> {
     let mut table = Table::new(&[Align::Left, Align::Left, Align::Right, Align::Right, Align::Left]);
     table.row(["ACCESS KEY", "USER", "UID", "GID", "CREATED"]);
-    for line in lines {
-        let created = local_minutes(line.created);
-        let user = match &line.user {
-            Some(name) if line.disabled => format!("{name} (disabled)"),
+    for row in rows {
+        let created = local_minutes(row.created);
+        let user = match &row.user {
+            Some(name) if row.disabled => format!("{name} (disabled)"),
             Some(name) => name.clone(),
             None => "-".to_owned(),
         };
-        table.row([line.access_key.clone(), user, line.uid.to_string(), line.gid.to_string(), created]);
+        table.row([row.access_key.clone(), user, row.uid.to_string(), row.gid.to_string(), created]);
     }
     table.print(out)
 }

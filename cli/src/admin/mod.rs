@@ -176,7 +176,7 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         | AdminCommand::ClusterKey(_)
         | AdminCommand::Invite(_)
         | AdminCommand::Supergroup(_)
-        | AdminCommand::CheckConfig(_) => unreachable!("done above"),
+        | AdminCommand::CheckConfig(_) => unreachable!("dispatched in `run`"),
         AdminCommand::Raft(args) => raft::run(config, args).await,
         AdminCommand::Upgrade(args) => upgrade::run(config, args).await,
         AdminCommand::Backup(args) => backup::run(config, args).await,

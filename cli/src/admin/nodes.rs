@@ -61,7 +61,7 @@ pub(crate) fn name(datanode: &DatanodeReport) -> String {
 }
 
 /// Prompts for confirmation if stopping the datanode would make data or writes unavailable.
-pub(crate) async fn confirm_absence(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), CliError> {
+pub(crate) async fn confirm_stop(config: &Config, datanode: &DatanodeReport, advice: &str) -> Result<(), CliError> {
     let obstacles = Assessment::ask(config).await.obstacles_to_stopping(config, &[], &[datanode.node]).await;
     let obstacles = obstacles.map_err(|error| CliError::Failed(format!("{error}; try again, or add --yes")))?;
     if obstacles.is_empty() {

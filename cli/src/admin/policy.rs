@@ -94,7 +94,7 @@ impl PolicyName {
 
     /// Parses a cluster-wide value into a count, bytes or nanoseconds.
     fn parse_value(self, text: &str) -> Result<u64, CliError> {
-        let invalid = |what: &str| CliError::Usage(format!("{}: {text:?} is not {what}", self.text()));
+        let invalid = |expected: &str| CliError::Usage(format!("{}: {text:?} is not {expected}", self.text()));
         match self {
             Self::Replication => text.parse().map_err(|_| invalid("a number such as 3")),
             Self::BlockSize => {
@@ -112,7 +112,7 @@ impl PolicyName {
 
     /// Parses the value of a per-directory policy. `None` unsets it.
     fn setting(self, text: Option<&str>) -> Result<DirectorySetting, CliError> {
-        let invalid = |what: &dyn std::fmt::Display| CliError::Usage(format!("{}: {what}", self.text()));
+        let invalid = |reason: &dyn std::fmt::Display| CliError::Usage(format!("{}: {reason}", self.text()));
         match self {
             Self::Replication => {
                 let count =
@@ -172,7 +172,7 @@ struct ClusterPolicyJson<'a> {
 }
 
 impl<'a> ClusterPolicyJson<'a> {
-    fn of(PolicyState { name, set, configured }: &'a PolicyState) -> Self {
+    fn new(PolicyState { name, set, configured }: &'a PolicyState) -> Self {
         Self { name, value: set.unwrap_or(*configured), set: *set, configured: *configured }
     }
 }
@@ -311,13 +311,13 @@ async fn run_cluster_wide(config: Config, command: PolicyCommand) -> Result<(), 
             let policies = admin.policies().await?;
             let class = admin.storage_classes().await?.default;
             if json {
-                // Its value is not a number, so scripts see it only in a cluster that uses it.
+                // The value is not a number, so include it only if it is set: existing scripts expect numbers.
                 let class = (class != STANDARD)
                     .then(|| json!({"name": "class", "value": class, "set": class, "configured": STANDARD}));
                 out.json(
                     &policies
                         .iter()
-                        .map(|policy| json!(ClusterPolicyJson::of(policy)))
+                        .map(|policy| json!(ClusterPolicyJson::new(policy)))
                         .chain(class)
                         .collect::<Vec<_>>(),
                 )?;

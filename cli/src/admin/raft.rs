@@ -56,7 +56,7 @@ pub(crate) async fn run(config: Config, args: RaftArgs) -> Result<(), CliError> 
     let mut out = CommandOutput::stdout();
     match args.command {
         RaftCommand::Status { json } => {
-            let group = RaftGroupJson::of(&Facts::ask_namenodes(&config).await);
+            let group = RaftGroupJson::new(&Facts::ask_namenodes(&config).await);
             if json { out.json(&group)? } else { group.print(&mut out)? }
         }
         RaftCommand::Transfer { node, json } => {
@@ -83,7 +83,7 @@ pub(crate) async fn run(config: Config, args: RaftArgs) -> Result<(), CliError> 
 /// Returns the configuration with the addresses of all members, including those that it does not list.
 async fn with_all_members(config: &Config) -> Config {
     let facts = Facts::ask_namenodes(config).await;
-    let namenodes = facts.namenodes.into_iter().map(|answer| answer.address).collect();
+    let namenodes = facts.namenodes.into_iter().map(|reply| reply.address).collect();
     Config { namenodes, ..config.clone() }
 }
 
@@ -147,7 +147,7 @@ struct LeadershipJson {
 #[derive(Debug, Serialize)]
 struct RaftGroupJson {
     #[serde(flatten)]
-    lead: LeadershipJson,
+    leadership: LeadershipJson,
     #[serde(skip)]
     claimed_leader: Option<u64>,
     members: Vec<RaftMemberJson>,
@@ -171,21 +171,21 @@ struct RaftMemberJson {
 }
 
 impl RaftGroupJson {
-    fn of(facts: &Facts) -> Self {
+    fn new(facts: &Facts) -> Self {
         let leader = facts.leader();
-        let lead = LeadershipJson {
+        let leadership = LeadershipJson {
             leader: leader.map(|leader| leader.node.get()),
             term: leader.map_or(0, |leader| leader.term),
         };
         let mut members: Vec<RaftMemberJson> =
-            facts.namenodes.iter().map(|answer| RaftMemberJson::of(answer, leader, facts.state())).collect();
+            facts.namenodes.iter().map(|reply| RaftMemberJson::new(reply, leader, facts.state())).collect();
         members.sort_by_key(|line| (line.node.is_none(), line.node));
-        Self { lead, claimed_leader: facts.claimed_leader().map(|leader| leader.node.get()), members }
+        Self { leadership, claimed_leader: facts.claimed_leader().map(|leader| leader.node.get()), members }
     }
 
     fn print(&self, out: &mut CommandOutput) -> Result<(), CliError> {
         use Align::{Left, Right};
-        match (self.lead.leader, self.claimed_leader) {
+        match (self.leadership.leader, self.claimed_leader) {
             (Some(_), _) => {}
             (None, Some(node)) => {
                 out.line(format!("namenode {node} reports that it leads, but no majority confirms it"))?
@@ -221,14 +221,14 @@ impl RaftGroupJson {
 impl RaftMemberJson {
     /// Describes one member. `state` is the status of the leader, or of the most up-to-date member if there is no
     /// leader.
-    fn of(answer: &Answer, leader: Option<&MemberStatus>, state: Option<&MemberStatus>) -> Self {
+    fn new(reply: &Answer, leader: Option<&MemberStatus>, state: Option<&MemberStatus>) -> Self {
         let membership = state.map_or(&[][..], |state| &state.members).iter();
-        let membership = membership.clone().find(|member| member.address == answer.address);
-        let status = answer.status.as_ref().ok();
+        let membership = membership.clone().find(|member| member.address == reply.address);
+        let status = reply.status.as_ref().ok();
         let node = status.map(|status| status.node).or(membership.map(|member| member.node));
         Self {
             node: node.map(NodeId::get),
-            address: answer.address.clone(),
+            address: reply.address.clone(),
             leads: node.is_some() && node == leader.map(|leader| leader.node),
             voter: membership.is_some_and(|member| member.voter),
             stalled: status.is_some_and(|status| status.stalled),
@@ -238,7 +238,7 @@ impl RaftMemberJson {
             applied: status.map(|status| status.applied),
             last_index: status.map(|status| status.last_index),
             matched: membership.filter(|_| leader.is_some()).map(|member| member.matched),
-            error: answer.status.as_ref().err().cloned(),
+            error: reply.status.as_ref().err().cloned(),
         }
     }
 }
@@ -251,16 +251,16 @@ mod tests {
     #[test]
     fn unreachable_member_is_still_listed() {
         let mut facts = healthy();
-        let group = RaftGroupJson::of(&facts);
-        assert!(group.lead.leader.is_some());
+        let group = RaftGroupJson::new(&facts);
+        assert!(group.leadership.leader.is_some());
         assert_eq!(group.members.iter().filter(|member| member.leads).count(), 1);
-        let silent = facts
-            .namenodes
-            .iter()
-            .position(|answer| answer.status.as_ref().is_ok_and(|status| Some(status.node.get()) != group.lead.leader));
-        facts.namenodes[silent.expect("a follower")].status = Err("silent".to_owned());
-        let group = RaftGroupJson::of(&facts);
-        let line = group.members.iter().find(|member| member.error.is_some()).expect("listed");
-        assert_eq!((line.leads, line.applied), (false, None));
+        let follower = facts.namenodes.iter().position(|reply| {
+            reply.status.as_ref().is_ok_and(|status| Some(status.node.get()) != group.leadership.leader)
+        });
+        facts.namenodes[follower.expect("a follower")].status = Err("silent".to_owned());
+        let group = RaftGroupJson::new(&facts);
+        let member =
+            group.members.iter().find(|member| member.error.is_some()).expect("the unreachable member is listed");
+        assert_eq!((member.leads, member.applied), (false, None));
     }
 }

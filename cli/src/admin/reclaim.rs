@@ -14,11 +14,11 @@ use crate::cluster::session;
 
 /// The time between two queries of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// The longest wait for datanodes that neither delete nor report.
+/// The maximum time to wait for datanodes that make no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum number of reclaim rounds. Compaction turns blocks into dead members of stripes, and retirement turns
 /// those into replicas that await deletion.
-const ROUNDS: usize = 3;
+const MAX_ROUNDS: usize = 3;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -60,10 +60,10 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), CliErro
         admin.reclaim(None).await?;
         empty_trash(client, args.keep_trash).await?;
         let deadline = Instant::now() + args.wait;
-        for _ in 0..ROUNDS {
+        for _ in 0..MAX_ROUNDS {
             wait(&admin, admin.reclaim(None).await?, deadline).await?;
-            let left = admin.removed_space().await?;
-            if left.deleted == ByteSize::ZERO && left.in_stripes == ByteSize::ZERO {
+            let remaining = admin.removed_space().await?;
+            if remaining.deleted == ByteSize::ZERO && remaining.in_stripes == ByteSize::ZERO {
                 break;
             }
         }
@@ -71,13 +71,14 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), CliErro
         let mut out = CommandOutput::stdout();
         out.line(format!("{} are free again", ByteSize::new(freed).human()))?;
         let occupancy = Assessment::ask(&config).await.detailed_overview().occupancy;
-        occupancy.iter().flat_map(holders).try_for_each(|line| out.line(line))?;
+        occupancy.iter().flat_map(describe_retained_space).try_for_each(|line| out.line(line))?;
         out.flush()
     })
     .await
 }
 
-/// Returns the space of the replicas on all datanodes, once each live one has reported it again: an older figure may lack the last writes.
+/// Returns the bytes used by replicas on all datanodes. Waits for a new heartbeat from each live one, because an older
+/// report may miss the latest writes.
 async fn used_space(admin: &Admin) -> Result<u64, CliError> {
     let started = Instant::now();
     loop {
@@ -99,9 +100,9 @@ async fn used_space(admin: &Admin) -> Result<u64, CliError> {
     }
 }
 
-/// Returns a line for each holder of space that no visible file needs.
-fn holders(occupancy: &Occupancy) -> impl Iterator<Item = String> {
-    let holders = [
+/// Returns one line for each category of space that is allocated but not used by a visible file.
+fn describe_retained_space(occupancy: &Occupancy) -> impl Iterator<Item = String> {
+    let categories = [
         (occupancy.trash, "remain in the trash"),
         (occupancy.snapshots, "are held by snapshots; see ashlar fs snapshot ls"),
         (occupancy.uploads, "are in incomplete uploads; see ashlar object multipart ls"),
@@ -110,10 +111,10 @@ fn holders(occupancy: &Occupancy) -> impl Iterator<Item = String> {
         (occupancy.in_stripes, "are deleted blocks in stripes that are not retired yet; see ashlar admin status"),
         (occupancy.overwritten, "were overwritten in blocks that are still in use"),
     ];
-    holders
+    categories
         .into_iter()
         .filter(|(bytes, _)| *bytes > 0)
-        .map(|(bytes, holder)| format!("{} {holder}", ByteSize::new(bytes).human()))
+        .map(|(bytes, label)| format!("{} {label}", ByteSize::new(bytes).human()))
 }
 
 fn total(space: &RemovedSpace) -> ByteSize {
@@ -136,7 +137,7 @@ async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), CliError> 
     Ok(())
 }
 
-/// Waits until the datanodes have deleted everything, and up to `deadline` for the rewriting that frees more.
+/// Waits until the datanodes have deleted all replicas, and until `deadline` for compaction and stripe retirement.
 async fn wait(admin: &Admin, mut progress: Reclaimed, deadline: Instant) -> Result<(), CliError> {
     if !progress.pause.is_zero() {
         print_error(&format!("the leader is new, and starts deleting in {} s", progress.pause.as_secs() + 1));

@@ -34,7 +34,7 @@ pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), CliError
     let mut out = CommandOutput::stdout();
     if args.json {
         out.json(&ClusterReportJson {
-            datanodes: report.iter().map(|datanode| DatanodeJson::of(datanode, &media)).collect(),
+            datanodes: report.iter().map(|datanode| DatanodeJson::new(datanode, &media)).collect(),
             occupancy,
         })?;
     } else if report.is_empty() {
@@ -42,8 +42,8 @@ pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), CliError
     } else {
         table(&report, SizeFormat::exact(args.bytes)).print(&mut out)?;
         // Add the hint only on a terminal: scripts expect just the table.
-        if let Some(held) = occupancy.as_ref().and_then(reclaim::describe_unfreed).filter(|_| out.is_terminal()) {
-            out.line(format!("removed files: {held}; to free the space now: ashlar admin reclaim"))?;
+        if let Some(unfreed) = occupancy.as_ref().and_then(reclaim::describe_unfreed).filter(|_| out.is_terminal()) {
+            out.line(format!("removed files: {unfreed}; to free the space now: ashlar admin reclaim"))?;
         }
     }
     out.flush()
@@ -97,7 +97,7 @@ struct VolumeJson {
 }
 
 impl DatanodeJson {
-    fn of(report: &DatanodeReport, media: &BTreeMap<StorageId, Medium>) -> Self {
+    fn new(report: &DatanodeReport, media: &BTreeMap<StorageId, Medium>) -> Self {
         let volumes: Vec<_> = report
             .storages
             .iter()
@@ -146,7 +146,7 @@ fn table(report: &[DatanodeReport], sizes: SizeFormat) -> Table {
         "VOLUMES",
     ]);
     for report in report {
-        let datanode = DatanodeJson::of(report, &BTreeMap::new());
+        let datanode = DatanodeJson::new(report, &BTreeMap::new());
         let failed = datanode.volumes.iter().filter(|volume| volume.failed).count();
         let volumes = match failed {
             0 => datanode.volumes.len().to_string(),

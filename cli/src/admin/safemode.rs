@@ -53,18 +53,20 @@ pub(crate) async fn run(config: Config, args: SafemodeArgs) -> Result<(), CliErr
         SafemodeCommand::Get { .. } => {}
     }
     let policies = admin.policies().await?;
-    let on = policies.iter().any(|policy| policy.name == POLICY_NAME && policy.set.is_some_and(|on| on != 0));
+    let is_enabled = policies
+        .iter()
+        .any(|policy| policy.name == POLICY_NAME && policy.set.is_some_and(|is_enabled| is_enabled != 0));
     let facts = Facts::ask_namenodes(&config).await;
-    let details = facts.state().and_then(|member| member.safe_mode.as_ref()).filter(|_| on);
+    let details = facts.state().and_then(|member| member.safe_mode.as_ref()).filter(|_| is_enabled);
     if matches!(args.command, SafemodeCommand::Get { json: true }) {
         let since = details.and_then(|details| details.since).map(rfc3339);
-        out.json(&SafeModeJson { safe_mode: on, since, by: details.and_then(|details| details.by.clone()) })?;
+        out.json(&SafeModeJson { safe_mode: is_enabled, since, by: details.and_then(|details| details.by.clone()) })?;
         return out.flush();
     }
     out.line(match details {
         Some(safe_mode) => format!("{safe_mode}: nothing is changed"),
         // The member that answered last may not have applied the change yet.
-        None if on => "safe mode is on: nothing is changed".to_owned(),
+        None if is_enabled => "safe mode is on: nothing is changed".to_owned(),
         _ => "safe mode is off".to_owned(),
     })?;
     out.flush()

@@ -57,7 +57,7 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), CliError>
         !report.iter().any(|datanode| datanode.node == *id && datanode.service == Service::Decommissioned)
     };
     nodes.retain(|id| node.is_some() || in_service(id));
-    let mut state = ScrubStatusJson::of(&report, &nodes, pass);
+    let mut state = ScrubStatusJson::new(&report, &nodes, pass);
     let mut last_request = Instant::now();
     let mut last_message = Instant::now();
     while !args.no_wait && !state.has_ended() {
@@ -68,7 +68,7 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), CliError>
         }
         // Ignore errors: the datanodes keep scrubbing while there is no leader.
         if let Ok(report) = admin.report().await {
-            state = ScrubStatusJson::of(&report, &nodes, pass);
+            state = ScrubStatusJson::new(&report, &nodes, pass);
         }
         if last_message.elapsed() >= PROGRESS_INTERVAL {
             last_message = Instant::now();
@@ -111,10 +111,10 @@ struct DatanodeScrubJson {
 }
 
 impl ScrubStatusJson {
-    fn of(report: &[DatanodeReport], nodes: &[NodeId], pass: u64) -> Self {
+    fn new(report: &[DatanodeReport], nodes: &[NodeId], pass: u64) -> Self {
         let selected = report.iter().filter(|datanode| nodes.contains(&datanode.node));
         let datanodes: Vec<DatanodeScrubJson> =
-            selected.map(|datanode| DatanodeScrubJson::of(datanode, pass)).collect();
+            selected.map(|datanode| DatanodeScrubJson::new(datanode, pass)).collect();
         Self {
             pass,
             checked: datanodes.iter().map(|node| node.checked).sum(),
@@ -139,14 +139,14 @@ impl ScrubStatusJson {
 
     fn line(&self) -> String {
         let show = |bytes| SizeFormat::Human.show(bytes);
-        let found = count(self.bad, "damaged replica", "damaged replicas");
-        let on = count(self.live_datanodes().count() as u64, "datanode", "datanodes");
-        format!("{} of {} checked on {on}, {found} found", show(self.checked), show(self.bytes))
+        let damaged = count(self.bad, "damaged replica", "damaged replicas");
+        let datanodes = count(self.live_datanodes().count() as u64, "datanode", "datanodes");
+        format!("{} of {} checked on {datanodes}, {damaged} found", show(self.checked), show(self.bytes))
     }
 }
 
 impl DatanodeScrubJson {
-    fn of(report: &DatanodeReport, pass: u64) -> Self {
+    fn new(report: &DatanodeReport, pass: u64) -> Self {
         let volumes = || report.storages.iter().filter(|storage| !storage.failed);
         let passes = || volumes().filter_map(|storage| storage.scrub.filter(|scrub| scrub.pass == pass));
         let begun = !report.storages.is_empty() && passes().count() == volumes().count();
@@ -180,14 +180,14 @@ mod tests {
         let mut report = healthy().datanodes.expect("the sample has datanodes");
         let nodes: Vec<NodeId> = report.iter().map(|datanode| datanode.node).collect();
         let status = |report: &[DatanodeReport]| {
-            let state = ScrubStatusJson::of(report, &nodes[..2], 7);
+            let state = ScrubStatusJson::new(report, &nodes[..2], 7);
             (state.has_unstarted(), state.has_ended(), state.line())
         };
-        let nothing = "0B of 0B checked on 2 datanodes, 0 damaged replicas found".to_owned();
-        assert_eq!(status(&report), (true, false, nothing.clone()));
+        let empty_line = "0B of 0B checked on 2 datanodes, 0 damaged replicas found".to_owned();
+        assert_eq!(status(&report), (true, false, empty_line.clone()));
         report[0].storages[0].scrub = scrub_pass(6, true);
         report[2].storages[0].scrub = scrub_pass(7, true);
-        assert_eq!(status(&report), (true, false, nothing), "another pass, and a datanode that is not selected");
+        assert_eq!(status(&report), (true, false, empty_line), "other passes and unselected datanodes must be ignored");
         report[0].storages[0].scrub = scrub_pass(7, false);
         report[1].storages[0].scrub = scrub_pass(7, true);
         let line = "6.00MiB of 8.00MiB checked on 2 datanodes, 2 damaged replicas found".to_owned();

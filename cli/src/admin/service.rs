@@ -8,7 +8,7 @@ use client::{Config, DatanodeReport, Job, JobPlan, Liveness, Service};
 use types::NodeId;
 
 use super::admin;
-use super::nodes::{choose_datanode, confirm_absence, name, service_name, with_leader_first};
+use super::nodes::{choose_datanode, confirm_stop, name, service_name, with_leader_first};
 use super::volume_drain::{self, DrainOptions};
 use crate::base::exit::CliError;
 use crate::base::output::{CommandOutput, count, local_minutes};
@@ -77,7 +77,7 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
     }
     if datanode.service != Service::Decommissioned {
         if !args.yes {
-            confirm_absence(&config, &datanode, "; do not stop it before it is decommissioned").await?;
+            confirm_stop(&config, &datanode, "; do not stop it before it is decommissioned").await?;
         }
         admin(&config).decommission(datanode.node).await?;
     }
@@ -115,7 +115,7 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         };
-        let held = job.held.iter().filter(|held| !held.reason.passes()).map(super::job::held_line);
+        let held = job.held.iter().filter(|held| !held.reason.passes()).map(super::job::held_block_line);
         let blocker = admin(&with_leader_first(config.clone()).await).job_blocker(job.id).await?;
         for line in held.chain(blocker) {
             if reported.insert(line.clone()) {
@@ -160,7 +160,7 @@ pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result
     let config = with_leader_first(config).await;
     let datanode = find(&config, &args.node).await?;
     if !args.yes {
-        confirm_absence(&config, &datanode, "").await?;
+        confirm_stop(&config, &datanode, "").await?;
     }
     admin(&config).maintenance(datanode.node, args.time).await?;
     let current = find(&config, &datanode.node.get().to_string()).await?;
@@ -227,7 +227,7 @@ mod tests {
         assert!(chosen("9").expect_err("unknown").contains("there is no datanode 9"));
         let mut same_host = report();
         same_host[0].host = "dn2".to_owned();
-        assert!(choose_datanode(same_host, "dn2").expect_err("two of them").contains("several datanodes"));
+        assert!(choose_datanode(same_host, "dn2").expect_err("the host is ambiguous").contains("several datanodes"));
     }
 
     #[test]

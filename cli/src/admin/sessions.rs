@@ -10,8 +10,9 @@ use crate::base::confirm::confirm;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, Table, escape_name, local_minutes, rfc3339};
 
-/// A client that runs sends four keep-alives in `session_timeout`, a minute by default.
-const LIKELY_GONE: Duration = Duration::from_secs(30);
+/// The idle time after which a client is presumed dead. A live client sends four keep-alives per `session_timeout`,
+/// which is one minute by default.
+const PRESUMED_DEAD_AFTER: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SessionArgs {
@@ -71,21 +72,21 @@ pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), CliErro
         SessionCommand::Ls { json: true } => out.json(&sessions.iter().map(SessionJson::from).collect::<Vec<_>>())?,
         SessionCommand::Ls { json: false } => print(&sessions, &mut out)?,
         SessionCommand::End { session, yes } => {
-            let found = sessions.iter().find(|found| found.id == SessionId::new(session));
-            let found = found.ok_or_else(|| {
+            let target = sessions.iter().find(|target| target.id == SessionId::new(session));
+            let target = target.ok_or_else(|| {
                 CliError::Failed(format!("there is no session {session}; see ashlar admin session ls"))
             })?;
-            if !yes && found.silent < LIKELY_GONE {
-                let client = &found.client;
-                let silent = found.silent.as_secs();
+            if !yes && target.silent < PRESUMED_DEAD_AFTER {
+                let client = &target.client;
+                let idle_seconds = target.silent.as_secs();
                 confirm(
                     &format!(
-                        "{client} was active {silent} s ago, and loses its locks and uncommitted changes if it still runs"
+                        "{client} was active {idle_seconds} s ago, and loses its locks and uncommitted changes if it still runs"
                     ),
                     "nothing was changed",
                 )?;
             }
-            admin.end_session(found.id).await?;
+            admin.end_session(target.id).await?;
             out.line(format!("session {session} has ended"))?;
         }
     }

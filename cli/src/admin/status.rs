@@ -22,7 +22,7 @@ pub(crate) struct StatusArgs {
 
 pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), CliError> {
     let mut cluster = Assessment::ask(&config).await;
-    cluster.origin = AddressSource::of_process().origin();
+    cluster.origin = AddressSource::current().origin();
     let status = cluster.detailed_overview();
     let mut out = CommandOutput::stdout();
     if args.json {
@@ -51,8 +51,8 @@ fn lines(
         .filter(|finding| finding.severity == Severity::Notice);
     lines.extend(notices.map(|notice| format!("  - notice: {}", notice.what)));
     let mut row = |name: &str, value: String| lines.push(format!("{name:<12}{value}"));
-    let none = || "not known".to_owned();
-    row("cluster", overview.cluster.clone().unwrap_or_else(none));
+    let unknown = || "not known".to_owned();
+    row("cluster", overview.cluster.clone().unwrap_or_else(unknown));
     row(
         "leader",
         match overview.leader {
@@ -60,18 +60,18 @@ fn lines(
             None => format!("none, term {}", overview.term),
         },
     );
-    for (at, line) in member_lines(overview).into_iter().enumerate() {
-        row(if at == 0 { "namenodes" } else { "" }, line);
+    for (index, line) in member_lines(overview).into_iter().enumerate() {
+        row(if index == 0 { "namenodes" } else { "" }, line);
     }
     row(
         "datanodes",
-        overview.datanodes.as_ref().map_or_else(none, |Datanodes { alive, suspect, dead }| {
+        overview.datanodes.as_ref().map_or_else(unknown, |Datanodes { alive, suspect, dead }| {
             format!("{alive} alive, {suspect} suspect, {dead} dead")
         }),
     );
     row(
         "space",
-        overview.space.as_ref().map_or_else(none, |Space { capacity, used, free }| {
+        overview.space.as_ref().map_or_else(unknown, |Space { capacity, used, free }| {
             let capacity = sizes.show(*capacity);
             let used = sizes.show(*used);
             let free = sizes.show(*free);
@@ -89,8 +89,8 @@ fn lines(
         if occupancy.uploads > 0 {
             row("uploads", format!("{} in parts of incomplete uploads", sizes.show(occupancy.uploads)));
         }
-        if let Some(held) = reclaim::describe_unfreed(occupancy) {
-            row("removed", format!("{held}; to free the space now: ashlar admin reclaim"));
+        if let Some(unfreed) = reclaim::describe_unfreed(occupancy) {
+            row("removed", format!("{unfreed}; to free the space now: ashlar admin reclaim"));
         }
         if occupancy.overwritten > 0 {
             row("overwritten", format!("{} in blocks that are still in use", sizes.show(occupancy.overwritten)));
@@ -136,7 +136,7 @@ fn lines(
         sections.push(("not coded", coding::backlog(summary, sizes)));
     }
     for (name, section) in sections {
-        section.into_iter().enumerate().for_each(|(at, line)| row(if at == 0 { name } else { "" }, line));
+        section.into_iter().enumerate().for_each(|(index, line)| row(if index == 0 { name } else { "" }, line));
     }
     row("sessions", thousands(overview.sessions));
     lines
@@ -169,17 +169,17 @@ mod tests {
 
     #[test]
     fn stripes_and_media_add_rows_only_when_used() {
-        let screen = |cluster: &Assessment| lines(&cluster.detailed_overview(), SizeFormat::Human);
+        let render = |cluster: &Assessment| lines(&cluster.detailed_overview(), SizeFormat::Human);
         let mut unused = Assessment::from(healthy());
-        let plain = screen(&unused);
+        let baseline = render(&unused);
         unused.stripes = Some(StripeSummary::default());
-        assert_eq!(screen(&unused), plain);
+        assert_eq!(render(&unused), baseline);
 
         let mut cluster = coded(&[(2, 7), (3, 1200)]);
         let summary = cluster.stripes.as_mut().expect("the sample has stripes");
         (summary.retiring, summary.misplaced_bytes) = (2, 5 << 20);
         summary.waiting = vec![backlog(BacklogReason::Queued, 1 << 30)];
-        let added: Vec<_> = screen(&cluster).into_iter().filter(|line| !plain.contains(line)).collect();
+        let added: Vec<_> = render(&cluster).into_iter().filter(|line| !baseline.contains(line)).collect();
         assert_eq!(
             added,
             [
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn one_screen_tells_all() {
+    fn status_lists_every_section() {
         let mut facts = healthy();
         facts.namenodes[2].status = Err("it is silent".into());
         let mut cluster = Assessment::from(facts);

@@ -38,8 +38,8 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
         let facts = cluster.facts;
         let admin = Admin::unconnected(&leader_first(&config, facts.leader_address()));
         let jobs = admin.jobs().await.unwrap_or_default();
-        let now = CounterSample::of(&facts, started);
-        let screen = TopScreen::of(health, &facts, &jobs, &now, before.as_ref());
+        let now = CounterSample::new(&facts, started);
+        let screen = TopScreen::new(health, &facts, &jobs, &now, before.as_ref());
         if before.is_some() || args.count.is_none() {
             if args.json {
                 out.json(&screen)?;
@@ -58,7 +58,7 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
 /// The values of the cluster's counters at one time.
 #[derive(Debug, Clone)]
 struct CounterSample {
-    at: Instant,
+    sampled_at: Instant,
     /// The leader that the counters were read from. They are per process, so they restart with a new leader.
     leader: Option<u64>,
     commands: u64,
@@ -69,12 +69,12 @@ struct CounterSample {
 }
 
 impl CounterSample {
-    fn of(facts: &Facts, at: Instant) -> Self {
+    fn new(facts: &Facts, sampled_at: Instant) -> Self {
         let leader = facts.leader();
         let log = leader.map(|leader| leader.log).unwrap_or_default();
         let used = facts.datanodes.iter().flatten().map(|datanode| (datanode.node.get(), used(datanode)));
         Self {
-            at,
+            sampled_at,
             leader: leader.map(|leader| leader.node.get()),
             commands: log.commands,
             syncs: log.syncs,
@@ -123,18 +123,18 @@ fn rate(before: u64, now: u64, time: Duration) -> Option<f64> {
 }
 
 impl TopScreen {
-    fn of(health: Health, facts: &Facts, jobs: &[Job], now: &CounterSample, before: Option<&CounterSample>) -> Self {
+    fn new(health: Health, facts: &Facts, jobs: &[Job], now: &CounterSample, before: Option<&CounterSample>) -> Self {
         let leader: Option<&MemberStatus> = facts.leader();
         let comparable = before.filter(|before| before.leader == now.leader && now.leader.is_some());
         let rate_of = |count: fn(&CounterSample) -> u64| {
-            comparable.and_then(|previous| rate(count(previous), count(now), now.at - previous.at))
+            comparable.and_then(|previous| rate(count(previous), count(now), now.sampled_at - previous.sampled_at))
         };
         let datanodes = facts.datanodes.iter().flatten().map(|datanode| {
             let node = datanode.node.get();
             let used = used(datanode);
             let previous = before.and_then(|before| before.used.iter().find(|(id, _)| *id == node));
             let growth = before.zip(previous).map(|(before, (_, previous))| {
-                let seconds = (now.at - before.at).as_secs_f64().max(f64::EPSILON);
+                let seconds = (now.sampled_at - before.sampled_at).as_secs_f64().max(f64::EPSILON);
                 (used as f64 - *previous as f64) / seconds
             });
             let host = datanode.host.clone();
@@ -215,23 +215,31 @@ mod tests {
     fn rates_are_per_second_and_reset_on_leader_change() {
         let mut facts = healthy();
         let start = Instant::now();
-        let before = CounterSample::of(&facts, start);
-        let leader = facts.namenodes[1].status.as_mut().expect("it leads");
+        let before = CounterSample::new(&facts, start);
+        let leader = facts.namenodes[1].status.as_mut().expect("the leader is reachable");
         leader.log.commands += 500;
         facts.datanodes.as_mut().expect("the sample has datanodes")[0].storages[0].used = ByteSize::mib(1004);
-        let now = CounterSample::of(&facts, start + Duration::from_secs(2));
-        let screen = TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&before));
+        let now = CounterSample::new(&facts, start + Duration::from_secs(2));
+        let screen = TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&before));
         assert_eq!((screen.commands, screen.syncs), (Some(250.0), Some(0.0)));
         assert_eq!(screen.datanodes[0].growth, Some(-10.0 * f64::from(1 << 20)));
         assert_eq!(screen.datanodes[1].growth, Some(0.0));
-        assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, None).commands, None, "the first sample");
+        assert_eq!(
+            TopScreen::new(Health::Healthy, &facts, &[], &now, None).commands,
+            None,
+            "the first sample has no rate"
+        );
         let other = CounterSample { leader: Some(9), ..before.clone() };
-        assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&other)).commands, None, "another leader");
+        assert_eq!(
+            TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&other)).commands,
+            None,
+            "a leader change must reset the rate"
+        );
         let restarted = CounterSample { commands: u64::MAX, ..before };
         assert_eq!(
-            TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
+            TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
             None,
-            "the leader restarted"
+            "a counter reset must not yield a rate"
         );
     }
 }

@@ -36,7 +36,7 @@ pub(crate) async fn run(config: Config, args: UpgradeArgs) -> Result<(), CliErro
         UpgradeCommand::Status { json } => {
             let status = admin.upgrade().await?;
             if json {
-                out.json(&UpgradeStatusJson::of(&status))?;
+                out.json(&UpgradeStatusJson::new(&status))?;
             } else {
                 lines(&status).into_iter().try_for_each(|line| out.line(line))?;
             }
@@ -107,7 +107,7 @@ struct NodeLevelJson {
 }
 
 impl UpgradeStatusJson {
-    fn of(status: &UpgradeStatus) -> Self {
+    fn new(status: &UpgradeStatus) -> Self {
         let line = |node: &NodeLevel| NodeLevelJson {
             kind: kind(node),
             node: node.node.get(),

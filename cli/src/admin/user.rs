@@ -96,7 +96,7 @@ struct UserJson {
 }
 
 impl UserJson {
-    fn of(account: &NamedUser) -> Self {
+    fn new(account: &NamedUser) -> Self {
         let NamedUser { name, user: User { uid, gid, groups }, disabled, created } = account;
         let name = name.clone();
         let created = rfc3339(*created);
@@ -152,7 +152,7 @@ const fn state(disabled: bool) -> &'static str {
 fn list(users: &[NamedUser], json: bool) -> Result<(), CliError> {
     let mut out = CommandOutput::stdout();
     if json {
-        out.json(&users.iter().map(UserJson::of).collect::<Vec<_>>())?;
+        out.json(&users.iter().map(UserJson::new).collect::<Vec<_>>())?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Left, Align::Left, Align::Left]);
         table.row(["USER", "UID", "GID", "GROUPS", "STATE", "CREATED"]);
@@ -175,7 +175,7 @@ async fn show(client: &Client, name: &str, json: bool) -> Result<(), CliError> {
     let keys = keys.into_iter().filter(|key| key.name.as_deref() == Some(name)).map(|key| key.id).collect::<Vec<_>>();
     let mut out = CommandOutput::stdout();
     if json {
-        out.json(&UserJson { access_keys: Some(keys), ..UserJson::of(&account) })?;
+        out.json(&UserJson { access_keys: Some(keys), ..UserJson::new(&account) })?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Left]);
         let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);

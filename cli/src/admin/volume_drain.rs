@@ -1,4 +1,4 @@
-//! `ashlar admin decommission --volume` and `recommission --volume`
+//! `ashlar admin decommission --volume` and `recommission --volume`: start and cancel the drain of one volume.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use client::{Config, DatanodeReport, VolumeDetails, VolumeDrain};
 use types::StorageId;
 
 use super::admin;
-use super::nodes::{confirm_absence, name, with_leader_first};
+use super::nodes::{confirm_stop, name, with_leader_first};
 use crate::base::exit::CliError;
 use crate::base::output::{CommandOutput, count};
 
@@ -34,7 +34,7 @@ pub(super) async fn drain(
             && other.drain.is_none()
     };
     if options.confirm && !volumes.iter().any(is_spare) {
-        confirm_absence(config, datanode, "; it has no other volume in service").await?;
+        confirm_stop(config, datanode, "; it has no other volume in service").await?;
     }
     admin(config).drain_volume(storage, true).await?;
     let mut out = CommandOutput::stdout();
@@ -72,11 +72,11 @@ pub(super) async fn cancel(config: &Config, datanode: &DatanodeReport, path: &Pa
 
 /// Returns the id of a volume, and its description for messages.
 fn find(volumes: &[VolumeDetails], datanode: &DatanodeReport, path: &Path) -> Result<(StorageId, String), CliError> {
-    let own = || volumes.iter().filter(|volume| volume.node == datanode.node && volume.storage.is_some());
-    match own().find(|volume| volume.path == path).and_then(|volume| volume.storage) {
+    let node_volumes = || volumes.iter().filter(|volume| volume.node == datanode.node && volume.storage.is_some());
+    match node_volumes().find(|volume| volume.path == path).and_then(|volume| volume.storage) {
         Some(storage) => Ok((storage, format!("volume {} of {}", path.display(), name(datanode)))),
         None => {
-            let known: Vec<String> = own().map(|volume| volume.path.display().to_string()).collect();
+            let known: Vec<String> = node_volumes().map(|volume| volume.path.display().to_string()).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
             Err(CliError::Failed(format!("{} has no volume {}; it reports {known}", name(datanode), path.display())))
         }

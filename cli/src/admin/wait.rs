@@ -31,7 +31,7 @@ pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), CliError> 
         let (health, mut reasons) = cluster.health();
         // Without a leader, names cannot be checked yet.
         if cluster.facts.leader().is_some() && cluster.facts.datanodes.is_ok() {
-            reasons.extend(unconfirmed(&cluster, &NodeSelection::find(&cluster, &args.restarted)?, waited));
+            reasons.extend(unconfirmed_restarts(&cluster, &NodeSelection::find(&cluster, &args.restarted)?, waited));
         }
         if reasons.is_empty() {
             out.line(health.word())?;
@@ -47,14 +47,15 @@ pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), CliError> 
     }
 }
 
-/// Describes the restarted datanodes whose last heartbeat may be one of the old process. Namenodes are queried directly.
-fn unconfirmed(cluster: &Assessment, restarted: &NodeSelection, waited: Duration) -> Vec<String> {
+/// Describes the restarted datanodes whose last heartbeat may predate the restart. Namenodes are queried directly.
+fn unconfirmed_restarts(cluster: &Assessment, restarted: &NodeSelection, waited: Duration) -> Vec<String> {
     let datanodes =
         cluster.facts.datanodes.iter().flatten().filter(|datanode| restarted.datanodes.contains(&datanode.node));
-    let old =
+    let stale =
         datanodes.filter(|datanode| datanode.last_heartbeat >= waited || datanode.liveness != client::Liveness::Alive);
-    old.map(|datanode| {
-        format!("datanode {} ({}) has sent no heartbeat since its restart", datanode.node.get(), datanode.host)
-    })
-    .collect()
+    stale
+        .map(|datanode| {
+            format!("datanode {} ({}) has sent no heartbeat since its restart", datanode.node.get(), datanode.host)
+        })
+        .collect()
 }

@@ -19,7 +19,10 @@ fn visible_subcommands(command: &clap::Command) -> impl Iterator<Item = &clap::C
 #[test]
 fn manual_lists_every_command() {
     let page = include_str!("../../../docs/operations/cli.md");
-    let section = page.split("\n## ").find(|section| section.starts_with("Commands\n")).expect("the section");
+    let section = page
+        .split("\n## ")
+        .find(|section| section.starts_with("Commands\n"))
+        .expect("the manual has a Commands section");
     let rows = section.lines().filter(|line| line.starts_with("| `"));
     let names =
         |row: &'static str| row.split('|').take(3).flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();

@@ -9,7 +9,7 @@ use nonpoison::Mutex;
 
 use crate::base::exit::CliError;
 
-/// The names that this machine has for ids. A listing would otherwise ask the name service once for each line.
+/// A cache of local names by ID, which saves a name service lookup for each line of a listing.
 type NameCache = Mutex<BTreeMap<u32, Option<String>>>;
 
 static CLUSTER_USERS: OnceLock<HashMap<u32, String>> = OnceLock::new();
@@ -42,7 +42,7 @@ pub(crate) fn group(gid: u32) -> String {
     name.unwrap_or_else(|| gid.to_string())
 }
 
-/// Returns the uid that an argument stands for: a name on this machine, else a number, else a name in the cluster.
+/// Resolves a user argument to a uid. Tries a local name, then a number, then a cluster user.
 pub(crate) async fn uid(client: &Client, text: &str) -> Result<u32, CliError> {
     if let Ok(number) = text.parse() {
         return Ok(name_service::user_by_name(text).ok().flatten().map_or(number, |user| user.uid));
@@ -53,7 +53,7 @@ pub(crate) async fn uid(client: &Client, text: &str) -> Result<u32, CliError> {
     }
 }
 
-/// Returns the gid that an argument stands for: a name on this machine, else a number.
+/// Resolves a group argument to a gid. Tries a local name, then a number.
 pub(crate) fn gid(text: &str) -> Result<u32, String> {
     match (name_service::gid_of(text), text.parse()) {
         (Ok(Some(gid)), _) | (_, Ok(gid)) => Ok(gid),

@@ -11,9 +11,9 @@ pub(crate) fn confirm(warning: &str, declined_message: &str) -> Result<(), CliEr
         return Err(CliError::Failed(format!("{warning}; add --yes to do it")));
     }
     super::exit::to_stderr(&format!("ashlar: {warning}. Go on? [y/N] "));
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    match (read, answer.trim().to_lowercase().as_str()) {
+    let mut input = String::new();
+    let read = std::io::stdin().lock().read_line(&mut input);
+    match (read, input.trim().to_lowercase().as_str()) {
         (Ok(_), "y" | "yes") => Ok(()),
         _ => Err(CliError::Failed(declined_message.to_owned())),
     }

@@ -108,7 +108,7 @@ pub(crate) fn print_error(message: &str) {
 
 /// Converts a client error. If `advice` has an entry for its code, that replaces the library's remedy, typically to
 /// name a flag.
-pub(crate) fn advise(error: &client::Error, advice: &[(Code, &str)]) -> CliError {
+pub(crate) fn with_advice(error: &client::Error, advice: &[(Code, &str)]) -> CliError {
     match advice.iter().find(|(code, _)| *code == error.code()) {
         Some((_, remedy)) => CliError::Failed(format!("{} ({remedy})", error.brief_without_remedy())),
         None => CliError::remote(error.code(), error.brief()),
@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn local_errors_read_like_those_of_other_tools() {
+    fn io_errors_are_lowercase_without_errno() {
         assert_eq!(reason(&io::Error::from_raw_os_error(2)), "no such file or directory");
         assert_eq!(reason(&io::Error::other("Odd")), "odd");
     }

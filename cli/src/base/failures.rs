@@ -60,10 +60,10 @@ mod tests {
     fn only_repeated_persistent_failures_stop_the_command() {
         let mut failures = FailureTracker::default();
         for _ in 0..2 * MAX_PERSISTENT_FAILURES {
-            failures.add(CliError::Failed(String::new())).expect("the other files may be fine");
+            failures.add(CliError::Failed(String::new())).expect("per-file failures do not stop the command");
         }
         for _ in 1..MAX_PERSISTENT_FAILURES {
-            failures.add(CliError::Persistent(String::new())).expect("not too many yet");
+            failures.add(CliError::Persistent(String::new())).expect("below the failure limit");
         }
         assert!(matches!(failures.add(CliError::Persistent(String::new())), Err(CliError::Reported)));
     }

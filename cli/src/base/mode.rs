@@ -64,7 +64,7 @@ impl ModeChange {
 
 impl ModeAction {
     fn apply(self, mode: u32, directory: bool, umask: u32) -> u32 {
-        let kept = if directory { SETUID_AND_SETGID & !self.explicit } else { 0 };
+        let preserved = if directory { SETUID_AND_SETGID & !self.explicit } else { 0 };
         let bits = match self.bits {
             ModeOperand::Exactly(bits) => bits,
             ModeOperand::OrExecute(bits) if directory || mode & 0o111 != 0 => bits | 0o111,
@@ -73,11 +73,11 @@ impl ModeAction {
                 [0o444, 0o222, 0o111].into_iter().filter(|right| mode & class & right != 0).sum()
             }
         };
-        let bits = bits & self.classes.unwrap_or(!umask) & !kept;
+        let bits = bits & self.classes.unwrap_or(!umask) & !preserved;
         match self.operator {
             ModeOperator::Add => mode | bits,
             ModeOperator::Remove => mode & !bits,
-            ModeOperator::Set => mode & (self.classes.map_or(0, |classes| !classes) | kept) | bits,
+            ModeOperator::Set => mode & (self.classes.map_or(0, |classes| !classes) | preserved) | bits,
         }
     }
 }
@@ -109,7 +109,7 @@ fn parse_clause(clause: &str) -> Option<Vec<ModeAction>> {
             '-' => ModeOperator::Remove,
             _ => ModeOperator::Set,
         };
-        let end = rest[1..].find(is_operator).map_or(rest.len(), |at| at + 1);
+        let end = rest[1..].find(is_operator).map_or(rest.len(), |index| index + 1);
         let text = &rest[1..end];
         actions.push(match octal(text) {
             // `=755` applies to all classes and ignores the umask.
@@ -171,8 +171,8 @@ pub(crate) fn umask() -> u32 {
 mod tests {
     use super::*;
 
-    fn changed(text: &str, old: u32, directory: bool) -> u32 {
-        ModeChange::parse(text).expect("a mode").apply(old, directory, 0o022)
+    fn apply_mode(text: &str, old: u32, directory: bool) -> u32 {
+        ModeChange::parse(text).expect("valid mode").apply(old, directory, 0o022)
     }
 
     /// The expected values come from chmod(1) of coreutils 9.1 with a umask of 022.
@@ -207,7 +207,7 @@ mod tests {
             ("+111", 0o644, 0o755),
             ("-222", 0o666, 0o444),
         ] {
-            assert_eq!(changed(text, old, false), new, "{text} on {old:o}");
+            assert_eq!(apply_mode(text, old, false), new, "{text} on {old:o}");
         }
     }
 
@@ -226,7 +226,7 @@ mod tests {
             ("a+X", 0o644, 0o755),
             ("755", 0o1777, 0o755),
         ] {
-            assert_eq!(changed(text, old, true), new, "{text} on {old:o}");
+            assert_eq!(apply_mode(text, old, true), new, "{text} on {old:o}");
         }
     }
 

@@ -118,32 +118,32 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         // The longest possible name, and not valid UTF-8.
         let destination = dir.path().join(OsStr::from_bytes(&[0xcf; 255]));
-        let new = |text: &[u8]| {
-            let new = AtomicFile::create(&destination, 0o600).expect("creates");
-            new.file().write_all(text).expect("writes");
-            new
+        let create_file = |text: &[u8]| {
+            let pending = AtomicFile::create(&destination, 0o600).expect("created");
+            pending.file().write_all(text).expect("written");
+            pending
         };
-        let first = new(b"1");
-        let second = new(b"2");
-        drop(new(b"0"));
+        let first = create_file(b"1");
+        let second = create_file(b"2");
+        drop(create_file(b"0"));
         assert!(names(dir.path()).iter().all(|name| name.as_bytes().starts_with(b".")));
-        first.publish(false).expect("the name is free");
-        assert_eq!(second.publish(false).expect_err("taken").kind(), io::ErrorKind::AlreadyExists);
-        new(b"3").publish(true).expect("it may be replaced");
-        assert_eq!((std::fs::read(&destination).expect("reads"), names(dir.path()).len()), (b"3".to_vec(), 1));
+        first.publish(false).expect("the destination does not exist");
+        assert_eq!(second.publish(false).expect_err("the destination exists").kind(), io::ErrorKind::AlreadyExists);
+        create_file(b"3").publish(true).expect("overwriting is allowed");
+        assert_eq!((std::fs::read(&destination).expect("readable"), names(dir.path()).len()), (b"3".to_vec(), 1));
     }
 
     #[test]
     fn link_replaces_file_only_with_overwrite() {
         let dir = tempfile::tempdir().expect("a directory");
         let destination = dir.path().join("link");
-        std::fs::write(&destination, b"1").expect("writes");
+        std::fs::write(&destination, b"1").expect("written");
         let link = |path: &Path| std::os::unix::fs::symlink("target", path);
         assert_eq!(
-            create_atomically(&destination, false, link).expect_err("taken").kind(),
+            create_atomically(&destination, false, link).expect_err("the destination exists").kind(),
             io::ErrorKind::AlreadyExists
         );
-        create_atomically(&destination, true, link).expect("it may be replaced");
+        create_atomically(&destination, true, link).expect("overwriting is allowed");
         assert_eq!(std::fs::read_link(&destination).expect("a link"), Path::new("target"));
         assert_eq!(names(dir.path()), ["link"]);
     }

@@ -148,7 +148,7 @@ impl Table {
 
     pub(crate) fn row<T: Into<String>>(&mut self, cells: impl IntoIterator<Item = T>) {
         let row: Vec<String> = cells.into_iter().map(Into::into).collect();
-        debug_assert_eq!(row.len(), self.columns.len(), "a cell for each column");
+        debug_assert_eq!(row.len(), self.columns.len(), "a row must have one cell per column");
         self.rows.push(row);
     }
 
@@ -191,7 +191,7 @@ pub(crate) fn escape_name(bytes: &[u8], terminal: bool) -> Vec<u8> {
 
 fn to_jiff(time: Timestamp) -> jiff::Timestamp {
     jiff::Timestamp::from_nanosecond(i128::from(time.signed_nanos()))
-        .expect("64 bits of nanoseconds end in the year 2262")
+        .expect("a 64-bit nanosecond timestamp is in range")
 }
 
 /// Formats a time as `2026-05-14 09:30` in the local time zone.
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_as_wide_as_their_cells() {
+    fn column_width_fits_widest_cell() {
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]).indented(2);
         table.row(["NAME", "SIZE", "STATE"]);
         table.row(["a", "1.00KiB", "alive"]);

@@ -46,7 +46,7 @@ impl ProgressDisplay {
             }
             None => "{spinner} {binary_bytes}  {binary_bytes_per_sec}  {elapsed}  {msg}",
         };
-        let style = ProgressStyle::with_template(template).expect("the template is a constant");
+        let style = ProgressStyle::with_template(template).expect("valid template");
         bar.set_style(style.progress_chars("=> "));
         let next_line = AtomicU64::new(LINE_INTERVAL.as_secs());
         let [files, bytes, up_to_date] = [0; 3].map(AtomicU64::new);
@@ -89,18 +89,18 @@ impl ProgressDisplay {
         sum.fetch_add(bytes as u64, Ordering::Relaxed);
         bar.inc(bytes as u64);
         if *prints_lines {
-            self.line_if_due();
+            self.print_line_if_due();
         }
     }
 
     pub(crate) fn file_done(&self) {
-        let done = 1 + self.0.files.fetch_add(1, Ordering::Relaxed);
+        let completed = 1 + self.0.files.fetch_add(1, Ordering::Relaxed);
         match self.0.total {
-            Some((files, _)) => self.0.bar.set_message(format!("{done}/{files} files")),
-            None => self.0.bar.set_message(count(done, "file", "files")),
+            Some((files, _)) => self.0.bar.set_message(format!("{completed}/{files} files")),
+            None => self.0.bar.set_message(count(completed, "file", "files")),
         }
         if self.0.prints_lines {
-            self.line_if_due();
+            self.print_line_if_due();
         }
     }
 
@@ -109,12 +109,12 @@ impl ProgressDisplay {
         self.0.up_to_date.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn line_if_due(&self) {
+    fn print_line_if_due(&self) {
         let now = self.0.started.elapsed().as_secs();
         let due = self.0.next_line.load(Ordering::Relaxed);
         let next = now + LINE_INTERVAL.as_secs();
         if now >= due && self.0.next_line.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
-            let (files, bytes) = self.done();
+            let (files, bytes) = self.transferred();
             print_line(&format_progress(self.0.verb, (files, bytes), self.0.total, self.0.started.elapsed()));
         }
     }
@@ -130,7 +130,7 @@ impl ProgressDisplay {
         if !with_summary {
             return;
         }
-        let (files, bytes) = self.done();
+        let (files, bytes) = self.transferred();
         let mut text = format_summary(self.0.verb, files, bytes, self.0.started.elapsed());
         match self.0.up_to_date.load(Ordering::Relaxed) {
             0 => {}
@@ -140,7 +140,7 @@ impl ProgressDisplay {
     }
 
     /// Returns the numbers of files and bytes transferred so far.
-    fn done(&self) -> (u64, u64) {
+    fn transferred(&self) -> (u64, u64) {
         (self.0.files.load(Ordering::Relaxed), self.0.bytes.load(Ordering::Relaxed))
     }
 }
@@ -157,20 +157,22 @@ fn format_summary(verb: &str, files: u64, bytes: u64, elapsed: Duration) -> Stri
 }
 
 /// Formats a line such as `so far stored 1 of 2 files, 1.00MiB of 4.00MiB in 10.0 s (102KiB/s, 30 s left)`.
-fn format_progress(verb: &str, done: (u64, u64), total: Option<(u64, u64)>, elapsed: Duration) -> String {
+fn format_progress(verb: &str, transferred: (u64, u64), total: Option<(u64, u64)>, elapsed: Duration) -> String {
     let seconds = elapsed.as_secs_f64();
-    let rate = done.1 as f64 / seconds.max(0.001);
-    let bytes = ByteSize::new(done.1).human();
+    let rate = transferred.1 as f64 / seconds.max(0.001);
+    let bytes = ByteSize::new(transferred.1).human();
     let speed = ByteSize::new(rate as u64).human();
     match total {
-        None => format!("so far {verb} {}, {bytes} in {seconds:.1} s ({speed}/s)", count(done.0, "file", "files")),
+        None => {
+            format!("so far {verb} {}, {bytes} in {seconds:.1} s ({speed}/s)", count(transferred.0, "file", "files"))
+        }
         Some((files, total_bytes)) => {
-            let left = total_bytes.saturating_sub(done.1) as f64 / rate.max(1.0);
+            let remaining = total_bytes.saturating_sub(transferred.1) as f64 / rate.max(1.0);
             let files = count(files, "file", "files");
             let total_bytes = ByteSize::new(total_bytes).human();
             format!(
-                "so far {verb} {} of {files}, {bytes} of {total_bytes} in {seconds:.1} s ({speed}/s, {left:.0} s left)",
-                done.0
+                "so far {verb} {} of {files}, {bytes} of {total_bytes} in {seconds:.1} s ({speed}/s, {remaining:.0} s left)",
+                transferred.0
             )
         }
     }
@@ -182,13 +184,13 @@ mod tests {
 
     #[test]
     fn progress_line_estimates_remaining_time() {
-        let ten = Duration::from_secs(10);
+        let elapsed = Duration::from_secs(10);
         assert_eq!(
-            format_progress("stored", (1, 1 << 20), Some((2, 4 << 20)), ten),
+            format_progress("stored", (1, 1 << 20), Some((2, 4 << 20)), elapsed),
             "so far stored 1 of 2 files, 1.00MiB of 4.00MiB in 10.0 s (102KiB/s, 30 s left)"
         );
         assert_eq!(
-            format_progress("stored", (0, 10 << 20), None, ten),
+            format_progress("stored", (0, 10 << 20), None, elapsed),
             "so far stored 0 files, 10.0MiB in 10.0 s (1.00MiB/s)"
         );
     }

@@ -1,4 +1,4 @@
-//! The report that a server is ready.
+//! Reports that a server is ready.
 
 use std::fmt::Display;
 

@@ -33,10 +33,14 @@ impl ShutdownSignal {
         }
     }
 
-    /// Runs `starting`, unless a stop signal arrives first. It is then dropped, which must be as safe as a crash.
-    pub(crate) async fn or<T>(&mut self, starting: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+    /// Runs `startup`, unless a stop signal arrives first. The future is then dropped, which must be as safe as a
+    /// crash.
+    pub(crate) async fn run_startup<T>(
+        &mut self,
+        startup: impl Future<Output = Result<T, CliError>>,
+    ) -> Result<T, CliError> {
         tokio::select! {
-            started = starting => started,
+            result = startup => result,
             reason = self.recv() => Err(CliError::Failed(format!("stopped by {reason} before it was ready"))),
         }
     }

@@ -50,9 +50,9 @@ impl CostMeter {
 }
 
 fn total_cpu_seconds(servers: &[u32]) -> f64 {
-    let own = clock_gettime(ClockId::ProcessCPUTime);
-    let own = own.tv_sec as f64 + own.tv_nsec as f64 / 1e9;
-    own + servers.iter().filter_map(|pid| process_cpu_seconds(*pid)).sum::<f64>()
+    let own_time = clock_gettime(ClockId::ProcessCPUTime);
+    let own_time = own_time.tv_sec as f64 + own_time.tv_nsec as f64 / 1e9;
+    own_time + servers.iter().filter_map(|pid| process_cpu_seconds(*pid)).sum::<f64>()
 }
 
 /// Returns the user and system time of a process in seconds, or `None` if it has exited.
@@ -78,12 +78,12 @@ pub(crate) fn local_servers() -> Vec<u32> {
 
 /// Returns whether a process runs a server command of this binary, or of another one named `ashlar`.
 fn is_server(pid: u32) -> bool {
-    let Ok(line) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
-    let mut words = line.split(|byte| *byte == 0);
-    let program = words.next().unwrap_or_default();
+    let Ok(cmdline) = fs::read(format!("/proc/{pid}/cmdline")) else { return false };
+    let mut arguments = cmdline.split(|byte| *byte == 0);
+    let program = arguments.next().unwrap_or_default();
     let is_same_binary = || fs::read_link(format!("/proc/{pid}/exe")).ok() == fs::read_link("/proc/self/exe").ok();
     let is_ashlar = program.rsplit(|byte| *byte == b'/').next() == Some(b"ashlar") || is_same_binary();
-    is_ashlar && words.any(|word| matches!(word, b"namenode" | b"datanode" | b"quickstart"))
+    is_ashlar && arguments.any(|argument| matches!(argument, b"namenode" | b"datanode" | b"quickstart"))
 }
 
 #[cfg(test)]

@@ -28,18 +28,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Tracks the time of the last reply and the longest gap between replies.
 #[derive(Debug)]
 struct GapTracker {
-    since: Instant,
+    origin: Instant,
     last_nanos: AtomicU64,
     longest_nanos: AtomicU64,
 }
 
 impl GapTracker {
     fn new() -> Self {
-        Self { since: Instant::now(), last_nanos: AtomicU64::new(0), longest_nanos: AtomicU64::new(0) }
+        Self { origin: Instant::now(), last_nanos: AtomicU64::new(0), longest_nanos: AtomicU64::new(0) }
     }
 
     fn record_reply(&self) {
-        let now = self.since.elapsed().as_nanos() as u64;
+        let now = self.origin.elapsed().as_nanos() as u64;
         let last = self.last_nanos.fetch_max(now, Ordering::Relaxed);
         self.longest_nanos.fetch_max(now.saturating_sub(last), Ordering::Relaxed);
     }
@@ -62,7 +62,7 @@ impl GapTracker {
 
     /// Returns the longest gap since the last reset, including the current one.
     fn longest(&self) -> Duration {
-        let current = (self.since.elapsed().as_nanos() as u64).saturating_sub(self.last_nanos.load(Ordering::Relaxed));
+        let current = (self.origin.elapsed().as_nanos() as u64).saturating_sub(self.last_nanos.load(Ordering::Relaxed));
         Duration::from_nanos(self.longest_nanos.load(Ordering::Relaxed).max(current))
     }
 }
@@ -93,7 +93,7 @@ impl FailoverLoad {
         self.changes.longest().max(self.reads.longest())
     }
 
-    fn running(&self) -> bool {
+    fn is_running(&self) -> bool {
         !self.stop.load(Ordering::Relaxed)
     }
 }
@@ -112,9 +112,9 @@ pub(super) async fn measure(
     let probe = Client::connect(config.clone()).await?;
     probe.mkdir(&base, MkdirOptions::default()).await?;
 
-    let (load, mut sessions) = load(&config, &base).await?;
+    let (load, mut sessions) = start_load(&config, &base).await?;
     load.wait_for_replies().await?;
-    let mut killed = Vec::new();
+    let mut failover_gaps = Vec::new();
     for _ in 0..kills {
         load.reset();
         let new = fail_over(cluster, &admin).await?;
@@ -122,26 +122,26 @@ pub(super) async fn measure(
         let changes = load.changes.longest();
         let reads = load.reads.longest();
         info!(%new, ?changes, ?reads, "another leads");
-        killed.push(changes.max(reads));
+        failover_gaps.push(changes.max(reads));
     }
-    let mut transferred = Vec::new();
+    let mut transfer_gaps = Vec::new();
     for _ in 0..kills {
         load.reset();
         admin.transfer(None).await?;
         wait_until_caught_up(&admin, config.namenodes.len(), 0).await?;
         load.wait_for_replies().await?;
-        transferred.push(load.longest());
+        transfer_gaps.push(load.longest());
     }
     load.stop.store(true, Ordering::Relaxed);
-    let mut failed = None;
-    while let Some(ended) = sessions.join_next().await {
-        failed = failed.or(ended?.err());
+    let mut first_error = None;
+    while let Some(result) = sessions.join_next().await {
+        first_error = first_error.or(result?.err());
     }
 
     let errors = load.errors.load(Ordering::Relaxed);
-    reporter.print(&measurement("meta.failover", &killed, errors)?)?;
-    reporter.print(&measurement("meta.transfer", &transferred, errors)?)?;
-    if let Some(error) = failed {
+    reporter.print(&measurement("meta.failover", &failover_gaps, errors)?)?;
+    reporter.print(&measurement("meta.transfer", &transfer_gaps, errors)?)?;
+    if let Some(error) = first_error {
         return Err(error.context(format!("{errors} operations failed; the first error")));
     }
     let created = load.created.load(Ordering::Relaxed);
@@ -155,7 +155,7 @@ pub(super) async fn measure(
 type Sessions = JoinSet<anyhow::Result<()>>;
 
 /// Starts the writing and the reading clients.
-async fn load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<FailoverLoad>, Sessions)> {
+async fn start_load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<FailoverLoad>, Sessions)> {
     let load = Arc::new(FailoverLoad {
         changes: GapTracker::new(),
         reads: GapTracker::new(),
@@ -176,7 +176,7 @@ async fn load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<Failo
 async fn create(client: Client, base: Path, session: u64, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
     let mut first_error = None;
     for number in 0_u64.. {
-        if !load.running() {
+        if !load.is_running() {
             break;
         }
         let path = base.join(Name::new(format!("f{session}-{number}").as_bytes())?)?;
@@ -196,7 +196,7 @@ async fn create(client: Client, base: Path, session: u64, load: Arc<FailoverLoad
 
 async fn read(client: Client, base: Path, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
     let mut first_error = None;
-    while load.running() {
+    while load.is_running() {
         match client.stat(&base).await {
             Ok(_) => load.reads.record_reply(),
             Err(error) => {
@@ -208,8 +208,8 @@ async fn read(client: Client, base: Path, load: Arc<FailoverLoad>) -> anyhow::Re
     finish_session(client, first_error).await
 }
 
-async fn finish_session(client: Client, failed: Option<client::Error>) -> anyhow::Result<()> {
-    match failed {
+async fn finish_session(client: Client, first_error: Option<client::Error>) -> anyhow::Result<()> {
+    match first_error {
         Some(error) => Err(error.into()),
         None => Ok(client.close().await?),
     }
@@ -288,11 +288,14 @@ mod tests {
     #[test]
     fn longest_gap_includes_current_gap_until_reset() {
         let hour = 3_600_000_000_000;
-        let started = Instant::now().checked_sub(Duration::from_nanos(3 * hour)).expect("the machine runs long enough");
-        let tracker = GapTracker { since: started, last_nanos: AtomicU64::new(hour), longest_nanos: AtomicU64::new(0) };
-        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "nothing was answered for two hours");
+        let started = Instant::now()
+            .checked_sub(Duration::from_nanos(3 * hour))
+            .expect("the clock can represent three hours ago");
+        let tracker =
+            GapTracker { origin: started, last_nanos: AtomicU64::new(hour), longest_nanos: AtomicU64::new(0) };
+        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "the current gap must count");
         tracker.record_reply();
-        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "and that was the longest gap");
+        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "a finished gap must be retained");
         tracker.reset();
         assert!(tracker.longest() < Duration::from_nanos(hour));
     }
@@ -300,7 +303,8 @@ mod tests {
     #[test]
     fn measurement_reports_median_and_maximum_gap() {
         let gaps: Vec<Duration> = (1..=50).map(|gap| Duration::from_millis(gap * 10)).collect();
-        let json = serde_json::to_value(measurement("meta.failover", &gaps, 0).expect("counts")).expect("plain");
+        let json = serde_json::to_value(measurement("meta.failover", &gaps, 0).expect("the gaps are in range"))
+            .expect("the measurement serializes");
         assert_eq!((&json["unit"], &json["runs"]), (&"ms".into(), &50.into()));
         assert_eq!((&json["min"], &json["max"], &json["client_errors"]), (&10.0.into(), &500.0.into(), &0.0.into()));
         assert!(json["p50_us"].as_f64().is_some_and(|p50| (249_000.0..=251_000.0).contains(&p50)), "{json}");

@@ -12,7 +12,12 @@ use super::report::latencies;
 /// Runs `op(client, number)` for every number below `count`, `outstanding` at a time, spread over the clients.
 ///
 /// Returns the latencies in nanoseconds, or the first error. Dropping the future aborts all operations.
-pub(super) async fn drive<C, F, O>(clients: &[C], outstanding: u32, count: u64, op: F) -> anyhow::Result<Histogram<u64>>
+pub(super) async fn run_concurrently<C, F, O>(
+    clients: &[C],
+    outstanding: u32,
+    count: u64,
+    op: F,
+) -> anyhow::Result<Histogram<u64>>
 where
     C: Clone + Send + Sync + 'static,
     F: Fn(C, u64) -> O + Clone + Send + 'static,

@@ -14,7 +14,7 @@ use types::{ByteSize, Name, Path};
 
 use super::cost::CostMeter;
 use super::limits::Interrupted;
-use super::load::drive;
+use super::load::run_concurrently;
 use super::populate::PopulatePlan;
 use super::processes::BenchProcesses;
 use super::report::{BenchReporter, BenchSample, Measurement};
@@ -121,7 +121,7 @@ impl MetaPhase {
 }
 
 impl MetaArgs {
-    fn shape(&self) -> BenchClusterSize {
+    fn cluster_size(&self) -> BenchClusterSize {
         BenchClusterSize { namenodes: self.members as usize, datanodes: 1 }
     }
 
@@ -154,7 +154,7 @@ impl MetaArgs {
             }
             (None, configured) if !self.failover && !self.start => {
                 let kills = if configured.is_none() && self.members >= 3 { self.kills } else { 0 };
-                let testbed = Testbed::start(configured, self.shape(), &self.scratch, reporter).await?;
+                let testbed = Testbed::start(configured, self.cluster_size(), &self.scratch, reporter).await?;
                 testbed.run_and_clean_up(async |testbed| self.measure(testbed, reporter).await).await?;
                 if kills == 0 {
                     return Ok(());
@@ -168,10 +168,10 @@ impl MetaArgs {
     /// Runs the measurements that need each server in a separate process.
     async fn with_processes(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let dir = self.cluster_dir.as_deref();
-        let mut cluster = BenchProcesses::prepare(dir, self.shape(), &self.scratch, reporter)?;
-        let done = until_interrupted(self.measure_processes(&mut cluster, reporter)).await;
+        let mut cluster = BenchProcesses::prepare(dir, self.cluster_size(), &self.scratch, reporter)?;
+        let result = until_interrupted(self.measure_processes(&mut cluster, reporter)).await;
         let stopped = cluster.stop().await;
-        done.and(stopped)
+        result.and(stopped)
     }
 
     async fn measure_processes(
@@ -249,7 +249,7 @@ impl MetaArgs {
         let files = self.count;
         let before = leader_log_statistics(&clients[0]).await;
         let meter = testbed.meter();
-        let histogram = drive(clients, self.outstanding, count, {
+        let histogram = run_concurrently(clients, self.outstanding, count, {
             let base = testbed.base().clone();
             let listed = Arc::clone(&listed);
             move |client, number| {
@@ -262,8 +262,8 @@ impl MetaArgs {
         let cost = meter.stop();
         let after = leader_log_statistics(&clients[0]).await;
 
-        let done = if matches!(phase, MetaPhase::List) { listed.load(Ordering::Relaxed) } else { count };
-        let mut sample = BenchSample::of_ops(done, cost.seconds, cost.cpu).with_latencies(&histogram);
+        let completed = if matches!(phase, MetaPhase::List) { listed.load(Ordering::Relaxed) } else { count };
+        let mut sample = BenchSample::from_ops(completed, cost.seconds, cost.cpu).with_latencies(&histogram);
         if let (false, Some(before), Some(after)) = (phase.is_read(), before, after) {
             // The counters restart if the leader changes, in which case nothing is reported.
             let syncs = after.syncs.saturating_sub(before.syncs) as f64;
@@ -281,7 +281,7 @@ impl MetaArgs {
 /// Runs `work`, and cancels it on Ctrl-C.
 pub(super) async fn until_interrupted(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::select! {
-        done = work => done,
+        result = work => result,
         _ = tokio::signal::ctrl_c() => Err(Interrupted.into()),
     }
 }
@@ -306,7 +306,7 @@ async fn run_operation(
             client.put(&file(base, "f", number)?, Bytes::new(), CreateOptions::default()).await?;
         }
         MetaPhase::Stat => {
-            client.stat(&file(base, "f", scattered(number, files))?).await?;
+            client.stat(&file(base, "f", scatter_index(number, files))?).await?;
         }
         MetaPhase::List => {
             let mut listing = client.list(&directory(base, number)?).await?;
@@ -338,6 +338,6 @@ fn file(base: &Path, kind: &str, number: u64) -> anyhow::Result<Path> {
 }
 
 /// Maps consecutive numbers to pseudo-random numbers below `files`, using a Weyl sequence.
-fn scattered(number: u64, files: u64) -> u64 {
+fn scatter_index(number: u64, files: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % files
 }

@@ -86,15 +86,15 @@ pub(crate) async fn run(args: BenchArgs, configured: Option<client::Config>, jso
             if let Some(served) = args.serve_passthrough() {
                 return served;
             }
-            let testbed = Testbed::start(configured, args.shape(), &args.scratch, &reporter).await?;
+            let testbed = Testbed::start(configured, args.cluster_size(), &args.scratch, &reporter).await?;
             testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
         Benchmark::Read(args) => {
-            let testbed = Testbed::start(configured, ReadArgs::SHAPE, &args.scratch, &reporter).await?;
+            let testbed = Testbed::start(configured, ReadArgs::CLUSTER_SIZE, &args.scratch, &reporter).await?;
             testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
         Benchmark::S3(args) => {
-            let testbed = Testbed::start(configured, S3Args::SHAPE, &args.scratch, &reporter).await?;
+            let testbed = Testbed::start(configured, S3Args::CLUSTER_SIZE, &args.scratch, &reporter).await?;
             testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
         Benchmark::Repair(args) => {
@@ -105,11 +105,11 @@ pub(crate) async fn run(args: BenchArgs, configured: Option<client::Config>, jso
             args.run(&mut reporter).await
         }
         Benchmark::Small(args) => {
-            let testbed = Testbed::start(configured, SmallArgs::SHAPE, &args.scratch, &reporter).await?;
+            let testbed = Testbed::start(configured, SmallArgs::CLUSTER_SIZE, &args.scratch, &reporter).await?;
             testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
         Benchmark::Write(args) => {
-            let testbed = Testbed::start(configured, WriteArgs::SHAPE, &args.scratch, &reporter).await?;
+            let testbed = Testbed::start(configured, WriteArgs::CLUSTER_SIZE, &args.scratch, &reporter).await?;
             testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
     }

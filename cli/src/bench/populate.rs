@@ -17,7 +17,7 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use types::{ByteSize, Name, Path};
 
 use super::cost::CostMeter;
-use super::load::drive;
+use super::load::run_concurrently;
 use super::report::{BenchSample, Measurement};
 use crate::base::output::thousands;
 
@@ -45,21 +45,26 @@ impl PopulatePlan {
         let base = Path::parse(b"/populated")?;
         clients[0].mkdir(&base, MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
         let summary = SummaryGuard(Arc::new(PopulateProgress::new(self.files)));
-        self.rounds(clients, &base, &summary.0).await?;
+        self.create_in_rounds(clients, &base, &summary.0).await?;
         let created = summary.0.created.load(Ordering::Relaxed);
         drop(summary);
         let cost = meter.stop();
-        let sample = BenchSample::of_ops(created, cost.seconds, cost.cpu);
+        let sample = BenchSample::from_ops(created, cost.seconds, cost.cpu);
         Ok(Measurement::new("meta.populate", "files/s", &[sample.with_extra("files", self.files as f64)]))
     }
 
     /// Creates the missing files in rounds, so that only one round is held in memory.
-    async fn rounds(self, clients: &[Client], base: &Path, progress: &Arc<PopulateProgress>) -> anyhow::Result<()> {
+    async fn create_in_rounds(
+        self,
+        clients: &[Client],
+        base: &Path,
+        progress: &Arc<PopulateProgress>,
+    ) -> anyhow::Result<()> {
         let directories = self.files.div_ceil(self.per_directory);
         let step = FILES_PER_ROUND.div_ceil(self.per_directory);
         let content = Bytes::from(vec![7; usize::try_from(self.size.get())?]);
         for first in (0..directories).step_by(usize::try_from(step)?) {
-            let missing = self.missing(&clients[0], base, first..(first + step).min(directories)).await?;
+            let missing = self.missing_files(&clients[0], base, first..(first + step).min(directories)).await?;
             let range = (first * self.per_directory)..((first + step) * self.per_directory).min(self.files);
             progress.record_existing(range.end - range.start - missing.len() as u64);
             let count = missing.len() as u64;
@@ -84,13 +89,13 @@ impl PopulatePlan {
                     }
                 }
             };
-            drive(clients, self.outstanding, count, op).await?;
+            run_concurrently(clients, self.outstanding, count, op).await?;
         }
         Ok(())
     }
 
     /// Creates `directories` if necessary, and returns the numbers of the files that they lack.
-    async fn missing(self, client: &Client, base: &Path, directories: Range<u64>) -> anyhow::Result<Vec<u64>> {
+    async fn missing_files(self, client: &Client, base: &Path, directories: Range<u64>) -> anyhow::Result<Vec<u64>> {
         let checks = futures::stream::iter(directories).map(|number| self.missing_in(client, base, number));
         let per_directory: Vec<Vec<u64>> = checks.buffered(CONCURRENT_DIRECTORIES).try_collect().await?;
         Ok(per_directory.into_iter().flatten().collect())
@@ -110,7 +115,7 @@ impl PopulatePlan {
         let mut listing = client.list(&path).await?;
         while let Some(page) = listing.next_page().await? {
             for entry in page {
-                if let Some(exists) = number_of(&entry.name).and_then(|number| exists.get_mut(number)) {
+                if let Some(exists) = parse_file_number(&entry.name).and_then(|number| exists.get_mut(number)) {
                     *exists = true;
                 }
             }
@@ -129,7 +134,7 @@ fn file(number: u64) -> anyhow::Result<Name> {
 }
 
 /// Parses a name produced by [`file()`]. Returns `None` for any other name.
-fn number_of(name: &Name) -> Option<usize> {
+fn parse_file_number(name: &Name) -> Option<usize> {
     let number = std::str::from_utf8(name.as_bytes()).ok()?.strip_prefix('f')?.parse().ok()?;
     (file(number).ok()?.as_bytes() == name.as_bytes()).then(|| usize::try_from(number).ok())?
 }
@@ -162,7 +167,7 @@ impl PopulateProgress {
         let terminal = std::io::stderr().is_terminal();
         let target = if terminal { ProgressDrawTarget::stderr_with_hz(4) } else { ProgressDrawTarget::hidden() };
         let bar = ProgressBar::with_draw_target(Some(total), target);
-        let style = ProgressStyle::with_template("{percent:>3}% [{bar:30}] {msg}").expect("the template is a constant");
+        let style = ProgressStyle::with_template("{percent:>3}% [{bar:30}] {msg}").expect("valid template");
         bar.set_style(style.progress_chars("=> "));
         let zero = || AtomicU64::new(0);
         Self {
@@ -206,11 +211,11 @@ impl PopulateProgress {
 /// Formats a line such as `1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left`.
 fn line((existing, created): (u64, u64), total: u64, elapsed: Duration) -> String {
     let rate = created as f64 / elapsed.as_secs_f64().max(0.001);
-    let left = total.saturating_sub(existing + created) as f64 / rate.max(1e-3);
-    let so_far = format!("{} of {} files", thousands(existing + created), thousands(total));
+    let remaining = total.saturating_sub(existing + created) as f64 / rate.max(1e-3);
+    let progress = format!("{} of {} files", thousands(existing + created), thousands(total));
     let suffix =
         if existing > 0 { format!(", {} of them already existed", thousands(existing)) } else { String::new() };
-    format!("{so_far}{suffix}; {} files/s, {left:.0} s left", thousands(rate as u64))
+    format!("{progress}{suffix}; {} files/s, {remaining:.0} s left", thousands(rate as u64))
 }
 
 #[expect(clippy::print_stderr, reason = "progress goes to stderr")]
@@ -234,11 +239,11 @@ mod tests {
     #[test]
     fn only_generated_names_are_recognized() {
         for number in [0, 7, 9_999_999, 10_000_000] {
-            let name = file(number).expect("a legal name");
-            assert_eq!(number_of(&name), usize::try_from(number).ok());
+            let name = file(number).expect("valid name");
+            assert_eq!(parse_file_number(&name), usize::try_from(number).ok());
         }
         for name in ["f7", "f+000007", "g0000007", "f000000x"] {
-            assert_eq!(number_of(&Name::new(name.as_bytes()).expect("a legal name")), None, "{name}");
+            assert_eq!(parse_file_number(&Name::new(name.as_bytes()).expect("valid name")), None, "{name}");
         }
     }
 }

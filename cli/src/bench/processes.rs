@@ -51,7 +51,7 @@ impl BenchProcesses {
     /// Lays out a cluster in `dir`, which is kept, or else in a temporary directory. Starts no server.
     pub(super) fn prepare(
         dir: Option<&Path>,
-        shape: BenchClusterSize,
+        cluster_size: BenchClusterSize,
         scratch: &ScratchDirArgs,
         reporter: &BenchReporter,
     ) -> anyhow::Result<Self> {
@@ -59,11 +59,11 @@ impl BenchProcesses {
         let dir = match (dir, &temporary) {
             (Some(dir), _) => dir.to_owned(),
             (None, Some(temporary)) => temporary.path().join("cluster"),
-            (None, None) => unreachable!("one of the two is there"),
+            (None, None) => unreachable!("a temporary directory is created if `dir` is unset"),
         };
         let dir = layout::create_dir(&dir).map_err(to_anyhow)?;
-        let options =
-            QuickstartOptions::existing_or_new(dir.clone(), shape.namenodes, shape.datanodes).map_err(to_anyhow)?;
+        let options = QuickstartOptions::existing_or_new(dir.clone(), cluster_size.namenodes, cluster_size.datanodes)
+            .map_err(to_anyhow)?;
         let (layout, lock) = claim(&options).map_err(to_anyhow)?;
         let file = config::load(&layout::client_file(&dir), &[])?;
         let namenodes = layout.namenode_names().into_iter().map(|name| (name, BenchServerRole::Namenode));
@@ -167,7 +167,7 @@ impl BenchProcesses {
     pub(super) fn namenode_memory_mib(&self) -> Option<f64> {
         let namenodes =
             self.running.iter().filter(|(name, _)| self.roles.get(*name) == Some(&BenchServerRole::Namenode));
-        let bytes = namenodes.filter_map(|(_, child)| resident(child.id())).max()?;
+        let bytes = namenodes.filter_map(|(_, child)| resident_bytes(child.id())).max()?;
         Some(bytes as f64 / MIB as f64)
     }
 
@@ -224,7 +224,7 @@ fn to_anyhow(failure: CliError) -> anyhow::Error {
 }
 
 /// Returns the resident memory of a process in bytes; see proc_pid_status(5).
-fn resident(pid: u32) -> Option<u64> {
+fn resident_bytes(pid: u32) -> Option<u64> {
     parse_resident(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
 }
 
@@ -241,6 +241,6 @@ mod tests {
     fn resident_memory_is_parsed_from_status() {
         assert_eq!(parse_resident("Name:\tx\nVmHWM:\t   9 kB\nVmRSS:\t   42 kB\n"), Some(42 * 1024));
         assert_eq!(parse_resident("Name:\tkernel thread\n"), None);
-        assert!(resident(std::process::id()).is_some_and(|bytes| bytes > MIB));
+        assert!(resident_bytes(std::process::id()).is_some_and(|bytes| bytes > MIB));
     }
 }

@@ -6,7 +6,7 @@ use client::{Client, Durability};
 use types::{ByteSize, Path};
 
 use super::limits::{PAGECACHE_READ, SENDFILE};
-use super::load::drive;
+use super::load::run_concurrently;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
 use super::write::{run_baseline, write_file};
@@ -37,7 +37,7 @@ pub(crate) struct ReadArgs {
 }
 
 impl ReadArgs {
-    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
+    pub(super) const CLUSTER_SIZE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let remote_client = testbed.connect_to_read(false).await?;
@@ -53,24 +53,24 @@ impl ReadArgs {
         let [mut sendfile, mut sequential, mut random] = [const { Vec::new() }; 3];
         let [mut pagecache, mut local, mut local_random] = [const { Vec::new() }; 3];
         for _ in 0..self.runs {
-            testbed.settle().await?;
+            testbed.flush_dirty_pages().await?;
             sendfile.push(run_baseline(&SENDFILE, testbed, size).await?);
-            testbed.settle().await?;
+            testbed.flush_dirty_pages().await?;
             sequential.push(self.sequential(testbed, &remote_client, file).await?);
             random.push(self.random(testbed, &remote_client, file).await?);
-            testbed.settle().await?;
+            testbed.flush_dirty_pages().await?;
             pagecache.push(run_baseline(&PAGECACHE_READ, testbed, size).await?);
-            testbed.settle().await?;
+            testbed.flush_dirty_pages().await?;
             local.push(self.sequential(testbed, &local_client, file).await?);
             local_random.push(self.random(testbed, &local_client, file).await?);
         }
         let limit = SENDFILE.measurement(&sendfile);
         reporter.print(&limit)?;
-        reporter.print(&Measurement::new("read.sequential", "MB/s", &sequential).against(&limit))?;
+        reporter.print(&Measurement::new("read.sequential", "MB/s", &sequential).with_baseline(&limit))?;
         reporter.print(&Measurement::new("read.random_4k", "ops/s", &random))?;
         let limit = PAGECACHE_READ.measurement(&pagecache);
         reporter.print(&limit)?;
-        reporter.print(&Measurement::new("read.local", "MB/s", &local).against(&limit))?;
+        reporter.print(&Measurement::new("read.local", "MB/s", &local).with_baseline(&limit))?;
         reporter.print(&Measurement::new("read.local_random_4k", "ops/s", &local_random))?;
         local_client.close().await?;
         Ok(remote_client.close().await?)
@@ -92,11 +92,11 @@ impl ReadArgs {
         client: &Client,
         (path, size): (&Path, ByteSize),
     ) -> anyhow::Result<BenchSample> {
-        let reading = client.clone();
+        let client = client.clone();
         let path = path.clone();
         let meter = testbed.meter();
         let read = tokio::spawn(async move {
-            let mut reader = reading.open(&path).await?;
+            let mut reader = client.open(&path).await?;
             let mut read = 0;
             while let Some(chunk) = reader.next_chunk().await? {
                 read += chunk.len() as u64;
@@ -106,7 +106,7 @@ impl ReadArgs {
         .await??;
         let cost = meter.stop();
         anyhow::ensure!(read == size.get(), "{read} bytes were read of a file of {}", size.get());
-        Ok(BenchSample::of_bytes(read, cost.seconds, cost.cpu))
+        Ok(BenchSample::from_bytes(read, cost.seconds, cost.cpu))
     }
 
     async fn random(
@@ -119,18 +119,19 @@ impl ReadArgs {
         let length = self.random.get();
         let slots = (size.get() - length) / length + 1;
         let meter = testbed.meter();
-        let histogram = drive(std::slice::from_ref(client), self.outstanding, self.count, move |_, number| {
-            let reader = std::sync::Arc::clone(&reader);
-            async move {
-                let offset = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % slots * length;
-                let mut buffer = vec![0; length as usize];
-                let read = reader.read_at(offset, &mut buffer).await?;
-                anyhow::ensure!(read == buffer.len(), "short read at offset {offset}");
-                Ok(())
-            }
-        })
-        .await?;
+        let histogram =
+            run_concurrently(std::slice::from_ref(client), self.outstanding, self.count, move |_, number| {
+                let reader = std::sync::Arc::clone(&reader);
+                async move {
+                    let offset = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % slots * length;
+                    let mut buffer = vec![0; length as usize];
+                    let read = reader.read_at(offset, &mut buffer).await?;
+                    anyhow::ensure!(read == buffer.len(), "short read at offset {offset}");
+                    Ok(())
+                }
+            })
+            .await?;
         let cost = meter.stop();
-        Ok(BenchSample::of_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::from_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 }

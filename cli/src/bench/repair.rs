@@ -17,7 +17,7 @@ use super::testbed::{BenchClusterSize, ScratchDirArgs};
 use super::write::write_file;
 
 /// One more datanode than replicas, so that every survivor receives copies and each block has exactly one target.
-const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 4 };
+const CLUSTER_SIZE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 4 };
 /// The datanode to kill. The choice is arbitrary, because the replicas of a block are on different hosts.
 const VICTIM: &str = "dn2";
 /// The interval at which the leader scans for missing replicas.
@@ -41,7 +41,7 @@ pub(crate) struct RepairArgs {
 
 impl RepairArgs {
     pub(super) async fn run(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
-        let mut cluster = BenchProcesses::prepare(None, SHAPE, &self.scratch, reporter)?;
+        let mut cluster = BenchProcesses::prepare(None, CLUSTER_SIZE, &self.scratch, reporter)?;
         for (name, value) in [
             ("ASHLAR_NAMENODE__SCAN_INTERVAL", SCAN_INTERVAL),
             ("ASHLAR_NAMENODE__SUSPECT_AFTER", DEAD_AFTER),
@@ -88,12 +88,12 @@ impl RepairArgs {
         wait_until(&admin, "all replicas are restored", |counts| counts.under_replicated == 0).await?;
         let cost = meter.stop();
         cluster.check()?;
-        let sample = BenchSample::of_bytes(lost_bytes, cost.seconds, cost.cpu)
+        let sample = BenchSample::from_bytes(lost_bytes, cost.seconds, cost.cpu)
             .with_extra("bytes", lost_bytes as f64)
             .with_extra("replicas", replicas as f64)
             .with_extra("seconds", cost.seconds);
         reporter.print(&limit)?;
-        reporter.print(&Measurement::new("repair.node", "MB/s", &[sample]).against(&limit))
+        reporter.print(&Measurement::new("repair.node", "MB/s", &[sample]).with_baseline(&limit))
     }
 }
 

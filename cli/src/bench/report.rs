@@ -24,13 +24,13 @@ pub(crate) struct BenchSample {
 
 impl BenchSample {
     /// Returns a throughput sample in MB/s (10^6 bytes), for `bytes` transferred in `seconds` using `cpu` CPU seconds.
-    pub(crate) fn of_bytes(bytes: u64, seconds: f64, cpu: f64) -> Self {
+    pub(crate) fn from_bytes(bytes: u64, seconds: f64, cpu: f64) -> Self {
         let bytes = bytes as f64;
         Self { value: bytes / 1e6 / seconds, cpu_s_per_gb: Some(cpu / (bytes / 1e9)), ..Self::default() }
     }
 
     /// Returns a sample in operations per second, for `ops` completed in `seconds` using `cpu` CPU seconds.
-    pub(crate) fn of_ops(ops: u64, seconds: f64, cpu: f64) -> Self {
+    pub(crate) fn from_ops(ops: u64, seconds: f64, cpu: f64) -> Self {
         let ops = ops.max(1) as f64;
         Self { value: ops / seconds, cpu_us_per_op: Some(cpu * 1e6 / ops), ..Self::default() }
     }
@@ -108,7 +108,7 @@ impl Measurement {
     }
 
     /// Adds the comparison with a baseline from the same invocation.
-    pub(crate) fn against(mut self, limit: &Self) -> Self {
+    pub(crate) fn with_baseline(mut self, limit: &Self) -> Self {
         self.limit = Some(limit.value);
         self.limit_metric = Some(limit.metric);
         self.ratio = Some(round(self.value / limit.value));
@@ -169,7 +169,7 @@ fn row(measurement: &Measurement) -> String {
         (None, Some(micros)) => format!("{micros:.1} us/op"),
         (None, None) => "-".to_owned(),
     };
-    let of_limit = match (measurement.ratio, measurement.limit_metric) {
+    let limit_share = match (measurement.ratio, measurement.limit_metric) {
         (Some(ratio), Some(limit)) => format!("{:.0} % of {limit}", ratio * 100.0),
         _ => String::new(),
     };
@@ -184,7 +184,7 @@ fn row(measurement: &Measurement) -> String {
         micros(measurement.p50_us),
         micros(measurement.p99_us),
         cpu,
-        [of_limit, extra.join(", ")].join(" "),
+        [limit_share, extra.join(", ")].join(" "),
     ])
 }
 
@@ -222,11 +222,11 @@ mod tests {
 
     #[test]
     fn json_line_has_documented_fields() {
-        let sample = BenchSample::of_ops(1000, 0.5, 0.01).with_extra("fsyncs_per_s", 250.0);
+        let sample = BenchSample::from_ops(1000, 0.5, 0.01).with_extra("fsyncs_per_s", 250.0);
         let limit =
             Measurement::new("limit.fdatasync", "syncs/s", &[BenchSample { value: 500.0, ..BenchSample::default() }]);
-        let measurement = Measurement::new("meta.create", "ops/s", &[sample]).against(&limit);
-        let json = serde_json::to_value(&measurement).expect("plain fields always serialize");
+        let measurement = Measurement::new("meta.create", "ops/s", &[sample]).with_baseline(&limit);
+        let json = serde_json::to_value(&measurement).expect("the measurement serializes");
         assert_eq!(json["metric"], "meta.create");
         assert_eq!(json["value"], 2000.0);
         assert_eq!(json["unit"], "ops/s");

@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use types::{ByteSize, Path};
 
 use super::limits::PIECE_BYTES;
-use super::load::drive;
+use super::load::run_concurrently;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
 use baseline::BaselineServer;
@@ -74,7 +74,7 @@ struct S3Benchmark<'a> {
 }
 
 impl S3Args {
-    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
+    pub(super) const CLUSTER_SIZE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let bench = S3Benchmark::start(self, testbed).await?;
@@ -119,16 +119,16 @@ impl<'a> S3Benchmark<'a> {
         self.measure_large(&Method::PUT, None).await?;
         let mut first_gets = Vec::new();
         for _ in 0..self.args.runs {
-            // Datanodes write large objects past the page cache, so the first GET reads from the disk.
-            self.testbed.settle().await?;
+            // Datanodes bypass the page cache for large objects, so the first GET reads from the disk.
+            self.testbed.flush_dirty_pages().await?;
             first_gets.push(self.measure_large(&Method::GET, None).await?);
             for (index, method) in [Method::GET, Method::PUT].iter().enumerate() {
-                self.testbed.settle().await?;
+                self.testbed.flush_dirty_pages().await?;
                 limits[index].push(self.measure_large(method, Some(&baseline)).await?);
-                self.testbed.settle().await?;
+                self.testbed.flush_dirty_pages().await?;
                 samples[index].push(self.measure_large(method, None).await?);
             }
-            self.testbed.settle().await?;
+            self.testbed.flush_dirty_pages().await?;
             samples[2].push(self.measure_small(&Method::PUT).await?);
             samples[3].push(self.measure_small(&Method::GET).await?);
             samples[4].push(self.measure_listing().await?);
@@ -138,7 +138,7 @@ impl<'a> S3Benchmark<'a> {
             .map(|(metric, samples)| Measurement::new(metric, "MB/s", samples));
         for (limit, (metric, samples)) in limits.iter().zip([("s3.get", &samples[0]), ("s3.put", &samples[1])]) {
             reporter.print(limit)?;
-            reporter.print(&Measurement::new(metric, "MB/s", samples).against(limit))?;
+            reporter.print(&Measurement::new(metric, "MB/s", samples).with_baseline(limit))?;
         }
         reporter.print(&Measurement::new("s3.first_get", "MB/s", &first_gets))?;
         reporter.print(&Measurement::new("s3.small_put", "ops/s", &samples[2]))?;
@@ -158,20 +158,24 @@ impl<'a> S3Benchmark<'a> {
         let targets = Arc::new(targets);
         let piece = Bytes::from(vec![7; PIECE_BYTES]);
         let meter = self.testbed.meter();
-        let histogram = drive(&connections, self.args.streams, self.args.objects, move |connection, number| {
-            let method = method.clone();
-            let targets = Arc::clone(&targets);
-            let piece = piece.clone();
-            async move {
-                let target = &targets[number as usize];
-                let received = connection.lock().await.transfer(&method, target, (&piece, length)).await?;
-                anyhow::ensure!(method != Method::GET || received == length, "received {received} of {length} bytes");
-                Ok(())
-            }
-        })
-        .await?;
+        let histogram =
+            run_concurrently(&connections, self.args.streams, self.args.objects, move |connection, number| {
+                let method = method.clone();
+                let targets = Arc::clone(&targets);
+                let piece = piece.clone();
+                async move {
+                    let target = &targets[number as usize];
+                    let received = connection.lock().await.transfer(&method, target, (&piece, length)).await?;
+                    anyhow::ensure!(
+                        method != Method::GET || received == length,
+                        "received {received} of {length} bytes"
+                    );
+                    Ok(())
+                }
+            })
+            .await?;
         let cost = meter.stop();
-        Ok(BenchSample::of_bytes(length * self.args.objects, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::from_bytes(length * self.args.objects, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 
     async fn measure_small(&self, method: &Method) -> anyhow::Result<BenchSample> {
@@ -185,7 +189,7 @@ impl<'a> S3Benchmark<'a> {
         let method = method.clone();
         let targets = Arc::new(targets);
         let meter = self.testbed.meter();
-        let histogram = drive(&connections, self.args.connections, count, move |connection, number| {
+        let histogram = run_concurrently(&connections, self.args.connections, count, move |connection, number| {
             let method = method.clone();
             let targets = Arc::clone(&targets);
             let piece = piece.clone();
@@ -198,14 +202,14 @@ impl<'a> S3Benchmark<'a> {
         })
         .await?;
         let cost = meter.stop();
-        Ok(BenchSample::of_ops(count, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::from_ops(count, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 
     /// Creates the keys for the listing through the client library.
     async fn create_keys(&self) -> anyhow::Result<()> {
         let client = self.testbed.connect().await?;
         let bucket = self.bucket.clone();
-        drive(std::slice::from_ref(&client), CONCURRENT_PUTS, self.args.keys, move |client, number| {
+        run_concurrently(std::slice::from_ref(&client), CONCURRENT_PUTS, self.args.keys, move |client, number| {
             let bucket = bucket.clone();
             async move {
                 let key = format!("keys/{:03}/{number:09}", number % 100);
@@ -236,7 +240,7 @@ impl<'a> S3Benchmark<'a> {
         }
         let cost = meter.stop();
         anyhow::ensure!(listed == self.args.keys, "listed {listed} of {} keys", self.args.keys);
-        Ok(BenchSample::of_ops(listed, cost.seconds, cost.cpu))
+        Ok(BenchSample::from_ops(listed, cost.seconds, cost.cpu))
     }
 
     /// Returns the path and query of a presigned request.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use client::{Client, CreateOptions};
 use types::{ByteSize, Name, Path};
 
-use super::load::drive;
+use super::load::run_concurrently;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
 
@@ -27,7 +27,7 @@ pub(crate) struct SmallArgs {
 }
 
 impl SmallArgs {
-    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 3, datanodes: 3 };
+    pub(super) const CLUSTER_SIZE: BenchClusterSize = BenchClusterSize { namenodes: 3, datanodes: 3 };
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let client = testbed.connect().await?;
@@ -39,14 +39,18 @@ impl SmallArgs {
             let parent = directory.clone();
             let data = content.clone();
             puts.push(
-                self.timed(testbed, &client, move |client, number| put(client, parent.clone(), number, data.clone()))
-                    .await?,
+                self.measure_operation(testbed, &client, move |client, number| {
+                    put(client, parent.clone(), number, data.clone())
+                })
+                .await?,
             );
             let parent = directory.clone();
             let expected = content.len();
             gets.push(
-                self.timed(testbed, &client, move |client, number| get(client, parent.clone(), number, expected))
-                    .await?,
+                self.measure_operation(testbed, &client, move |client, number| {
+                    get(client, parent.clone(), number, expected)
+                })
+                .await?,
             );
             client.delete(&directory, true).await?;
         }
@@ -55,26 +59,26 @@ impl SmallArgs {
         Ok(client.close().await?)
     }
 
-    async fn timed<F, O>(&self, testbed: &Testbed, client: &Client, op: F) -> anyhow::Result<BenchSample>
+    async fn measure_operation<F, O>(&self, testbed: &Testbed, client: &Client, op: F) -> anyhow::Result<BenchSample>
     where
         F: Fn(Client, u64) -> O + Clone + Send + 'static,
         O: Future<Output = anyhow::Result<()>> + Send,
     {
         let meter = testbed.meter();
-        let histogram = drive(std::slice::from_ref(client), self.outstanding, self.count, op).await?;
+        let histogram = run_concurrently(std::slice::from_ref(client), self.outstanding, self.count, op).await?;
         let cost = meter.stop();
-        Ok(BenchSample::of_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::from_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 }
 
 async fn put(client: Client, directory: Path, number: u64, content: Bytes) -> anyhow::Result<()> {
     let options = CreateOptions { parents: true, ..CreateOptions::default() };
-    client.put(&numbered(&directory, number)?, content, options).await?;
+    client.put(&file_path(&directory, number)?, content, options).await?;
     Ok(())
 }
 
 async fn get(client: Client, directory: Path, number: u64, expected: usize) -> anyhow::Result<()> {
-    let mut reader = client.open(&numbered(&directory, number)?).await?;
+    let mut reader = client.open(&file_path(&directory, number)?).await?;
     let mut received = 0;
     while let Some(chunk) = reader.next_chunk().await? {
         received += chunk.len();
@@ -83,6 +87,6 @@ async fn get(client: Client, directory: Path, number: u64, expected: usize) -> a
     Ok(())
 }
 
-fn numbered(directory: &Path, number: u64) -> anyhow::Result<Path> {
+fn file_path(directory: &Path, number: u64) -> anyhow::Result<Path> {
     Ok(directory.join(Name::new(number.to_string().as_bytes())?)?)
 }

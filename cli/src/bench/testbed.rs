@@ -31,7 +31,7 @@ impl ScratchDirArgs {
             .prefix("ashlar-bench-")
             .tempdir_in(&parent)
             .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
-        if in_memory(dir.path())? {
+        if is_tmpfs(dir.path())? {
             reporter.note(&format!(
                 "warning: {} is held in memory: syncs cost nothing there; use --dir to name a directory on a disk",
                 parent.display()
@@ -41,7 +41,7 @@ impl ScratchDirArgs {
     }
 }
 
-fn in_memory(dir: &FilePath) -> anyhow::Result<bool> {
+fn is_tmpfs(dir: &FilePath) -> anyhow::Result<bool> {
     /// TMPFS_MAGIC, see statfs(2).
     const TMPFS: i64 = 0x0102_1994;
     Ok(rustix::fs::statfs(dir)?.f_type as i64 == TMPFS)
@@ -66,7 +66,7 @@ pub(crate) struct Testbed {
 impl Testbed {
     pub(crate) async fn start(
         configured: Option<Config>,
-        shape: BenchClusterSize,
+        cluster_size: BenchClusterSize,
         scratch: &ScratchDirArgs,
         reporter: &BenchReporter,
     ) -> anyhow::Result<Self> {
@@ -76,9 +76,13 @@ impl Testbed {
             return Ok(Self { config, temporary: None, servers: local_servers(), local, base });
         }
         let dir = local.path().join("cluster");
-        let cluster = QuickstartCluster::start(QuickstartOptions::unattended(dir, shape.namenodes, shape.datanodes))
-            .await
-            .map_err(|failure| anyhow!("cannot start a cluster for the benchmark: {failure}"))?;
+        let cluster = QuickstartCluster::start(QuickstartOptions::for_benchmark(
+            dir,
+            cluster_size.namenodes,
+            cluster_size.datanodes,
+        ))
+        .await
+        .map_err(|failure| anyhow!("cannot start a cluster for the benchmark: {failure}"))?;
         Ok(Self { config: cluster.client_config(), temporary: Some(cluster), servers: Vec::new(), local, base })
     }
 
@@ -126,7 +130,7 @@ impl Testbed {
     }
 
     /// Flushes dirty pages, so that earlier writes do not slow down the next measurement.
-    pub(crate) async fn settle(&self) -> anyhow::Result<()> {
+    pub(crate) async fn flush_dirty_pages(&self) -> anyhow::Result<()> {
         Ok(tokio::task::spawn_blocking(rustix::fs::sync).await?)
     }
 

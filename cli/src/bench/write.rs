@@ -29,7 +29,7 @@ pub(crate) struct WriteArgs {
 }
 
 impl WriteArgs {
-    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
+    pub(super) const CLUSTER_SIZE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let client = testbed.connect().await?;
@@ -42,16 +42,16 @@ impl WriteArgs {
         // Alternate between each level and its baseline, so that background load affects both equally.
         for _ in 0..self.runs {
             for (index, level) in levels.iter().enumerate() {
-                testbed.settle().await?;
-                limits[index].push(run_baseline(&limit_of(*level), testbed, ByteSize::new(self.total())).await?);
-                testbed.settle().await?;
+                testbed.flush_dirty_pages().await?;
+                limits[index].push(run_baseline(&baseline_for(*level), testbed, ByteSize::new(self.total())).await?);
+                testbed.flush_dirty_pages().await?;
                 samples[index].push(self.run(testbed, &client, *level).await?);
             }
         }
         for (index, level) in levels.iter().enumerate() {
-            let limit = limit_of(*level).measurement(&limits[index]);
+            let limit = baseline_for(*level).measurement(&limits[index]);
             reporter.print(&limit)?;
-            reporter.print(&Measurement::new(metric(*level), "MB/s", &samples[index]).against(&limit))?;
+            reporter.print(&Measurement::new(metric(*level), "MB/s", &samples[index]).with_baseline(&limit))?;
         }
         Ok(client.close().await?)
     }
@@ -70,11 +70,11 @@ impl WriteArgs {
             client.delete(path, false).await?;
         }
         testbed.wait_until_empty(client).await?;
-        Ok(BenchSample::of_bytes(self.total(), cost.seconds, cost.cpu))
+        Ok(BenchSample::from_bytes(self.total(), cost.seconds, cost.cpu))
     }
 }
 
-const fn limit_of(level: Durability) -> BaselineBenchmark {
+const fn baseline_for(level: Durability) -> BaselineBenchmark {
     match level {
         Durability::Memory => CHAIN3,
         Durability::Close | Durability::Always => FSYNC3,
@@ -95,11 +95,11 @@ pub(super) async fn write_file(client: Client, path: Path, size: ByteSize, level
         let piece = Bytes::from_iter((0..PIECE_BYTES).map(|index| (index / 7) as u8));
         let options = CreateOptions { parents: true, durability: Some(level), ..CreateOptions::default() };
         let mut writer = client.create(&path, options).await?;
-        let mut left = size.get();
-        while left > 0 {
-            let length = left.min(PIECE_BYTES as u64);
+        let mut remaining = size.get();
+        while remaining > 0 {
+            let length = remaining.min(PIECE_BYTES as u64);
             writer.write(piece.slice(..length as usize)).await?;
-            left -= length;
+            remaining -= length;
         }
         writer.close().await?;
         anyhow::Ok(())

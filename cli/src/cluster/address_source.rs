@@ -22,7 +22,7 @@ pub(crate) struct AddressSource {
 
 impl AddressSource {
     /// Returns the source of the addresses that this process uses.
-    pub(crate) fn of_process() -> &'static Self {
+    pub(crate) fn current() -> &'static Self {
         static NONE: AddressSource = AddressSource { file: None, flags: String::new(), has_config_flag: false };
         SOURCE.get().unwrap_or(&NONE)
     }

@@ -120,7 +120,7 @@ mod tests {
     #[test]
     fn missing_cluster_error_lists_all_options() {
         // An empty list of addresses keeps the default files of this machine out of the test.
-        let failure = args(Some(","), None).client_config().expect_err("nothing is named");
+        let failure = args(Some(","), None).client_config().expect_err("no cluster is configured");
         assert!(matches!(&failure, CliError::Usage(line) if line == NO_CLUSTER), "{failure}");
         for option in ["--cluster", "ASHLAR_CLUSTER", "--config", "ASHLAR_CONFIG"] {
             assert!(NO_CLUSTER.contains(option), "{option}");
@@ -131,10 +131,10 @@ mod tests {
     fn cluster_flag_overrides_only_the_addresses() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("client.toml");
-        std::fs::write(&path, "namenodes = [\"127.0.0.1:1\"]\n[client]\nhost = \"h1\"\n").expect("writes");
-        let config = args(None, Some(path.clone())).client_config().expect("legal");
+        std::fs::write(&path, "namenodes = [\"127.0.0.1:1\"]\n[client]\nhost = \"h1\"\n").expect("written");
+        let config = args(None, Some(path.clone())).client_config().expect("valid configuration");
         assert_eq!((config.namenodes, config.host.as_str()), (vec!["127.0.0.1:1".to_owned()], "h1"));
-        let config = args(Some("a:1, b:2"), Some(path)).client_config().expect("legal");
+        let config = args(Some("a:1, b:2"), Some(path)).client_config().expect("valid configuration");
         assert_eq!((config.namenodes, config.host.as_str()), (vec!["a:1".to_owned(), "b:2".to_owned()], "h1"));
     }
 
@@ -142,16 +142,19 @@ mod tests {
     fn read_from_flag_overrides_the_file() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("client.toml");
-        std::fs::write(&path, "namenodes = [\"127.0.0.1:1\"]\n[client]\nread_from = \"any\"\n").expect("writes");
-        let of = |args: ClusterArgs| args.client_config().expect("legal").read_from;
-        assert_eq!(of(args(Some("a:1"), None)), ReadFrom::Leader);
-        assert_eq!(of(args(None, Some(path.clone()))), ReadFrom::Any);
-        assert_eq!(of(ClusterArgs { read_from: Some(ReadFrom::Leader), ..args(None, Some(path)) }), ReadFrom::Leader);
+        std::fs::write(&path, "namenodes = [\"127.0.0.1:1\"]\n[client]\nread_from = \"any\"\n").expect("written");
+        let read_from_of = |args: ClusterArgs| args.client_config().expect("valid configuration").read_from;
+        assert_eq!(read_from_of(args(Some("a:1"), None)), ReadFrom::Leader);
+        assert_eq!(read_from_of(args(None, Some(path.clone()))), ReadFrom::Any);
+        assert_eq!(
+            read_from_of(ClusterArgs { read_from: Some(ReadFrom::Leader), ..args(None, Some(path)) }),
+            ReadFrom::Leader
+        );
         assert_eq!((parse_read_from("any").ok(), parse_read_from("Any").ok()), (Some(ReadFrom::Any), None));
     }
 
     #[test]
-    fn source_has_the_flags_that_select_the_cluster() {
+    fn source_records_cluster_flags() {
         let by_file = args(None, Some("/a b/client.toml".into())).source();
         assert_eq!(
             (by_file.to_string().as_str(), by_file.flags.as_str()),

@@ -99,7 +99,7 @@ pub(crate) async fn expand(client: &Client, argument: &RemotePath) -> Result<Vec
             Ok(vec![ResolvedPath { path: argument.path.clone(), attributes, followed: argument.trailing_slash }])
         }
         Err(error) if argument.is_pattern() && is_absent(&error) => {
-            let mut found = matching(client, &argument.path).await?;
+            let mut found = expand_pattern(client, &argument.path).await?;
             if argument.trailing_slash {
                 found.retain(|found| found.attributes.is_directory());
             }
@@ -137,7 +137,7 @@ pub(crate) fn is_absent(error: &client::Error) -> bool {
 
 /// Expands a pattern one component at a time. Intermediate symbolic links are followed; the last component may be a
 /// dangling one. As in a shell, unreadable directories are skipped; their error is returned only if nothing matches.
-async fn matching(client: &Client, pattern: &Path) -> Result<Vec<ResolvedPath>, CliError> {
+async fn expand_pattern(client: &Client, pattern: &Path) -> Result<Vec<ResolvedPath>, CliError> {
     let mut candidates = vec![ResolvedPath::new(Path::root(), client.stat(&Path::root()).await?)];
     let mut denied = None;
     let names = pattern.names();
@@ -160,7 +160,7 @@ async fn matching(client: &Client, pattern: &Path) -> Result<Vec<ResolvedPath>, 
                 Err(error) => return Err(error.into()),
             }
         }
-        candidates = if last { next } else { directories(client, next).await? };
+        candidates = if last { next } else { keep_directories(client, next).await? };
     }
     match denied {
         Some(error) if candidates.is_empty() => Err(error.into()),
@@ -197,7 +197,7 @@ fn join(directory: &Path, name: Name) -> Option<Path> {
 }
 
 /// Keeps only directories and symbolic links to directories.
-async fn directories(client: &Client, found: Vec<ResolvedPath>) -> Result<Vec<ResolvedPath>, CliError> {
+async fn keep_directories(client: &Client, found: Vec<ResolvedPath>) -> Result<Vec<ResolvedPath>, CliError> {
     let mut directories = Vec::new();
     for found in found {
         match found.attributes.kind {
@@ -221,7 +221,7 @@ pub(crate) enum FollowLinks {
     Never,
 }
 
-/// Like [`expand_as_named`], but follows symbolic links.
+/// Like [`expand_no_follow`], but follows symbolic links.
 pub(crate) async fn expand_all(
     client: &Client,
     arguments: &[RemotePath],
@@ -230,8 +230,8 @@ pub(crate) async fn expand_all(
     expand_following(client, arguments, FollowLinks::Always, failures).await
 }
 
-/// Returns the paths that the arguments name, for a command that may create them. An argument that names nothing is a new path, unless it
-/// contains `*`.
+/// Expands the arguments of a command that may create files. An argument without a match is treated as a new path,
+/// unless it contains `*`.
 pub(crate) async fn expand_or_new(
     client: &Client,
     arguments: &[RemotePath],
@@ -252,7 +252,7 @@ pub(crate) async fn expand_or_new(
     Ok(paths)
 }
 
-/// Like [`expand_as_named`], but treats symbolic links according to `follow`.
+/// Like [`expand_no_follow`], but treats symbolic links according to `follow`.
 pub(crate) async fn expand_following(
     client: &Client,
     arguments: &[RemotePath],
@@ -260,7 +260,7 @@ pub(crate) async fn expand_following(
     failures: &mut crate::base::failures::FailureTracker,
 ) -> Result<Vec<ResolvedPath>, CliError> {
     let mut all = Vec::new();
-    for mut found in expand_as_named(client, arguments, failures).await? {
+    for mut found in expand_no_follow(client, arguments, failures).await? {
         if found.attributes.kind == Kind::Symlink && follow != FollowLinks::Never {
             match client.stat(&found.path).await {
                 Ok(attributes) => found = ResolvedPath { attributes, followed: true, ..found },
@@ -277,7 +277,7 @@ pub(crate) async fn expand_following(
 }
 
 /// Expands all arguments. Those that cannot be resolved are reported to `failures` and skipped.
-pub(crate) async fn expand_as_named(
+pub(crate) async fn expand_no_follow(
     client: &Client,
     arguments: &[RemotePath],
     failures: &mut crate::base::failures::FailureTracker,
@@ -315,8 +315,8 @@ mod tests {
     #[test]
     fn patterns_match_names_byte_by_byte() {
         let matches = |pattern: &str, name: &[u8]| {
-            let pattern = Name::new(pattern.as_bytes()).expect("a legal name");
-            matcher(&pattern).expect("a legal pattern").is_match_candidate(&Candidate::from_bytes(name))
+            let pattern = Name::new(pattern.as_bytes()).expect("valid name");
+            matcher(&pattern).expect("valid pattern").is_match_candidate(&Candidate::from_bytes(name))
         };
         assert!(matches("*", b".hidden"));
         assert!(matches("*.txt", b"a.txt"));
@@ -333,7 +333,7 @@ mod tests {
 
     #[test]
     fn invalid_pattern_is_reported() {
-        let name = Name::new(b"a[").expect("a legal name");
+        let name = Name::new(b"a[").expect("valid name");
         assert_eq!(matcher(&name).expect_err("unclosed"), "not a pattern: unclosed character class; missing ']'");
     }
 }

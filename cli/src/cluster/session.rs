@@ -21,7 +21,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The tasks started by [`uninterrupted`], which must finish before the session closes.
 static UNINTERRUPTIBLE_TASKS: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
-/// Connects, does the work, and ends the session.
+/// Connects, runs `work`, and closes the session.
 pub(crate) async fn run(
     config: Config,
     work: impl AsyncFnOnce(&Client) -> Result<(), CliError>,
@@ -64,7 +64,7 @@ pub(crate) async fn uninterrupted<T: Send + 'static>(step: impl Future<Output = 
     UNINTERRUPTIBLE_TASKS.spawn(step).await.expect("a step does not panic")
 }
 
-/// Connects, and reports what is missing when that takes long.
+/// Connects to the cluster, and prints periodic diagnostics if that takes long.
 pub(crate) async fn connect(config: Config) -> Result<Client, CliError> {
     let connected = Client::connect(config.clone());
     tokio::pin!(connected);
@@ -90,18 +90,18 @@ async fn diagnose_connection(config: &Config) -> Option<String> {
     }
     let namenodes = facts.namenodes;
     let errors =
-        namenodes.iter().filter_map(|answer| Some(format!("{}: {}", answer.address, answer.status.as_ref().err()?)));
+        namenodes.iter().filter_map(|reply| Some(format!("{}: {}", reply.address, reply.status.as_ref().err()?)));
     let errors: Vec<String> = errors.collect();
     let timeout = humantime::format_duration(config.op_timeout);
     Some(match namenodes.len() - errors.len() {
         0 => format!(
             "no namenode answers: {}; are the addresses in {} right? Trying for up to {timeout}",
             errors.join(", "),
-            AddressSource::of_process()
+            AddressSource::current()
         ),
-        answering => {
+        reachable => {
             format!(
-                "{answering} of {} namenodes answer, but there is no leader yet; trying for up to {timeout}",
+                "{reachable} of {} namenodes answer, but there is no leader yet; trying for up to {timeout}",
                 namenodes.len()
             )
         }

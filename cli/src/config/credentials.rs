@@ -58,13 +58,13 @@ mod tests {
         assert_eq!(credentials(&pair, &external, 0o644), expected);
         assert_eq!(credentials(&pair, "namenodes = [\"127.0.0.1:1\"]\n", 0o644), Ok(None));
 
-        let error_of = |text: &str, mode| credentials(&pair, text, mode).expect_err("refused");
+        let error_of = |text: &str, mode| credentials(&pair, text, mode).expect_err("invalid credentials");
         assert!(error_of(&inline, 0o644).contains("chmod 600"));
         assert!(error_of(&cluster, 0o600).contains("credentials.key_file"));
         assert!(error_of(&external.replace(&cluster, ""), 0o600).contains("cluster_key"));
         assert!(error_of(&format!("{inline}key_file = \"node.key\"\n"), 0o600).contains("one of them"));
         let damaged = error_of(&inline.replace("MC4C", "MC4"), 0o600);
         assert!(damaged.contains("client.toml:3:7: credentials.key"), "{damaged}");
-        assert!(!damaged.contains(&pair.to_base64()[8..24]), "a secret is not repeated: {damaged}");
+        assert!(!damaged.contains(&pair.to_base64()[8..24]), "the error must not contain the secret: {damaged}");
     }
 }

@@ -78,14 +78,14 @@ impl ConfigEditor {
 
 /// Writes a key file with the owner of the file `model`, and with its mode if that is private. This lets root install a
 /// key for a server's user. Idempotent.
-pub(crate) fn write_key_like(path: &Path, pair: &KeyPair, model: &Path) -> Result<(), CliError> {
+pub(crate) fn write_key_with_owner_of(path: &Path, pair: &KeyPair, template: &Path) -> Result<(), CliError> {
     if !key_file::read(path).is_ok_and(|existing| existing == *pair) {
         key_file::write_new(path, pair).map_err(ConfigError::Key)?;
     }
     let copy_ownership = || -> io::Result<()> {
-        let metadata = fs::metadata(model)?;
+        let metadata = fs::metadata(template)?;
         chown(path, Some(metadata.uid()), Some(metadata.gid()))?;
-        if key_file::check_private(model, &metadata).is_ok() {
+        if key_file::check_private(template, &metadata).is_ok() {
             fs::set_permissions(path, metadata.permissions())?;
         }
         fs::File::open(path)?.sync_all()
@@ -100,14 +100,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn comments_mode_and_links_survive_a_change() {
+    fn edit_preserves_comments_mode_and_symlink() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.toml");
         let link = dir.path().join("link.toml");
         fs::write(&path, "\u{feff}# ours\r\n[datanode]\r\n# why\r\nrack = \"/a\" # here\r\n").expect("written");
         fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).expect("changed");
         std::os::unix::fs::symlink(&path, &link).expect("linked");
-        let mut editor = ConfigEditor::open(&link).expect("it is valid");
+        let mut editor = ConfigEditor::open(&link).expect("valid configuration");
         editor.set(&["datanode"], "rack", "/b");
         editor.set(&["log"], "level", "warn");
         editor.save().expect("saved");

@@ -32,7 +32,7 @@ fn explain_with(
 ) -> Result<(ConfigFile, Vec<EffectiveSetting>), ConfigError> {
     let tree = load_tree(path, variables, flags)?;
     let file = read_tree(&tree, path)?;
-    let values = serde_json::to_value(&file).expect("settings have text keys and no floats that JSON lacks");
+    let values = serde_json::to_value(&file).expect("settings have string keys and finite floats");
     let mut settings = Vec::new();
     walk(&tree, &mut Vec::new(), &values, &mut settings);
     Ok((file, settings))
@@ -66,15 +66,15 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("node.toml");
         let text = "cluster = \"f5d7fa76679c51b060fe039db3ada04e\"\nnamenodes = [\"127.0.0.1:1\"]\n[datanode]\nrack = \"/r1\"\nvolumes = [\"v\"]\n";
-        std::fs::write(&path, text).expect("writes");
+        std::fs::write(&path, text).expect("written");
         let variable = |name: &str, value: &str| (name.into(), value.into());
         let variables = [variable("ASHLAR_DATANODE__HOST", "dn7"), variable("ASHLAR_NAMENODE__NODE", "3")];
         let variables = environment::variables(variables.into_iter());
-        let flags = ["datanode.max_copies=2".parse::<SettingOverride>().expect("a flag")];
+        let flags = ["datanode.max_copies=2".parse::<SettingOverride>().expect("valid override")];
         let (_, settings) = explain_with(&path, variables, &flags).expect("the file is valid");
         let lookup = |key: &str| {
-            let setting = settings.iter().find(|explained| explained.key == key);
-            setting.map(|explained| (explained.value.as_str(), explained.origin.clone()))
+            let setting = settings.iter().find(|setting| setting.key == key);
+            setting.map(|setting| (setting.value.as_str(), setting.origin.clone()))
         };
         assert_eq!(lookup("datanode.rack"), Some(("\"/r1\"", format!("{}:4:8", path.display()))));
         let host = "the environment variable ASHLAR_DATANODE__HOST".to_owned();
@@ -82,6 +82,6 @@ mod tests {
         assert_eq!(lookup("datanode.max_copies"), Some(("2", "--set datanode.max_copies".to_owned())));
         assert_eq!(lookup("datanode.heartbeat"), Some(("\"1s\"", "default".to_owned())));
         assert_eq!(lookup("log.format"), Some(("\"auto\"", "default".to_owned())));
-        assert!(lookup("namenode.node").is_none(), "of another role");
+        assert!(lookup("namenode.node").is_none(), "settings of other roles must be omitted");
     }
 }

@@ -22,7 +22,7 @@ use crate::base::logging::LogFormat;
 
 pub(crate) use client_config::ConfigError;
 pub(crate) use config_tree::{ConfigNode, ConfigProblem, ValueOrigin};
-pub(crate) use edit::{ConfigEditor, write_key_like};
+pub(crate) use edit::{ConfigEditor, write_key_with_owner_of};
 pub(crate) use explain::{EffectiveSetting, explain};
 #[cfg(feature = "servers")]
 pub(crate) use servers::addresses;
@@ -121,10 +121,10 @@ fn load_tree(
     variables: Vec<environment::Variable>,
     flags: &[SettingOverride],
 ) -> Result<ConfigNode, ConfigError> {
-    Ok(tree_of(&read_text(path)?, path, variables, flags)?)
+    Ok(parse_with_overrides(&read_text(path)?, path, variables, flags)?)
 }
 
-fn tree_of(
+fn parse_with_overrides(
     text: &str,
     path: &Path,
     variables: Vec<environment::Variable>,
@@ -144,7 +144,7 @@ fn read(
     variables: Vec<environment::Variable>,
     flags: &[SettingOverride],
 ) -> Result<ConfigFile, ConfigProblem> {
-    read_tree(&tree_of(text, path, variables, flags)?, path)
+    read_tree(&parse_with_overrides(text, path, variables, flags)?, path)
 }
 
 fn read_tree(tree: &ConfigNode, path: &Path) -> Result<ConfigFile, ConfigProblem> {

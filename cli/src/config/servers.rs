@@ -63,9 +63,9 @@ impl ConfigFile {
 
     /// Returns the cluster ID and the namenode addresses. Fails if either is missing.
     pub(crate) fn membership(&self, path: &Path) -> Result<(ClusterId, Vec<String>), ConfigError> {
-        let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
+        let missing_key = |key, example| ConfigError::MissingSetting { path: path.to_owned(), key, example };
         let cluster = self.cluster.ok_or_else(|| {
-            needed("cluster", "the id that `ashlar init` generated: cluster = \"<32 hexadecimal digits>\"")
+            missing_key("cluster", "the id that `ashlar init` generated: cluster = \"<32 hexadecimal digits>\"")
         })?;
         Ok((cluster, self.required_namenodes(path)?))
     }
@@ -73,7 +73,7 @@ impl ConfigFile {
     pub(crate) fn required_namenodes(&self, path: &Path) -> Result<Vec<String>, ConfigError> {
         if self.namenodes.is_empty() {
             let example = "the addresses of all namenodes: namenodes = [\"127.0.0.1:8020\"]";
-            return Err(ConfigError::Needed { path: path.to_owned(), key: "namenodes", example });
+            return Err(ConfigError::MissingSetting { path: path.to_owned(), key: "namenodes", example });
         }
         Ok(self.namenodes.clone())
     }
@@ -157,7 +157,7 @@ impl ConfigFile {
         }
     }
 
-    pub(crate) fn other_role(&self, path: &Path, section: &'static str) -> ConfigError {
-        ConfigError::OtherRole { path: path.to_owned(), section, is: self.role() }
+    pub(crate) fn wrong_role_error(&self, path: &Path, section: &'static str) -> ConfigError {
+        ConfigError::WrongRole { path: path.to_owned(), section, is: self.role() }
     }
 }

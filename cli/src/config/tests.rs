@@ -7,12 +7,12 @@ fn read_text(text: &str) -> Result<ConfigFile, String> {
 }
 
 fn error_of(text: &str) -> String {
-    read_text(text).expect_err("must be refused")
+    read_text(text).expect_err("invalid configuration")
 }
 
 fn variable(name: &str, value: &str) -> environment::Variable {
     let all = std::iter::once((name.into(), value.into()));
-    environment::variables(all).pop().expect("it names a section")
+    environment::variables(all).pop().expect("the variable names a section")
 }
 
 #[test]
@@ -57,10 +57,10 @@ fn invalid_value_error_has_position() {
 }
 
 #[test]
-fn characters_that_look_like_syntax_are_named() {
+fn lookalike_characters_are_reported() {
     assert!(error_of("[log]\nlevel\u{a0}= \"info\"\n").contains("a no-break space (U+00A0)"));
     assert!(error_of("[log]\nlevel = \u{201c}info\u{201d}\n").contains("a typographic quote (U+201C)"));
-    assert!(!error_of("[log]\nlevel = \"a\u{a0}b\n").contains("U+"), "a string may contain it");
+    assert!(!error_of("[log]\nlevel = \"a\u{a0}b\n").contains("U+"), "characters inside a string must not be flagged");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn blank_files_and_paths_are_found() {
         ("[namenode]\ndir = '.'", false),
     ] {
         std::fs::write(&path, text).expect("written");
-        assert_eq!(find_blank(&path, &[]).expect("it parses").is_some(), is_blank, "{text}");
+        assert_eq!(find_blank(&path, &[]).expect("valid configuration").is_some(), is_blank, "{text}");
     }
 }
 
@@ -89,8 +89,8 @@ fn values_are_checked_without_the_key_file() {
         let text = format!(
             "cluster = '{cluster}'\nnamenodes = ['10.0.0.1:8020']\ncluster_key = '{key}'\n[credentials]\nkey_file = 'absent'\n{role}"
         );
-        let file = read_text(&text).expect("it parses");
-        assert!(file.check(path).expect_err("it has no key").contains("absent"));
+        let file = read_text(&text).expect("valid configuration");
+        assert!(file.check(path).expect_err("the key file is missing").contains("absent"));
         assert_eq!(file.check_without_files(path), Ok(()));
     }
 }
@@ -107,11 +107,11 @@ fn syntax_error_has_position() {
 #[test]
 fn relative_paths_resolve_from_the_file() {
     let text = "[namenode]\ndir = \"nn1\"\nrack_map = \"racks\"\n[datanode]\nvolumes = [\"a\", \"/b\"]\nlocal_socket = \"s\"\n";
-    let file = read_text(text).expect("legal");
-    let namenode = file.namenode.expect("given");
-    let datanode = file.datanode.expect("given");
+    let file = read_text(text).expect("valid configuration");
+    let namenode = file.namenode.expect("the section is present");
+    let datanode = file.datanode.expect("the section is present");
     assert_eq!((namenode.member.dir, namenode.datanodes.rack_map), (PathBuf::from("d/nn1"), Some("d/racks".into())));
-    let volume = std::path::absolute("d/a").expect("there is a working directory");
+    let volume = std::path::absolute("d/a").expect("the working directory exists");
     assert_eq!(datanode.volumes, [volume, "/b".into()].map(Into::into));
     assert_eq!(datanode.local_socket, Path::new("d/s"));
 }
@@ -120,8 +120,8 @@ fn relative_paths_resolve_from_the_file() {
 fn flags_override_environment_which_overrides_file() {
     let text = "[client]\nwindow = 1\nop_timeout = \"1s\"\n[log]\nlevel = \"warn\"\n";
     let variables = vec![variable("ASHLAR_CLIENT__WINDOW", "2"), variable("ASHLAR_LOG__LEVEL", "info")];
-    let flags = ["log.level=debug".parse().expect("legal")];
-    let file = read(text, Path::new("f"), variables, &flags).expect("legal");
+    let flags = ["log.level=debug".parse().expect("valid override")];
+    let file = read(text, Path::new("f"), variables, &flags).expect("valid configuration");
     assert_eq!(file.client.window, 2);
     assert_eq!(file.client.op_timeout, std::time::Duration::from_secs(1));
     assert_eq!(file.log.level.as_deref(), Some("debug"));
@@ -136,9 +136,9 @@ fn environment_values_are_parsed_by_field_type() {
         variable("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB"),
         variable("ASHLAR_LOG__FORMAT", "json"),
     ];
-    let file = read("[namenode]\n[datanode]\n", Path::new("f"), variables, &[]).expect("legal");
-    let namenode = file.namenode.expect("given");
-    let datanode = file.datanode.expect("given");
+    let file = read("[namenode]\n[datanode]\n", Path::new("f"), variables, &[]).expect("valid configuration");
+    let namenode = file.namenode.expect("the section is present");
+    let datanode = file.datanode.expect("the section is present");
     assert_eq!(datanode.volumes, ["/a", "/b"].map(|path| Path::new(path).to_owned().into()));
     assert_eq!(datanode.rack, "12");
     assert_eq!((namenode.files.replication, namenode.files.block_size), (2, types::ByteSize::mib(1)));
@@ -148,7 +148,7 @@ fn environment_values_are_parsed_by_field_type() {
 #[test]
 fn invalid_override_error_names_its_source() {
     let error_of = |variables, flags: &[SettingOverride]| {
-        read("[namenode]\n", Path::new("f"), variables, flags).expect_err("must be refused").to_string()
+        read("[namenode]\n", Path::new("f"), variables, flags).expect_err("invalid configuration").to_string()
     };
     assert_eq!(
         error_of(vec![variable("ASHLAR_NAMENODE__REPLICATION", "two")], &[]),
@@ -156,7 +156,7 @@ fn invalid_override_error_names_its_source() {
          range"
     );
     assert_eq!(
-        error_of(Vec::new(), &["namenode.replicaton=2".parse().expect("legal")]),
+        error_of(Vec::new(), &["namenode.replicaton=2".parse().expect("valid override")]),
         "--set namenode.replicaton: unknown key \"replicaton\" in [namenode]; did you mean \"replication\"?"
     );
     assert_eq!(
@@ -167,7 +167,8 @@ fn invalid_override_error_names_its_source() {
 
 #[test]
 fn variables_of_other_roles_are_ignored() {
-    let file = read("[datanode]\n", Path::new("f"), vec![variable("ASHLAR_NAMENODE__DIR", "/x")], &[]).expect("legal");
+    let file = read("[datanode]\n", Path::new("f"), vec![variable("ASHLAR_NAMENODE__DIR", "/x")], &[])
+        .expect("valid configuration");
     assert!(file.namenode.is_none());
 }
 
@@ -179,9 +180,9 @@ fn missing_file_and_wrong_role_errors_give_advice() {
         load_as_written(&path).expect_err("missing").to_string(),
         format!("{}: no such file; `ashlar init` and `ashlar quickstart` write one", path.display())
     );
-    let file = read_text("[datanode]\n").expect("legal");
+    let file = read_text("[datanode]\n").expect("valid configuration");
     assert_eq!(
-        file.other_role(Path::new("f"), "namenode").to_string(),
+        file.wrong_role_error(Path::new("f"), "namenode").to_string(),
         "f: has no [namenode] section: it is not the file of a namenode but of a datanode"
     );
     assert_eq!(
@@ -218,8 +219,8 @@ fn every_key_is_documented() {
     for (name, section) in ["namenode", "datanode", "s3", "hdfs", "client"].iter().zip(sections) {
         let heading = format!("## `[{name}]`\n");
         let (_, text) = page.split_once(&heading).unwrap_or_else(|| panic!("no heading for [{name}]"));
-        let text = text.split("\n## ").next().expect("a split yields one part at least");
-        let section = section.expect("settings are plain data");
+        let text = text.split("\n## ").next().expect("split yields at least one part");
+        let section = section.expect("the settings serialize");
         let mut expected: Vec<_> = section.as_object().expect("a table").keys().map(String::as_str).collect();
         let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
         let mut documented: Vec<_> = rows.collect();

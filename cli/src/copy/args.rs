@@ -43,7 +43,7 @@ impl CopyArgs {
     }
 
     /// Returns how to treat sources that are symbolic links.
-    pub(crate) const fn follow_named(&self) -> FollowLinks {
+    pub(crate) const fn follow_links(&self) -> FollowLinks {
         match (self.archive, self.recursive) {
             (true, _) => FollowLinks::Never,
             (false, true) => FollowLinks::IfPossible,
@@ -51,7 +51,7 @@ impl CopyArgs {
         }
     }
 
-    pub(crate) const fn keep(&self) -> PreserveLevel {
+    pub(crate) const fn preserve_level(&self) -> PreserveLevel {
         match (self.archive, self.preserve) {
             (true, _) => PreserveLevel::Everything,
             (false, true) => PreserveLevel::Attributes,

@@ -10,7 +10,7 @@ use super::node::{self, NewNode, OWNER_RWX, make_directory};
 use super::parallel::TaskPool;
 use super::preserve::SourceMetadata;
 use super::remote_trees::{CopyDestination, DestinationPath};
-use super::upload::failed;
+use super::upload::create_error;
 use super::xattrs::PreservedXattrs;
 use crate::base::exit::CliError;
 use crate::base::mode::umask;
@@ -106,33 +106,34 @@ impl ClusterCopyTask {
             progress.up_to_date();
             return Ok(());
         }
-        let xattrs = PreservedXattrs::read_remote(client, &from.place(), attributes, args.keep()).await?;
+        let xattrs = PreservedXattrs::read_remote(client, &from.place(), attributes, args.preserve_level()).await?;
         let mut source = SourceMetadata::remote(attributes, xattrs);
-        let mut keep = args.keep();
+        let mut preserve_level = args.preserve_level();
         if attributes.kind != Kind::File {
-            let copy = self.node(attributes, to).await?;
-            source.preserve(client, copy, keep).await.map_err(|error| error.about(to))?;
+            let copy = self.copy_node(attributes, to).await?;
+            source.preserve(client, copy, preserve_level).await.map_err(|error| error.about(to))?;
             progress.file_done();
             return Ok(());
         }
         if let Some(existing) =
-            existing.filter(|existing| keep == PreserveLevel::Permissions && existing.kind == Kind::File)
+            existing.filter(|existing| preserve_level == PreserveLevel::Permissions && existing.kind == Kind::File)
         {
             let xattrs =
                 PreservedXattrs::read_remote(client, &existing.inode.into(), &existing, PreserveLevel::Attributes)
                     .await?;
-            (source, keep) = (SourceMetadata::replaced(&existing, xattrs, source.mode), PreserveLevel::Attributes);
+            (source, preserve_level) =
+                (SourceMetadata::replaced(&existing, xattrs, source.mode), PreserveLevel::Attributes);
         }
         let task = Self { client: self.client_for_copy_of(from).await?, ..self.clone() };
-        let copy = task.file(from, to, source.create_options(keep, self.options(attributes))).await?;
-        source.preserve(client, copy, keep).await.map_err(|error| error.about(to))?;
+        let copy = task.copy_file(from, to, source.create_options(preserve_level, self.options(attributes))).await?;
+        source.preserve(client, copy, preserve_level).await.map_err(|error| error.about(to))?;
         progress.file_done();
         Ok(())
     }
 
     /// Returns a client that gives a copy the storage class of its source, if attributes are preserved.
     async fn client_for_copy_of(&self, from: &ResolvedPath) -> Result<Client, CliError> {
-        if self.args.keep() != PreserveLevel::Permissions
+        if self.args.preserve_level() != PreserveLevel::Permissions
             && let Some(class) = self.client.status(from.place()).await?.storage_class
         {
             return Ok(self.client.with_storage_class(&class).await?);
@@ -147,7 +148,7 @@ impl ClusterCopyTask {
             size_hint: Some(attributes.length.get()),
             ..CreateOptions::default()
         };
-        if self.args.keep() == PreserveLevel::Permissions {
+        if self.args.preserve_level() == PreserveLevel::Permissions {
             return options;
         }
         let replication = Some(attributes.replication);
@@ -156,15 +157,15 @@ impl ClusterCopyTask {
     }
 
     /// Copies a regular file by sharing its blocks, without transferring data.
-    async fn file(&self, from: &ResolvedPath, to: &Path, options: CreateOptions) -> Result<Attributes, CliError> {
+    async fn copy_file(&self, from: &ResolvedPath, to: &Path, options: CreateOptions) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
-        let copy = self.client.copy(&from.path, to, options).await.map_err(|error| failed(&error, overwrite))?;
+        let copy = self.client.copy(&from.path, to, options).await.map_err(|error| create_error(&error, overwrite))?;
         self.progress.bytes(usize::try_from(copy.length.get()).unwrap_or(usize::MAX));
         Ok(copy)
     }
 
     /// Recreates a symbolic link, a pipe, a socket or a device.
-    async fn node(&self, attributes: &Attributes, to: &Path) -> Result<Attributes, CliError> {
+    async fn copy_node(&self, attributes: &Attributes, to: &Path) -> Result<Attributes, CliError> {
         let client = &self.client;
         let overwrite = self.args.overwrite();
         if let Some(target) = &attributes.target {
@@ -180,8 +181,8 @@ impl ClusterCopyTask {
         PendingClusterDirectory { from, to, copy, existed }: PendingClusterDirectory,
     ) -> Result<(), CliError> {
         let client = &self.client;
-        let keep = self.args.keep();
-        if keep == PreserveLevel::Permissions {
+        let preserve_level = self.args.preserve_level();
+        if preserve_level == PreserveLevel::Permissions {
             return match OWNER_RWX & !from.attributes.mode {
                 0 => Ok(()),
                 // With `--update`, an existing directory may still have the temporary bits of an interrupted copy.
@@ -193,10 +194,10 @@ impl ClusterCopyTask {
                 _ => Ok(()),
             };
         }
-        let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, keep).await?;
+        let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, preserve_level).await?;
         // Adding entries has changed the modification time, so force it to be set.
         let copy = Attributes { mtime: Timestamp::from_nanos(0), ..copy };
-        let preserved = SourceMetadata::remote(&from.attributes, xattrs).preserve(client, copy, keep).await;
+        let preserved = SourceMetadata::remote(&from.attributes, xattrs).preserve(client, copy, preserve_level).await;
         preserved.map_err(|error| error.about(to).into())
     }
 }

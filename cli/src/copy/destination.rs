@@ -6,7 +6,7 @@ use std::hash::Hash;
 /// The type of the entry that exists at the destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExistingKind {
-    Nothing,
+    Absent,
     File,
     Directory,
 }
@@ -24,9 +24,9 @@ pub(crate) struct DestinationSpec {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DestinationMode {
     /// The destination is the new name.
-    Itself,
+    AsNewName,
     /// The destination is a directory: the source keeps its name in it.
-    Below,
+    IntoDirectory,
 }
 
 impl DestinationSpec {
@@ -34,7 +34,7 @@ impl DestinationSpec {
     pub(crate) const fn check(self) -> Result<Self, &'static str> {
         match (self.several_sources, self.existing) {
             (true, _) if self.is_new_name => Err("-T takes exactly one source"),
-            (true, ExistingKind::Nothing) => {
+            (true, ExistingKind::Absent) => {
                 Err("no such directory; several sources need an existing directory as the destination")
             }
             (true, ExistingKind::File) => Err("not a directory; several sources need a directory as the destination"),
@@ -45,15 +45,15 @@ impl DestinationSpec {
     /// Returns where a source goes, or the reason why it cannot go to this destination.
     pub(crate) const fn place(self, source_is_directory: bool) -> Result<DestinationMode, &'static str> {
         match self.existing {
-            ExistingKind::Directory if self.is_new_name && source_is_directory => Ok(DestinationMode::Itself),
+            ExistingKind::Directory if self.is_new_name && source_is_directory => Ok(DestinationMode::AsNewName),
             ExistingKind::Directory if self.is_new_name => Err("is a directory"),
-            ExistingKind::Directory => Ok(DestinationMode::Below),
+            ExistingKind::Directory => Ok(DestinationMode::IntoDirectory),
             ExistingKind::File if self.trailing_slash => Err("not a directory"),
             ExistingKind::File if source_is_directory => Err("cannot overwrite a file with a directory"),
-            ExistingKind::Nothing if self.trailing_slash && !source_is_directory => {
+            ExistingKind::Absent if self.trailing_slash && !source_is_directory => {
                 Err("no such directory; make it first")
             }
-            ExistingKind::File | ExistingKind::Nothing => Ok(DestinationMode::Itself),
+            ExistingKind::File | ExistingKind::Absent => Ok(DestinationMode::AsNewName),
         }
     }
 }
@@ -104,9 +104,9 @@ mod tests {
             let spec = DestinationSpec { existing, trailing_slash: false, several_sources, is_new_name: true };
             spec.check()?.place(directory)
         };
-        assert_eq!(place(ExistingKind::Directory, false, true), Ok(DestinationMode::Itself));
-        assert_eq!(place(ExistingKind::Nothing, false, true), Ok(DestinationMode::Itself));
-        assert_eq!(place(ExistingKind::File, false, false), Ok(DestinationMode::Itself));
+        assert_eq!(place(ExistingKind::Directory, false, true), Ok(DestinationMode::AsNewName));
+        assert_eq!(place(ExistingKind::Absent, false, true), Ok(DestinationMode::AsNewName));
+        assert_eq!(place(ExistingKind::File, false, false), Ok(DestinationMode::AsNewName));
         assert!(
             place(ExistingKind::Directory, false, false).is_err()
                 && place(ExistingKind::Directory, true, true).is_err()
@@ -116,21 +116,21 @@ mod tests {
     #[test]
     fn sources_go_into_existing_directory() {
         for (slash, several, directory) in [(false, false, false), (true, false, true), (false, true, false)] {
-            assert_eq!(place(ExistingKind::Directory, slash, several, directory), Ok(DestinationMode::Below));
+            assert_eq!(place(ExistingKind::Directory, slash, several, directory), Ok(DestinationMode::IntoDirectory));
         }
     }
 
     #[test]
     fn missing_destination_becomes_the_new_name() {
-        assert_eq!(place(ExistingKind::Nothing, false, false, false), Ok(DestinationMode::Itself));
-        assert_eq!(place(ExistingKind::Nothing, true, false, true), Ok(DestinationMode::Itself));
-        assert!(place(ExistingKind::Nothing, true, false, false).is_err());
-        assert!(place(ExistingKind::Nothing, false, true, false).is_err());
+        assert_eq!(place(ExistingKind::Absent, false, false, false), Ok(DestinationMode::AsNewName));
+        assert_eq!(place(ExistingKind::Absent, true, false, true), Ok(DestinationMode::AsNewName));
+        assert!(place(ExistingKind::Absent, true, false, false).is_err());
+        assert!(place(ExistingKind::Absent, false, true, false).is_err());
     }
 
     #[test]
     fn file_is_replaced_only_by_a_single_file() {
-        assert_eq!(place(ExistingKind::File, false, false, false), Ok(DestinationMode::Itself));
+        assert_eq!(place(ExistingKind::File, false, false, false), Ok(DestinationMode::AsNewName));
         assert!(place(ExistingKind::File, true, false, false).is_err());
         assert!(place(ExistingKind::File, false, true, false).is_err());
         assert!(place(ExistingKind::File, false, false, true).is_err());

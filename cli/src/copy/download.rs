@@ -33,7 +33,8 @@ pub(crate) async fn download(
 ) -> Result<(), CliError> {
     let reader = client.open_pinned(from).await?;
     let attributes = reader.attributes().clone();
-    let xattrs = PreservedXattrs::read_remote(client, &attributes.inode.into(), &attributes, args.keep()).await?;
+    let xattrs =
+        PreservedXattrs::read_remote(client, &attributes.inode.into(), &attributes, args.preserve_level()).await?;
     let target = tokio::task::spawn_blocking({
         let to = to.clone();
         move || DownloadSink::open(&to, args, attributes, xattrs)
@@ -145,7 +146,7 @@ impl DownloadSink {
                 return File::options().write(true).open(to).map(Self::Special).map(Some).map_err(failed);
             }
             Ok(existing) if args.is_current(modified(&existing), attributes.mtime) => return Ok(None),
-            Ok(_) if !args.overwrite() => return Err(exists(to)),
+            Ok(_) if !args.overwrite() => return Err(exists_error(to)),
             Ok(existing) => Some(ReplacedFile::inspect(to, &existing)),
             Err(_) => None,
         };
@@ -168,13 +169,13 @@ impl DownloadSink {
         let Self::New(new) = self else { return Ok(()) };
         let PendingDownload { file, args, attributes, xattrs, replaced } = *new;
         let finished = file.file().set_len(attributes.length.get()).and_then(|()| match replaced {
-            Some(existing) if args.keep() == PreserveLevel::Permissions => {
+            Some(existing) if args.preserve_level() == PreserveLevel::Permissions => {
                 inherit_from_replaced(file.file(), &existing, attributes.mode)
             }
-            _ => preserve(file.file(), &attributes, &xattrs, args.keep()),
+            _ => preserve(file.file(), &attributes, &xattrs, args.preserve_level()),
         });
         match finished.and_then(|()| file.publish(args.overwrite())) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists(to)),
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists_error(to)),
             result => result.map_err(|error| CliError::local(to, &error)),
         }
     }
@@ -187,7 +188,7 @@ impl DownloadSink {
     }
 }
 
-pub(crate) fn exists(to: &LocalPath) -> CliError {
+pub(crate) fn exists_error(to: &LocalPath) -> CliError {
     CliError::Failed(format!("{}: already exists (use -f to replace it)", to.display()))
 }
 
@@ -207,9 +208,9 @@ pub(crate) fn preserve(
     file: &File,
     attributes: &Attributes,
     xattrs: &PreservedXattrs,
-    keep: PreserveLevel,
+    preserve_level: PreserveLevel,
 ) -> io::Result<()> {
-    if keep == PreserveLevel::Permissions {
+    if preserve_level == PreserveLevel::Permissions {
         return Ok(());
     }
     // Change the owner first, because that clears setuid and setgid.

@@ -23,7 +23,7 @@ pub(crate) struct SourceTotals {
 }
 
 impl SourceTotals {
-    pub(crate) fn of(root: &LocalPath) -> Self {
+    pub(crate) fn scan(root: &LocalPath) -> Self {
         let mut totals = Self::default();
         // Unreadable entries are reported later, by the walk that copies them.
         for entry in walk(root).into_iter().flatten().filter(|entry| !entry.file_type().is_dir()) {
@@ -117,15 +117,15 @@ mod tests {
     async fn walk_is_top_down_and_does_not_follow_links() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(dir.path().join("d")).expect("created");
-        std::fs::write(dir.path().join("d/f"), b"12345").expect("writes");
-        std::os::unix::fs::symlink("f", dir.path().join("d/l")).expect("links");
+        std::fs::write(dir.path().join("d/f"), b"12345").expect("written");
+        std::os::unix::fs::symlink("f", dir.path().join("d/l")).expect("linked");
 
-        assert_eq!(SourceTotals::of(dir.path()), SourceTotals { files: 2, bytes: 5 });
+        assert_eq!(SourceTotals::scan(dir.path()), SourceTotals { files: 2, bytes: 5 });
         let mut entries = entries(dir.path().to_owned());
         let mut seen = Vec::new();
         while let Some(entry) = entries.recv().await {
             let LocalTreeEntry { path, depth, metadata } = entry.expect("readable");
-            let name = path.strip_prefix(dir.path()).expect("below the top").display().to_string();
+            let name = path.strip_prefix(dir.path()).expect("the entry is inside the root").display().to_string();
             let kind = if metadata.is_dir() { "directory" } else { special_name(metadata.file_type()) };
             seen.push((name, depth, kind));
         }

@@ -13,7 +13,7 @@ use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, Timespec, Timestamps, Uid, c
 use types::{Name, PathError, Timestamp};
 
 use super::args::{CopyArgs, PreserveLevel};
-use super::download::{download, exists, preserve};
+use super::download::{download, exists_error, preserve};
 use super::local::{local_name, special_name};
 use super::parallel::TaskPool;
 use super::preserve::modified;
@@ -82,7 +82,7 @@ impl CopyDestination for LocalTarget {
                 return download(&client, &from.path, to, args, &progress).await;
             }
             let created = tokio::task::spawn_blocking(move || get_node(&from.attributes, &to, args));
-            match created.await.expect("making a file does not panic")? {
+            match created.await.expect("creating a file does not panic")? {
                 true => progress.file_done(),
                 false => progress.up_to_date(),
             }
@@ -94,20 +94,20 @@ impl CopyDestination for LocalTarget {
         for (first, to) in &links {
             match link(first, to, self.args.overwrite()) {
                 Ok(()) => self.progress.file_done(),
-                Err(failure) => pool.failed(failure)?,
+                Err(failure) => pool.record_failure(failure)?,
             }
         }
         // Finish children first, because the final mode of a parent may deny access to them.
         for PendingLocalDirectory { from, to, existed } in self.directories.iter().rev() {
-            let result = match self.args.keep() {
+            let result = match self.args.preserve_level() {
                 PreserveLevel::Permissions if *existed && !self.args.is_update() => Ok(()),
                 PreserveLevel::Permissions => {
                     remove_temporary_bits(to, from.attributes.mode).map_err(|error| CliError::local(to, &error))
                 }
-                keep => preserve_directory(&self.client, from, to, keep).await,
+                preserve_level => preserve_directory(&self.client, from, to, preserve_level).await,
             };
             if let Err(failure) = result {
-                pool.failed(failure)?;
+                pool.record_failure(failure)?;
             }
         }
         Ok(())
@@ -148,10 +148,10 @@ async fn preserve_directory(
     client: &Client,
     from: &ResolvedPath,
     to: &LocalPath,
-    keep: PreserveLevel,
+    preserve_level: PreserveLevel,
 ) -> Result<(), CliError> {
-    let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, keep).await?;
-    let result = File::open(to).and_then(|directory| preserve(&directory, &from.attributes, &xattrs, keep));
+    let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, preserve_level).await?;
+    let result = File::open(to).and_then(|directory| preserve(&directory, &from.attributes, &xattrs, preserve_level));
     result.map_err(|error| CliError::local(to, &error))
 }
 
@@ -171,7 +171,7 @@ fn create_entry(
     create: impl Fn(&LocalPath) -> io::Result<()>,
 ) -> Result<(), CliError> {
     new_file::create_atomically(to, overwrite, create).map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => exists(to),
+        io::ErrorKind::AlreadyExists => exists_error(to),
         _ => CliError::local(to, &error),
     })
 }
@@ -197,9 +197,9 @@ fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<b
         Kind::Socket => create_entry(to, overwrite, special(FileType::Socket))?,
         Kind::CharDevice => create_entry(to, overwrite, special(FileType::CharacterDevice))?,
         Kind::BlockDevice => create_entry(to, overwrite, special(FileType::BlockDevice))?,
-        Kind::File | Kind::Directory => unreachable!("they have content"),
+        Kind::File | Kind::Directory => unreachable!("files and directories are handled by the caller"),
     }
-    if args.keep() > PreserveLevel::Permissions {
+    if args.preserve_level() > PreserveLevel::Permissions {
         preserve_node(attributes, to).map_err(|error| CliError::local(to, &error))?;
     }
     Ok(true)

@@ -48,7 +48,7 @@ async fn wait_for_directory(mut directory: DirectoryWatch) -> Option<CreatedDire
     }
 }
 
-fn failed() -> DirectoryWatch {
+fn failed_directory() -> DirectoryWatch {
     watch::channel(MkdirState::Failed).1
 }
 
@@ -87,7 +87,8 @@ impl TreeUploader {
         pool: &mut TaskPool,
     ) -> Result<(), CliError> {
         if let Err(reason) = self.claims.claim(&to) {
-            return pool.failed(CliError::Failed(format!("{}: not copied to {to}: {reason}", file.path.display())));
+            return pool
+                .record_failure(CliError::Failed(format!("{}: not copied to {to}: {reason}", file.path.display())));
         }
         let uploader = self.uploader.clone();
         pool.start(length, async move {
@@ -110,7 +111,7 @@ impl TreeUploader {
             let LocalTreeEntry { path, depth, metadata } = match entry {
                 Ok(entry) => entry,
                 Err(failure) => {
-                    pool.failed(failure)?;
+                    pool.record_failure(failure)?;
                     continue;
                 }
             };
@@ -120,21 +121,21 @@ impl TreeUploader {
                 Some((_, parent)) if matches!(*parent.borrow(), MkdirState::Failed) => {
                     // The failure was already reported for the directory.
                     if metadata.is_dir() {
-                        ancestors.push((top.clone(), failed()));
+                        ancestors.push((top.clone(), failed_directory()));
                     }
                     continue;
                 }
                 Some((directory, parent)) => {
-                    let name = local::name_of(&path).expect("what is in a directory has a name");
+                    let name = local::name_of(&path).expect("a directory entry has a name");
                     (directory.join(name), Some(parent.clone()))
                 }
             };
             let to = match to {
                 Ok(to) => to,
                 Err(error) => {
-                    pool.failed(CliError::Failed(format!("{}: {error}", path.display())))?;
+                    pool.record_failure(CliError::Failed(format!("{}: {error}", path.display())))?;
                     if metadata.is_dir() {
-                        ancestors.push((top.clone(), failed()));
+                        ancestors.push((top.clone(), failed_directory()));
                     }
                     continue;
                 }
@@ -178,7 +179,8 @@ impl TreeUploader {
             created.map(drop)
         })
         .await?;
-        if self.uploader.args.keep() > PreserveLevel::Permissions || metadata.mode() & OWNER_RWX != OWNER_RWX {
+        if self.uploader.args.preserve_level() > PreserveLevel::Permissions || metadata.mode() & OWNER_RWX != OWNER_RWX
+        {
             self.directories.push((from, to, metadata, directory.clone()));
         }
         Ok(directory)
@@ -211,7 +213,7 @@ impl TreeUploader {
             return self.file(file, to, metadata.len(), parent, pool).await;
         }
         if let Err(reason) = self.claims.claim(&to) {
-            return pool.failed(CliError::Failed(format!("{}: not copied to {to}: {reason}", from.display())));
+            return pool.record_failure(CliError::Failed(format!("{}: not copied to {to}: {reason}", from.display())));
         }
         let uploader = self.uploader.clone();
         let metadata = metadata.clone();
@@ -233,7 +235,7 @@ impl TreeUploader {
         pool.drain().await?;
         for (first, to) in links {
             if let Err(reason) = claims.claim(&to) {
-                pool.failed(CliError::Failed(format!("{to}: {reason}")))?;
+                pool.record_failure(CliError::Failed(format!("{to}: {reason}")))?;
                 continue;
             }
             let uploader = uploader.clone();
@@ -267,8 +269,8 @@ async fn finish_directory(
     CreatedDirectory { attributes, existed }: CreatedDirectory,
 ) -> Result<(), CliError> {
     let client = &uploader.client;
-    let keep = uploader.args.keep();
-    if keep == PreserveLevel::Permissions {
+    let preserve_level = uploader.args.preserve_level();
+    if preserve_level == PreserveLevel::Permissions {
         // With `--update`, an existing directory may still have the temporary bits of an interrupted copy.
         if !existed || uploader.args.is_update() {
             let mode = Some(attributes.mode & !(OWNER_RWX & !metadata.mode()));
@@ -282,7 +284,7 @@ async fn finish_directory(
         move || {
             let flags = OFlags::DIRECTORY.bits().cast_signed();
             let directory = std::fs::File::options().read(true).custom_flags(flags).open(from)?;
-            PreservedXattrs::read_local(&directory, keep)
+            PreservedXattrs::read_local(&directory, preserve_level)
         }
     };
     let xattrs = tokio::task::spawn_blocking(read).await.expect("reading attributes does not panic");
@@ -290,7 +292,7 @@ async fn finish_directory(
     // Adding entries has changed the modification time, so force it to be set.
     let attributes = Attributes { mtime: Timestamp::from_nanos(0), ..attributes };
     Ok(SourceMetadata::local(metadata, xattrs)
-        .preserve(client, attributes, keep)
+        .preserve(client, attributes, preserve_level)
         .await
         .map_err(|error| error.about(to))?)
 }
@@ -321,7 +323,7 @@ async fn put_node(uploader: &FileUploader, from: &LocalPath, to: &Path, metadata
         node::create(client, to, *overwrite, NewNode::Special(kind, options)).await?
     };
     let source = SourceMetadata::local(metadata, PreservedXattrs::default());
-    source.preserve(client, copy, args.keep()).await.map_err(|error| error.about(to))?;
+    source.preserve(client, copy, args.preserve_level()).await.map_err(|error| error.about(to))?;
     progress.file_done();
     Ok(())
 }

@@ -38,7 +38,7 @@ impl NewNode {
 pub(crate) async fn create(client: &Client, to: &Path, overwrite: bool, node: NewNode) -> Result<Attributes, CliError> {
     match node.create(client, to).await {
         Err(error) if overwrite && error.code() == Code::Exists => {}
-        created => return created.map_err(|error| super::upload::failed(&error, overwrite)),
+        created => return created.map_err(|error| super::upload::create_error(&error, overwrite)),
     }
     let client = client.clone();
     let to = to.clone();
@@ -82,7 +82,7 @@ pub(crate) async fn make_directory(
             let type_name = if kind == Kind::File { "file" } else { kind_text(kind) };
             Err(CliError::Failed(format!("{path}: cannot overwrite a {type_name} with a directory")))
         }
-        _ => Err(super::upload::failed(&error, true)),
+        _ => Err(super::upload::create_error(&error, true)),
     }
 }
 
@@ -114,10 +114,10 @@ mod tests {
 
     #[test]
     fn longest_name_has_a_valid_temporary_name() {
-        let directory = Path::parse(b"/d").expect("a path");
-        let to = directory.join(Name::new(&[0xcf; 255]).expect("a name")).expect("a path");
-        let temporary = temporary_path(&to).expect("a path");
-        assert_eq!(temporary.split_last().expect("a name").0, directory);
+        let directory = Path::parse(b"/d").expect("valid path");
+        let to = directory.join(Name::new(&[0xcf; 255]).expect("valid name")).expect("a path");
+        let temporary = temporary_path(&to).expect("valid path");
+        assert_eq!(temporary.split_last().expect("valid name").0, directory);
         assert_ne!(temporary, to);
     }
 }

@@ -43,7 +43,7 @@ impl TaskPool {
     }
 
     /// Reports a failure that occurred outside a task.
-    pub(crate) fn failed(&mut self, failure: CliError) -> Result<(), CliError> {
+    pub(crate) fn record_failure(&mut self, failure: CliError) -> Result<(), CliError> {
         self.failures.add(failure)
     }
 
@@ -83,21 +83,21 @@ mod tests {
     #[tokio::test]
     async fn one_failure_does_not_stop_the_others() {
         let mut pool = TaskPool::new(FailureTracker::default());
-        let (done, mut count) = tokio::sync::mpsc::unbounded_channel();
+        let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
         for number in 0..40 {
-            let done = done.clone();
+            let sender = sender.clone();
             let work = async move {
-                done.send(number).expect("the receiver lives");
+                sender.send(number).expect("the receiver is open");
                 if number == 3 { Err(CliError::Failed("3: odd".into())) } else { Ok(()) }
             };
-            pool.start(0, work).await.expect("one failure is not too many");
+            pool.start(0, work).await.expect("below the failure limit");
         }
-        assert!(matches!(pool.finish().await.expect("not too many").result(), Err(CliError::Reported)));
-        drop(done);
-        let mut seen = 0;
-        while count.recv().await.is_some() {
-            seen += 1;
+        assert!(matches!(pool.finish().await.expect("below the failure limit").result(), Err(CliError::Reported)));
+        drop(sender);
+        let mut completed = 0;
+        while receiver.recv().await.is_some() {
+            completed += 1;
         }
-        assert_eq!(seen, 40);
+        assert_eq!(completed, 40);
     }
 }

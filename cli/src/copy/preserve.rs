@@ -54,8 +54,8 @@ impl SourceMetadata {
     }
 
     /// Returns the options for creating the copy, which is never more permissive than its final state.
-    pub(crate) fn create_options(&self, keep: PreserveLevel, options: CreateOptions) -> CreateOptions {
-        if keep == PreserveLevel::Permissions {
+    pub(crate) fn create_options(&self, preserve_level: PreserveLevel, options: CreateOptions) -> CreateOptions {
+        if preserve_level == PreserveLevel::Permissions {
             return CreateOptions { mode: self.mode & 0o777, umask: umask(), ..options };
         }
         // The group bits are the mask of an ACL that is not set yet.
@@ -72,15 +72,15 @@ impl SourceMetadata {
         &self,
         client: &Client,
         copy: Attributes,
-        keep: PreserveLevel,
+        preserve_level: PreserveLevel,
     ) -> Result<(), client::Error> {
-        if keep == PreserveLevel::Permissions {
+        if preserve_level == PreserveLevel::Permissions {
             return Ok(());
         }
         let place = Place::from(copy.inode);
         let copy = self.try_chown(client, &place, copy).await?;
         if copy.kind == Kind::Symlink {
-            return self.set_times(client, &place, &copy, keep, None).await;
+            return self.set_times(client, &place, &copy, preserve_level, None).await;
         }
         match copy.access_acl && !self.xattrs.has_acl() {
             true => self.xattrs.clone().with_acl_of_mode(self.mode).set_remote(client, &place).await?,
@@ -92,7 +92,7 @@ impl SourceMetadata {
         let same_owner = (copy.uid, copy.gid) == (self.uid, self.gid);
         let mode = if same_owner { self.mode } else { self.mode & 0o777 };
         let changed = mode != copy.mode || self.xattrs.has_acl() || copy.access_acl;
-        self.set_times(client, &place, &copy, keep, changed.then_some(mode)).await
+        self.set_times(client, &place, &copy, preserve_level, changed.then_some(mode)).await
     }
 
     /// Sets the owner and group, or only the group, or neither, as far as the user is permitted.
@@ -116,11 +116,11 @@ impl SourceMetadata {
         client: &Client,
         place: &Place,
         copy: &Attributes,
-        keep: PreserveLevel,
+        preserve_level: PreserveLevel,
         mode: Option<u32>,
     ) -> Result<(), client::Error> {
         let mtime = self.mtime.filter(|mtime| copy.mtime != *mtime);
-        let atime = self.atime.filter(|atime| keep == PreserveLevel::Everything && copy.atime != *atime);
+        let atime = self.atime.filter(|atime| preserve_level == PreserveLevel::Everything && copy.atime != *atime);
         let change = AttrChange { mode, mtime, atime, ..AttrChange::default() };
         if change != AttrChange::default() {
             client.set_attr(place, change).await?;

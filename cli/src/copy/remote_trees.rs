@@ -44,7 +44,7 @@ pub(crate) async fn sources(
     args: CopyArgs,
     failures: &mut FailureTracker,
 ) -> Result<Vec<ResolvedPath>, CliError> {
-    let mut sources = remote::expand_following(client, arguments, args.follow_named(), failures).await?;
+    let mut sources = remote::expand_following(client, arguments, args.follow_links(), failures).await?;
     let mut seen = HashSet::new();
     sources.retain(|source| seen.insert(source.path.clone()));
     Ok(sources)
@@ -59,7 +59,7 @@ pub(crate) async fn copy<T: CopyDestination>(
     failures: FailureTracker,
     target: impl FnOnce(ProgressDisplay) -> T,
 ) -> Result<(), CliError> {
-    let progress = ProgressDisplay::new(verb, Some(total(copies.iter().map(|(from, _)| from))));
+    let progress = ProgressDisplay::new(verb, Some(count_sources(copies.iter().map(|(from, _)| from))));
     let has_trees = copies.iter().any(|(from, _)| from.attributes.is_directory());
     let mut pool = TaskPool::new(failures.with_progress(&progress));
     let claims = ClaimedDestinations::new(copies.iter().map(|(_, to)| to.clone()).collect(), T::Path::starts_with);
@@ -77,7 +77,7 @@ pub(crate) async fn copy<T: CopyDestination>(
 }
 
 /// Returns the total number of files and bytes, from the usage that the cluster stores with each directory.
-fn total<'a>(sources: impl Iterator<Item = &'a ResolvedPath>) -> (u64, u64) {
+fn count_sources<'a>(sources: impl Iterator<Item = &'a ResolvedPath>) -> (u64, u64) {
     sources.fold((0, 0), |(files, bytes), ResolvedPath { attributes, .. }| match attributes.usage {
         Some(usage) => (files + usage.files, bytes + usage.bytes),
         None => (files + 1, bytes + attributes.length.get()),
@@ -114,7 +114,7 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
         let mut is_top = true;
         while let Some((from, to)) = pending.pop() {
             if let Err(failure) = self.directory(from, to, is_top, &mut pending, pool).await {
-                pool.failed(failure)?;
+                pool.record_failure(failure)?;
             }
             is_top = false;
         }
@@ -140,7 +140,7 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
                 let (path, to) = match paths {
                     Ok(paths) => paths,
                     Err(error) => {
-                        pool.failed(CliError::Failed(format!("{path}: {error}")))?;
+                        pool.record_failure(CliError::Failed(format!("{path}: {error}")))?;
                         continue;
                     }
                 };
@@ -158,7 +158,11 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
     /// Copies an entry other than a directory.
     async fn entry(&mut self, from: ResolvedPath, to: T::Path, pool: &mut TaskPool) -> Result<(), CliError> {
         if let Err(reason) = self.claims.claim(&to) {
-            return pool.failed(CliError::Failed(format!("{}: not copied to {}: {reason}", from.path, to.show())));
+            return pool.record_failure(CliError::Failed(format!(
+                "{}: not copied to {}: {reason}",
+                from.path,
+                to.show()
+            )));
         }
         if self.args.recursive() && from.attributes.links > 1 {
             let first = self.first_links.entry(from.attributes.inode).or_insert_with(|| to.clone());

@@ -8,7 +8,7 @@ use crate::base::exit::print_error;
 use crate::base::output::{SizeFormat, count};
 use crate::base::progress::ProgressDisplay;
 
-const REFRESH: Duration = Duration::from_millis(200);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `work`, and shows its counters meanwhile.
 pub(crate) async fn with_progress<T>(
@@ -21,7 +21,7 @@ pub(crate) async fn with_progress<T>(
     let mut bytes = 0;
     let mut has_waited = false;
     let mut work = Box::pin(work);
-    let mut ticks = tokio::time::interval(REFRESH);
+    let mut ticks = tokio::time::interval(REFRESH_INTERVAL);
     let result = loop {
         tokio::select! {
             result = &mut work => break result,
@@ -53,7 +53,7 @@ pub(crate) fn totals(counters: &TransferProgress) -> String {
     format!("{}, {}", count(counters.entries(), "entry", "entries"), SizeFormat::Human.show(counters.bytes()))
 }
 
-/// Prints what the transfer could not copy.
+/// Prints warnings about metadata that the transfer could not preserve.
 pub(crate) fn warn_of_omissions(counters: &TransferProgress) {
     let entries = counters.owners_not_kept();
     if entries > 0 {

@@ -14,7 +14,7 @@ use self::content::{OpenedSource, SourceContent, open};
 use super::args::{CopyArgs, PreserveLevel};
 use super::preserve::SourceMetadata;
 use super::xattrs::PreservedXattrs;
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 use crate::base::mode::umask;
 use crate::base::progress::ProgressDisplay;
 use crate::cluster::remote;
@@ -22,10 +22,10 @@ use crate::cluster::remote;
 pub(crate) use self::content::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
 
 /// Converts the error of a create, adding the flag or command that would avoid it.
-pub(crate) fn failed(error: &client::Error, overwrite: bool) -> CliError {
+pub(crate) fn create_error(error: &client::Error, overwrite: bool) -> CliError {
     match overwrite {
-        true => advise(error, &[(Code::NotFound, "make the directory first, with mkdir -p")]),
-        false => advise(
+        true => with_advice(error, &[(Code::NotFound, "make the directory first, with mkdir -p")]),
+        false => with_advice(
             error,
             &[(Code::Exists, "use -f to replace it"), (Code::NotFound, "make the directory first, with mkdir -p")],
         ),
@@ -58,19 +58,19 @@ impl FileUploader {
             self.progress.up_to_date();
             return Ok(());
         }
-        let keep = self.args.keep();
+        let preserve_level = self.args.preserve_level();
         let opened = tokio::task::spawn_blocking({
             let path = from.path.clone();
             let follow = from.follow;
-            move || open(&path, follow, keep)
+            move || open(&path, follow, preserve_level)
         });
         let opened = opened.await.expect("opening a file does not panic");
         let OpenedSource { source, length, content } = opened.map_err(|error| CliError::local(&from.path, &error))?;
-        let (source, keep) = match replaced.filter(|_| keep == PreserveLevel::Permissions) {
+        let (source, preserve_level) = match replaced.filter(|_| preserve_level == PreserveLevel::Permissions) {
             Some(existing) => (self.inherited_metadata(&existing, source.mode).await?, PreserveLevel::Attributes),
-            None => (source, keep),
+            None => (source, preserve_level),
         };
-        let options = source.create_options(keep, self.options.clone());
+        let options = source.create_options(preserve_level, self.options.clone());
         let copy = match content {
             SourceContent::Whole(bytes) => self.put(to, bytes, options).await?,
             SourceContent::Stream(reader) => {
@@ -81,7 +81,7 @@ impl FileUploader {
                 self.send_sparse(sparse_pieces(file, length), &from.path, to, length, options).await?
             }
         };
-        source.preserve(&self.client, copy, keep).await.map_err(|error| error.about(to))?;
+        source.preserve(&self.client, copy, preserve_level).await.map_err(|error| error.about(to))?;
         self.progress.file_done();
         Ok(())
     }
@@ -129,7 +129,7 @@ impl FileUploader {
     async fn put(&self, to: &Path, content: Bytes, options: CreateOptions) -> Result<Attributes, CliError> {
         let length = content.len();
         let overwrite = options.overwrite;
-        let copy = self.client.put(to, content, options).await.map_err(|error| failed(&error, overwrite))?;
+        let copy = self.client.put(to, content, options).await.map_err(|error| create_error(&error, overwrite))?;
         self.progress.bytes(length);
         Ok(copy)
     }
@@ -142,7 +142,7 @@ impl FileUploader {
         options: CreateOptions,
     ) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
-        let failed = |error: client::Error| failed(&error, overwrite);
+        let failed = |error: client::Error| create_error(&error, overwrite);
         let mut writer = self.client.create(to, CreateOptions { atomic: true, ..options }).await.map_err(failed)?;
         while let Some(piece) = pieces.recv().await {
             let written = match piece {
@@ -173,7 +173,7 @@ impl FileUploader {
         options: CreateOptions,
     ) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
-        let failed = |error: client::Error| failed(&error, overwrite);
+        let failed = |error: client::Error| create_error(&error, overwrite);
         let writer = self.client.create_sparse(to, options).await.map_err(failed)?;
         while let Some(piece) = pieces.recv().await {
             let written = match piece {

@@ -22,9 +22,10 @@ fn is_acl(name: &[u8]) -> bool {
 }
 
 /// Returns whether an attribute is preserved at this level. Other namespaces are specific to their file system.
-fn is_kept(name: &[u8], keep: PreserveLevel) -> bool {
+fn is_preserved(name: &[u8], preserve_level: PreserveLevel) -> bool {
     let is_portable = [&b"user."[..], b"trusted.", b"security."].iter().any(|class| name.starts_with(class));
-    keep == PreserveLevel::Everything && is_portable || keep >= PreserveLevel::Attributes && is_acl(name)
+    preserve_level == PreserveLevel::Everything && is_portable
+        || preserve_level >= PreserveLevel::Attributes && is_acl(name)
 }
 
 impl PreservedXattrs {
@@ -47,8 +48,8 @@ impl PreservedXattrs {
     }
 
     /// Reads the attributes of an open local file or directory.
-    pub(crate) fn read_local(file: impl AsFd, keep: PreserveLevel) -> io::Result<Self> {
-        if keep < PreserveLevel::Attributes {
+    pub(crate) fn read_local(file: impl AsFd, preserve_level: PreserveLevel) -> io::Result<Self> {
+        if preserve_level < PreserveLevel::Attributes {
             return Ok(Self::default());
         }
         let mut names = vec![0; MAX_XATTR_BYTES];
@@ -58,7 +59,7 @@ impl PreservedXattrs {
             Err(errno) => return Err(errno.into()),
         };
         let mut xattrs = Vec::new();
-        for name in names[..length].split(|byte| *byte == 0).filter(|name| is_kept(name, keep)) {
+        for name in names[..length].split(|byte| *byte == 0).filter(|name| is_preserved(name, preserve_level)) {
             let mut value = vec![0; MAX_XATTR_BYTES];
             match fgetxattr(&file, name, &mut value[..]) {
                 Ok(length) => value.truncate(length),
@@ -76,14 +77,14 @@ impl PreservedXattrs {
         client: &Client,
         place: &Place,
         attributes: &Attributes,
-        keep: PreserveLevel,
+        preserve_level: PreserveLevel,
     ) -> Result<Self, client::Error> {
         let mut names = Vec::new();
-        if keep == PreserveLevel::Everything && !attributes.no_xattrs {
+        if preserve_level == PreserveLevel::Everything && !attributes.no_xattrs {
             names = client.xattr_names(place).await?;
         }
-        names.retain(|name| is_kept(name, keep) && !is_acl(name));
-        if keep >= PreserveLevel::Attributes {
+        names.retain(|name| is_preserved(name, preserve_level) && !is_acl(name));
+        if preserve_level >= PreserveLevel::Attributes {
             names.extend(attributes.access_acl.then(|| ACCESS_ACL.to_vec()));
             names.extend(attributes.default_acl.then(|| DEFAULT_ACL.to_vec()));
         }
@@ -137,13 +138,13 @@ mod tests {
 
     #[test]
     fn preserve_level_selects_attributes() {
-        let kept = |keep| {
+        let preserved = |preserve_level| {
             let names = ["user.a", "trusted.b", "security.c", "system.posix_acl_access", "system.nfs4_acl"];
-            names.map(|name| is_kept(name.as_bytes(), keep))
+            names.map(|name| is_preserved(name.as_bytes(), preserve_level))
         };
-        assert_eq!(kept(PreserveLevel::Permissions), [false; 5]);
-        assert_eq!(kept(PreserveLevel::Attributes), [false, false, false, true, false]);
-        assert_eq!(kept(PreserveLevel::Everything), [true, true, true, true, false]);
+        assert_eq!(preserved(PreserveLevel::Permissions), [false; 5]);
+        assert_eq!(preserved(PreserveLevel::Attributes), [false, false, false, true, false]);
+        assert_eq!(preserved(PreserveLevel::Everything), [true, true, true, true, false]);
     }
 
     #[test]
@@ -152,12 +153,12 @@ mod tests {
         if fsetxattr(&from, "user.kind", b"report", XattrFlags::empty()) == Err(Errno::OPNOTSUPP) {
             return;
         }
-        let xattrs = PreservedXattrs::read_local(&from, PreserveLevel::Everything).expect("reads");
-        xattrs.set_local(&to).expect("writes");
-        assert_eq!(PreservedXattrs::read_local(&to, PreserveLevel::Everything).expect("reads"), xattrs);
+        let xattrs = PreservedXattrs::read_local(&from, PreserveLevel::Everything).expect("readable");
+        xattrs.set_local(&to).expect("written");
+        assert_eq!(PreservedXattrs::read_local(&to, PreserveLevel::Everything).expect("readable"), xattrs);
         assert_eq!(xattrs.0, [(b"user.kind".to_vec(), b"report".to_vec())]);
         assert_eq!(
-            PreservedXattrs::read_local(&to, PreserveLevel::Attributes).expect("reads"),
+            PreservedXattrs::read_local(&to, PreserveLevel::Attributes).expect("readable"),
             PreservedXattrs::default()
         );
     }

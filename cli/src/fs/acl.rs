@@ -70,27 +70,27 @@ pub(crate) async fn get(client: &Client, args: GetfaclArgs) -> Result<(), CliErr
         };
         let path = escape_name(visited.path.as_bytes(), out.is_terminal());
         out.line([b"# file: ".to_vec(), path].concat())?;
-        listing(&visited.attributes, &acl, default.as_ref()).iter().try_for_each(|line| out.line(line))
+        format_acls(&visited.attributes, &acl, default.as_ref()).iter().try_for_each(|line| out.line(line))
     };
-    walk::each(client, found, args.recursive, &mut failures, print).await?;
+    walk::for_each_entry(client, found, args.recursive, &mut failures, print).await?;
     out.flush()?;
     failures.result()
 }
 
 /// Formats ACLs like getfacl(1), without the leading `# file:` line.
-fn listing(attributes: &Attributes, acl: &Acl, default: Option<&Acl>) -> Vec<String> {
+fn format_acls(attributes: &Attributes, acl: &Acl, default: Option<&Acl>) -> Vec<String> {
     let mut lines = vec![format!("# owner: {}", user(attributes.uid)), format!("# group: {}", group(attributes.gid))];
     if attributes.mode & 0o7000 != 0 {
         let flag = |bit, letter| if attributes.mode & bit == 0 { '-' } else { letter };
         lines.push(format!("# flags: {}{}{}", flag(0o4000, 's'), flag(0o2000, 's'), flag(0o1000, 't')));
     }
-    lines.extend(entries(acl));
-    lines.extend(default.into_iter().flat_map(entries).map(|entry| format!("default:{entry}")));
+    lines.extend(format_entries(acl));
+    lines.extend(default.into_iter().flat_map(format_entries).map(|entry| format!("default:{entry}")));
     lines.push(String::new());
     lines
 }
 
-fn entries(acl: &Acl) -> Vec<String> {
+fn format_entries(acl: &Acl) -> Vec<String> {
     let mask = acl.mask().unwrap_or(Permissions::ALL);
     // Show the effective permissions if the mask restricts an entry.
     let masked = |entry: String, permissions: Permissions| match mask.contain(permissions) {
@@ -115,7 +115,7 @@ pub(crate) async fn set(client: &Client, mut args: SetfaclArgs) -> Result<(), Cl
     let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
     let change = async |visited: &VisitedEntry| set_one(client, &args, &modify, &remove, visited).await;
-    walk::each(client, found, args.recursive, &mut failures, change).await?;
+    walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;
     failures.result()
 }
 
@@ -150,16 +150,16 @@ async fn set_one(
     if !directory {
         return Ok(());
     }
-    let kept = match attributes.default_acl && !(args.remove_all || args.remove_default) {
+    let existing_default = match attributes.default_acl && !(args.remove_all || args.remove_default) {
         true => client.default_acl(place).await.map_err(failed)?,
         false => None,
     };
     if changes_default {
         // A new default ACL takes its base entries from the access ACL.
-        let entries = kept.map_or_else(|| base_entries(&acl), Acl::into_entries);
+        let entries = existing_default.map_or_else(|| base_entries(&acl), Acl::into_entries);
         let list = spec::apply_edits(entries, &default.0, &default.1, true).map_err(invalid)?;
         client.set_default_acl(place, Some(&list)).await.map_err(failed)?;
-    } else if attributes.default_acl && kept.is_none() {
+    } else if attributes.default_acl && existing_default.is_none() {
         client.set_default_acl(place, None).await.map_err(failed)?;
     }
     Ok(())

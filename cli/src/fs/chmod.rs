@@ -30,6 +30,6 @@ pub(crate) async fn run(client: &Client, args: ChmodArgs) -> Result<(), CliError
         client.set_attr(&visited.place, change).await.map_err(|error| error.about(&visited.path))?;
         Ok(())
     };
-    walk::each(client, found, args.recursive, &mut failures, change).await?;
+    walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;
     failures.result()
 }

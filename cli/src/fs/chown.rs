@@ -52,7 +52,7 @@ pub(crate) async fn run(client: &Client, args: ChownArgs) -> Result<(), CliError
         changed.map_err(|error| error.about(&visited.path))?;
         Ok(())
     };
-    walk::each(client, found, args.recursive, &mut failures, change).await?;
+    walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;
     failures.result()
 }
 

@@ -53,8 +53,10 @@ fn destination(
     }
     let to = &args.destination.path;
     let to = match (placement.map_err(|reason| format!("{to}: {reason}"))?, from.path.last()) {
-        (DestinationMode::Below, Some(name)) => to.join(name.clone()).map_err(|error| format!("{to}: {error}"))?,
-        (DestinationMode::Below, None) | (DestinationMode::Itself, _) => to.clone(),
+        (DestinationMode::IntoDirectory, Some(name)) => {
+            to.join(name.clone()).map_err(|error| format!("{to}: {error}"))?
+        }
+        (DestinationMode::IntoDirectory, None) | (DestinationMode::AsNewName, _) => to.clone(),
     };
     if from.path == to {
         return Err(format!("{to}: is the source and the destination"));

@@ -34,8 +34,9 @@ struct ClusterSpace {
 }
 
 impl ClusterSpace {
-    /// Returns `None` if a figure is unknown, because a zero in its place would mislead.
-    fn of(cluster: &Assessment) -> Option<Self> {
+    /// Summarizes the space of the cluster. Returns `None` if any figure is unknown, because reporting zero would
+    /// mislead.
+    fn new(cluster: &Assessment) -> Option<Self> {
         let space = cluster.overview().space?;
         let removed = cluster.removed.unwrap_or_default();
         let unused = [removed.trash, removed.deleted, removed.in_stripes, removed.overwritten];
@@ -62,7 +63,7 @@ impl ClusterSpace {
 
 pub(crate) async fn run(config: &Config, args: DfArgs) -> Result<(), CliError> {
     let unknown = || CliError::Failed("the leader did not report the space; run `ashlar admin doctor`".to_owned());
-    let space = ClusterSpace::of(&Assessment::ask(config).await).ok_or_else(unknown)?;
+    let space = ClusterSpace::new(&Assessment::ask(config).await).ok_or_else(unknown)?;
     let mut out = CommandOutput::stdout();
     if args.json {
         out.json(&space)?;

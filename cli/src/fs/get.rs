@@ -59,7 +59,7 @@ fn inspect_destination(args: &GetArgs, several_sources: bool) -> Result<Destinat
     let existing = match std::fs::metadata(to) {
         Ok(metadata) if metadata.is_dir() => ExistingKind::Directory,
         Ok(_) => ExistingKind::File,
-        Err(_) => ExistingKind::Nothing,
+        Err(_) => ExistingKind::Absent,
     };
     let trailing_slash = to.as_os_str().as_encoded_bytes().ends_with(b"/");
     let spec =
@@ -74,8 +74,10 @@ fn place(from: &ResolvedPath, args: &GetArgs, spec: DestinationSpec) -> Result<P
     }
     let to = &args.destination;
     match spec.place(directory) {
-        Ok(DestinationMode::Itself) => Ok(to.clone()),
-        Ok(DestinationMode::Below) => Ok(from.path.last().map_or_else(|| to.clone(), |name| to.join(local_name(name)))),
+        Ok(DestinationMode::AsNewName) => Ok(to.clone()),
+        Ok(DestinationMode::IntoDirectory) => {
+            Ok(from.path.last().map_or_else(|| to.clone(), |name| to.join(local_name(name))))
+        }
         Err(reason) => Err(CliError::Failed(format!("{}: {reason}", to.display()))),
     }
 }

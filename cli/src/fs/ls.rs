@@ -94,7 +94,7 @@ impl DirectoryLister<'_> {
         failures: &mut FailureTracker,
     ) -> Result<(), CliError> {
         let top_path = LongPath::from(&top.path);
-        // In reverse order: the next directory is at the end.
+        // A stack of the directories to list, with the next one on top.
         let mut pending = vec![(top.place(), top_path.clone())];
         while let Some((place, path)) = pending.pop() {
             let subdirectories = match self.print_directory(&place, &path, headings).await {
@@ -124,11 +124,11 @@ impl DirectoryLister<'_> {
     ) -> Result<Vec<(Place, LongPath)>, ListError> {
         let mut listing = match self.client.list(place).await {
             Err(error) if error.code() == Code::Denied && !self.args.long && !self.args.json => {
-                return self.names(place, path, heading).await.map(|()| Vec::new());
+                return self.print_names(place, path, heading).await.map(|()| Vec::new());
             }
             listing => listing?,
         };
-        self.heading(path, heading)?;
+        self.print_heading(path, heading)?;
         let mut subdirectories = Vec::new();
         while let Some(page) = listing.next_page().await? {
             let rows = page.iter().map(|Entry { name, attributes }| {
@@ -146,9 +146,9 @@ impl DirectoryLister<'_> {
     }
 
     /// Prints the names in a directory that may be read, but not searched.
-    async fn names(&mut self, place: &Place, path: &LongPath, heading: bool) -> Result<(), ListError> {
+    async fn print_names(&mut self, place: &Place, path: &LongPath, heading: bool) -> Result<(), ListError> {
         let (mut entries, mut more) = self.client.list_readable(place, &[]).await?;
-        self.heading(path, heading)?;
+        self.print_heading(path, heading)?;
         loop {
             for entry in &entries {
                 self.out.line(escape_name(entry.name.as_bytes(), self.out.is_terminal()))?;
@@ -159,7 +159,7 @@ impl DirectoryLister<'_> {
         }
     }
 
-    fn heading(&mut self, path: &LongPath, enabled: bool) -> Result<(), CliError> {
+    fn print_heading(&mut self, path: &LongPath, enabled: bool) -> Result<(), CliError> {
         if !enabled || self.args.json {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use client::{Client, MkdirOptions};
 use types::Code;
 
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 use crate::base::failures::FailureTracker;
 use crate::base::mode::{ModeChange, umask};
 use crate::cluster::remote::{self, RemotePath};
@@ -37,7 +37,7 @@ pub(crate) async fn run(client: &Client, args: MkdirArgs) -> Result<(), CliError
                 (Code::NotFound, "use -p to make the missing parents too"),
                 (Code::Exists, "use -p if an existing directory is fine"),
             ];
-            failures.add(advise(&error, if args.parents { &[] } else { &advice }))?;
+            failures.add(with_advice(&error, if args.parents { &[] } else { &advice }))?;
         }
     }
     failures.result()

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use client::Client;
 use types::Code;
 
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
 use crate::copy::destination::{DestinationMode, DestinationSpec, ExistingKind};
@@ -31,15 +31,15 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), CliError> {
         return exchange(client, &args).await;
     }
     let mut failures = FailureTracker::default();
-    let sources = remote::expand_as_named(client, &args.sources, &mut failures).await?;
+    let sources = remote::expand_no_follow(client, &args.sources, &mut failures).await?;
     let spec =
         inspect_destination(client, &args.destination, args.sources.len() > 1 || sources.len() > 1, false).await?;
     let mut moved = HashSet::new();
     for source in sources {
         let to = &args.destination.path;
         let to = match spec.place(source.attributes.is_directory()) {
-            Ok(DestinationMode::Itself) => to.clone(),
-            Ok(DestinationMode::Below) => match source.path.last() {
+            Ok(DestinationMode::AsNewName) => to.clone(),
+            Ok(DestinationMode::IntoDirectory) => match source.path.last() {
                 Some(name) => to.join(name.clone()).map_err(|error| CliError::Failed(format!("{to}: {error}")))?,
                 None => {
                     failures.add(CliError::Failed("/: the root directory cannot be moved".to_owned()))?;
@@ -58,7 +58,7 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), CliError> {
             failures.add(CliError::Failed(format!("{}: not moved to {to}: {reason}", source.path)))?;
         } else if let Err(error) = client.rename(&source.path, &to, args.force).await {
             let advice = [(Code::Exists, "use -f to replace a file")];
-            failures.add(advise(&error, if args.force { &[] } else { &advice }))?;
+            failures.add(with_advice(&error, if args.force { &[] } else { &advice }))?;
         } else {
             moved.insert(to);
         }
@@ -81,7 +81,7 @@ pub(super) async fn inspect_destination(
     is_new_name: bool,
 ) -> Result<DestinationSpec, CliError> {
     let existing = match remote::stat_if_exists(client, &to.path).await? {
-        None => ExistingKind::Nothing,
+        None => ExistingKind::Absent,
         Some(attributes) if attributes.is_directory() => ExistingKind::Directory,
         Some(_) => ExistingKind::File,
     };

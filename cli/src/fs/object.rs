@@ -114,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn modes_read_as_in_ls() {
+    fn mode_text_matches_ls() {
         assert_eq!(mode_text(Kind::Directory, 0o755), "drwxr-xr-x");
         assert_eq!(mode_text(Kind::Symlink, 0o777), "lrwxrwxrwx");
         assert_eq!(mode_text(Kind::File, 0o640), "-rw-r-----");

@@ -93,12 +93,12 @@ pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), CliError> 
     let total = copies.iter().all(|copy| copy.metadata.is_some()).then_some((totals.files, totals.bytes));
     let progress = ProgressDisplay::new("stored", total);
     let mut pool = TaskPool::new(failures.with_progress(&progress));
-    let trees = copies.iter().any(PlannedUpload::is_tree);
+    let has_trees = copies.iter().any(PlannedUpload::is_tree);
     let copied = match copy_all(client, copies, &args, &progress, &mut pool).await {
         Ok(()) => pool.finish().await,
         Err(failure) => Err(failure),
     };
-    progress.end(trees);
+    progress.end(has_trees);
     copied?.result()
 }
 
@@ -107,26 +107,26 @@ fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<Pl
     let place = |directory: bool| spec.place(directory).map_err(|reason| CliError::Failed(format!("{to}: {reason}")));
     if source.as_os_str() == "-" {
         return match place(false)? {
-            DestinationMode::Itself => {
+            DestinationMode::AsNewName => {
                 Ok(PlannedUpload { from: source.to_owned(), to: to.clone(), metadata: None, followed: true })
             }
-            DestinationMode::Below => {
+            DestinationMode::IntoDirectory => {
                 Err(CliError::Failed(format!("{to}: is a directory; name the file that the standard input goes to")))
             }
         };
     }
     let (metadata, followed) =
-        stat_source(source, args.copy.follow_named()).map_err(|error| CliError::local(source, &error))?;
-    let tree = metadata.is_dir();
-    if tree && !args.copy.recursive() {
+        stat_source(source, args.copy.follow_links()).map_err(|error| CliError::local(source, &error))?;
+    let is_tree = metadata.is_dir();
+    if is_tree && !args.copy.recursive() {
         return Err(CliError::Failed(format!("{}: is a directory (use -r to copy it)", source.display())));
     }
-    let to = match (place(tree)?, local::name_of(source)) {
-        (DestinationMode::Below, Some(name)) => {
+    let to = match (place(is_tree)?, local::name_of(source)) {
+        (DestinationMode::IntoDirectory, Some(name)) => {
             to.join(name).map_err(|error| CliError::Failed(format!("{}: {error}", source.display())))?
         }
         // The content of `.` or `/` goes into the directory itself.
-        (DestinationMode::Below, None) | (DestinationMode::Itself, _) => to.clone(),
+        (DestinationMode::IntoDirectory, None) | (DestinationMode::AsNewName, _) => to.clone(),
     };
     Ok(PlannedUpload { from: source.to_owned(), to, metadata: Some(metadata), followed })
 }
@@ -152,7 +152,7 @@ async fn count_sources(copies: &[PlannedUpload]) -> SourceTotals {
         }
     }
     let counted = tokio::task::spawn_blocking(move || {
-        trees.iter().for_each(|tree| totals.add(&SourceTotals::of(tree)));
+        trees.iter().for_each(|tree| totals.add(&SourceTotals::scan(tree)));
         totals
     });
     counted.await.expect("counting files does not panic")
@@ -181,7 +181,7 @@ async fn copy_all(
             Some(metadata) => trees.entry(from, to, &metadata, None, pool).await?,
             None => {
                 if let Err(failure) = trees.stdin(&to).await {
-                    pool.failed(failure)?;
+                    pool.record_failure(failure)?;
                 }
             }
         }

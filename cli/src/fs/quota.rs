@@ -34,13 +34,13 @@ pub(crate) struct QuotaArgs {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum QuotaLimitArg<T> {
     None,
-    At(T),
+    Limit(T),
 }
 
 fn parse_limit<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<QuotaLimitArg<T>, String> {
     match text {
         "none" => Ok(QuotaLimitArg::None),
-        _ => text.parse().map(QuotaLimitArg::At).map_err(|error| format!("{error}; or write none")),
+        _ => text.parse().map(QuotaLimitArg::Limit).map_err(|error| format!("{error}; or write none")),
     }
 }
 
@@ -99,12 +99,12 @@ async fn apply_flags(
     }
     let mut quota: Quota = attributes.quota.unwrap_or_default();
     match args.space {
-        Some(QuotaLimitArg::At(size)) => quota.raw_bytes = Some(size.get()),
+        Some(QuotaLimitArg::Limit(size)) => quota.raw_bytes = Some(size.get()),
         Some(QuotaLimitArg::None) => quota.raw_bytes = None,
         None => {}
     }
     match args.inodes {
-        Some(QuotaLimitArg::At(inodes)) => quota.inodes = Some(inodes),
+        Some(QuotaLimitArg::Limit(inodes)) => quota.inodes = Some(inodes),
         Some(QuotaLimitArg::None) => quota.inodes = None,
         None => {}
     }
@@ -136,8 +136,8 @@ mod tests {
 
     #[test]
     fn limits_are_sizes_numbers_or_none() {
-        assert_eq!(parse_limit::<ByteSize>("1MiB"), Ok(QuotaLimitArg::At(ByteSize::mib(1))));
-        assert_eq!(parse_limit::<u64>("12"), Ok(QuotaLimitArg::At(12)));
+        assert_eq!(parse_limit::<ByteSize>("1MiB"), Ok(QuotaLimitArg::Limit(ByteSize::mib(1))));
+        assert_eq!(parse_limit::<u64>("12"), Ok(QuotaLimitArg::Limit(12)));
         assert_eq!(parse_limit::<u64>("none"), Ok(QuotaLimitArg::None));
         assert!(parse_limit::<u64>("many").is_err());
     }

@@ -3,7 +3,7 @@
 use client::Client;
 use types::Code;
 
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
 
@@ -29,7 +29,7 @@ pub(crate) async fn run(client: &Client, args: RecoverArgs) -> Result<(), CliErr
         };
         if let Err(error) = recovered {
             let advice = [(Code::LeaseHeld, "-f revokes the lease of that writer immediately")];
-            failures.add(advise(&error, if args.force { &[] } else { &advice }))?;
+            failures.add(with_advice(&error, if args.force { &[] } else { &advice }))?;
         }
     }
     failures.result()

@@ -44,7 +44,7 @@ pub(super) struct DeletionTotals {
 }
 
 impl DeletionTotals {
-    pub(super) fn of(attributes: &Attributes) -> Self {
+    pub(super) fn new(attributes: &Attributes) -> Self {
         match attributes.usage {
             Some(usage) => Self { files: usage.files, bytes: usage.bytes },
             None => Self { files: 1, bytes: attributes.length.get() },
@@ -77,7 +77,7 @@ pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<(), CliError> {
     }
     let is_permanent = args.skip_trash || client.defaults().trash.is_none();
     if is_permanent && !args.yes {
-        confirm(removable.iter().map(|found| DeletionTotals::of(&found.attributes)).sum())?;
+        confirm(removable.iter().map(|found| DeletionTotals::new(&found.attributes)).sum())?;
     }
     for found in removable {
         let removed = match args.skip_trash {
@@ -111,9 +111,9 @@ pub(super) fn confirm(DeletionTotals { files, bytes }: DeletionTotals) -> Result
         return Err(CliError::Failed(format!("this would permanently delete {amount}; add --yes to do it")));
     }
     crate::base::exit::to_stderr(&format!("ashlar: permanently delete {amount}? [y/N] "));
-    let mut answer = String::new();
-    let read = std::io::stdin().lock().read_line(&mut answer);
-    match (read, answer.trim().to_lowercase().as_str()) {
+    let mut input = String::new();
+    let read = std::io::stdin().lock().read_line(&mut input);
+    match (read, input.trim().to_lowercase().as_str()) {
         (Ok(_), "y" | "yes") => Ok(()),
         _ => Err(CliError::Failed("nothing was removed".to_owned())),
     }

@@ -43,7 +43,7 @@ pub(crate) async fn run(client: &Client, config: &Config, args: SetclassArgs) ->
     let is_default = args.class == DEFAULT;
     let name = if is_default { client.admin().storage_classes().await?.default } else { args.class };
     let class = &session::known_class(client, &name).await?;
-    // Fails once below cluster level 3, instead of once for each file.
+    // Check the cluster level up front, so that an old cluster yields one error instead of one per file.
     client.with_storage_class(&class.name).await?;
     let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
@@ -51,24 +51,24 @@ pub(crate) async fn run(client: &Client, config: &Config, args: SetclassArgs) ->
     let mut failures = failures.with_progress(&progress);
     let name = (!is_default).then_some(&*class.name);
     let mut changer = ClassChanger { client, name, progress: &progress, queued: Vec::new(), changed: Vec::new() };
-    let mut refused = FailureTracker::default().with_progress(&progress);
+    let mut change_failures = FailureTracker::default().with_progress(&progress);
     let change = async |visited: &VisitedEntry| match visited.attributes.kind {
-        Kind::File => changer.push(visited, args.wait, &mut refused).await,
+        Kind::File => changer.push(visited, args.wait, &mut change_failures).await,
         Kind::Directory if !args.recursive => {
             Err(CliError::Failed(format!("{}: is a directory; -R changes every file below it", visited.path)))
         }
         _ => Ok(()),
     };
-    let mut walked = walk::each(client, found, args.recursive, &mut failures, change).await;
-    if walked.is_ok() {
-        walked = changer.flush(args.wait, &mut refused).await;
+    let mut walk_result = walk::for_each_entry(client, found, args.recursive, &mut failures, change).await;
+    if walk_result.is_ok() {
+        walk_result = changer.flush(args.wait, &mut change_failures).await;
     }
     progress.end(args.recursive);
-    walked?;
+    walk_result?;
     if args.wait {
         wait::until_converted(client, config, class, changer.changed, args.timeout).await?;
     }
-    failures.result().and(refused.result())
+    failures.result().and(change_failures.result())
 }
 
 /// Changes the class of files in concurrent batches.
@@ -85,14 +85,14 @@ impl ClassChanger<'_> {
     async fn push(
         &mut self,
         file: &VisitedEntry,
-        keeps_files: bool,
+        track_changed: bool,
         failures: &mut FailureTracker,
     ) -> Result<(), CliError> {
         self.queued.push(file.clone());
-        if self.queued.len() < CONCURRENT_FILES { Ok(()) } else { self.flush(keeps_files, failures).await }
+        if self.queued.len() < CONCURRENT_FILES { Ok(()) } else { self.flush(track_changed, failures).await }
     }
 
-    async fn flush(&mut self, keeps_files: bool, failures: &mut FailureTracker) -> Result<(), CliError> {
+    async fn flush(&mut self, track_changed: bool, failures: &mut FailureTracker) -> Result<(), CliError> {
         let client = self.client;
         let name = self.name;
         let change = async |file: VisitedEntry| (client.set_storage_class(&file.place, name).await, file);
@@ -104,7 +104,7 @@ impl ClassChanger<'_> {
             }
             self.progress.bytes(usize::try_from(file.attributes.length.get()).unwrap_or(usize::MAX));
             self.progress.file_done();
-            self.changed.extend(keeps_files.then_some(file.place));
+            self.changed.extend(track_changed.then_some(file.place));
         }
         Ok(())
     }

@@ -49,7 +49,7 @@ pub(crate) async fn run(client: &Client, cluster: &ClusterArgs, args: SetrepArgs
         client.set_attr(&visited.place, change).await.map_err(|error| error.about(&visited.path))?;
         Ok(())
     };
-    walk::each(client, found, args.recursive, &mut failures, change).await?;
+    walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;
     if args.wait {
         wait(&Admin::unconnected(&cluster.client_config()?), &paths, args.replicas).await?;
     }

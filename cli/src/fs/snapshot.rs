@@ -43,7 +43,7 @@ enum SnapshotCommand {
     /// Allow the owner of a directory to take snapshots of it; requires the superuser
     Allow {
         #[command(flatten)]
-        at: SnapshotDirArgs,
+        target: SnapshotDirArgs,
         /// Maximum number of snapshots of the directory [default: its current limit, or 256]
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1024))]
         limit: Option<u32>,
@@ -54,7 +54,7 @@ enum SnapshotCommand {
     /// Take a snapshot of a directory, and print its path
     Create {
         #[command(flatten)]
-        at: SnapshotDirArgs,
+        target: SnapshotDirArgs,
         /// Name of the snapshot [default: the time in UTC]
         name: Option<String>,
     },
@@ -70,7 +70,7 @@ enum SnapshotCommand {
     /// Rename a snapshot; its schedule then no longer deletes it
     Rename {
         #[command(flatten)]
-        at: SnapshotDirArgs,
+        target: SnapshotDirArgs,
         /// Name of the snapshot
         name: String,
         /// New name
@@ -79,7 +79,7 @@ enum SnapshotCommand {
     /// Permanently delete a snapshot
     Rm {
         #[command(flatten)]
-        at: SnapshotDirArgs,
+        target: SnapshotDirArgs,
         /// Name of the snapshot
         name: String,
         /// Only show how much space the deletion would free
@@ -95,7 +95,7 @@ enum SnapshotCommand {
     )]
     Schedule {
         #[command(flatten)]
-        at: SnapshotDirArgs,
+        target: SnapshotDirArgs,
         /// Interval, such as 1h or 7d
         #[arg(long, value_name = "DURATION", value_parser = types::duration::parse)]
         every: Duration,
@@ -111,7 +111,7 @@ enum SnapshotCommand {
 #[derive(Debug, clap::Args)]
 struct SnapshotRestoreArgs {
     #[command(flatten)]
-    at: SnapshotDirArgs,
+    target: SnapshotDirArgs,
     /// Name of the snapshot
     #[arg(required_unless_present = "latest")]
     name: Option<String>,
@@ -125,17 +125,19 @@ struct SnapshotRestoreArgs {
 
 pub(crate) async fn run(client: &Client, args: SnapshotArgs) -> Result<(), CliError> {
     match args.command {
-        SnapshotCommand::Allow { at, limit, off } => allow(client, at.path(), if off { Some(0) } else { limit }).await,
-        SnapshotCommand::Create { at, name } => create(client, at.path(), name).await,
+        SnapshotCommand::Allow { target, limit, off } => {
+            allow(client, target.path(), if off { Some(0) } else { limit }).await
+        }
+        SnapshotCommand::Create { target, name } => create(client, target.path(), name).await,
         SnapshotCommand::Ls(args) => ls::run(client, args).await,
         SnapshotCommand::Diff(args) => diff::run(client, args).await,
         SnapshotCommand::Restore(args) => restore(client, args).await,
-        SnapshotCommand::Rename { at, name, new_name } => {
-            Ok(client.rename_snapshot(at.path(), &name, &new_name).await?)
+        SnapshotCommand::Rename { target, name, new_name } => {
+            Ok(client.rename_snapshot(target.path(), &name, &new_name).await?)
         }
-        SnapshotCommand::Rm { at, name, dry_run, yes } => remove(client, at.path(), &name, dry_run, yes).await,
-        SnapshotCommand::Schedule { at, every, keep, off: _ } => {
-            Ok(client.schedule_snapshots(at.path(), every, keep.unwrap_or(0)).await?)
+        SnapshotCommand::Rm { target, name, dry_run, yes } => remove(client, target.path(), &name, dry_run, yes).await,
+        SnapshotCommand::Schedule { target, every, keep, off: _ } => {
+            Ok(client.schedule_snapshots(target.path(), every, keep.unwrap_or(0)).await?)
         }
     }
 }
@@ -162,40 +164,40 @@ async fn remove(client: &Client, directory: &Path, name: &str, dry_run: bool, ye
     if dry_run || !yes {
         let snapshot = client.snapshot(directory, name).await?;
         let freed = SizeFormat::Human.show(client.snapshot_space(&snapshot).await?.exclusive.get());
-        let taken = local_minutes(snapshot.created);
+        let created = local_minutes(snapshot.created);
         if dry_run {
             let mut out = CommandOutput::stdout();
             out.line(format!("deleting the snapshot {name} of {directory} would free about {freed}"))?;
             return out.flush();
         }
-        let question = format!(
-            "this permanently deletes the snapshot {name} of {directory}, taken {taken}, and frees about {freed}"
+        let warning = format!(
+            "this permanently deletes the snapshot {name} of {directory}, taken {created}, and frees about {freed}"
         );
-        confirm(&question, "nothing was deleted")?;
+        confirm(&warning, "nothing was deleted")?;
     }
     Ok(client.delete_snapshot(directory, name).await?)
 }
 
 async fn restore(client: &Client, args: SnapshotRestoreArgs) -> Result<(), CliError> {
-    let directory = args.at.path();
+    let directory = args.target.path();
     let snapshot = match args.name {
         Some(name) => client.snapshot(directory, &name).await?,
-        None => latest(client, directory, &args.latest.unwrap_or_default()).await?,
+        None => latest_snapshot(client, directory, &args.latest.unwrap_or_default()).await?,
     };
     let name = &snapshot.name;
-    let taken = local_minutes(snapshot.created);
+    let created = local_minutes(snapshot.created);
     if !args.yes {
         confirm(
-            &format!("this changes {directory} back to the snapshot {name}, taken {taken}"),
+            &format!("this changes {directory} back to the snapshot {name}, taken {created}"),
             "nothing was changed",
         )?;
     }
     let progress = TransferProgress::default();
-    let earlier = latest(client, directory, BEFORE_RESTORE).await.ok();
+    let earlier = latest_snapshot(client, directory, BEFORE_RESTORE).await.ok();
     let restored = transfer::with_progress("restored", &progress, client.restore_snapshot(&snapshot, &progress)).await;
     // A restore takes its snapshot before its first change.
     if restored.is_err()
-        && let Ok(before) = latest(client, directory, BEFORE_RESTORE).await
+        && let Ok(before) = latest_snapshot(client, directory, BEFORE_RESTORE).await
         && earlier.is_none_or(|earlier| earlier.id != before.id)
     {
         print_error(&format!(
@@ -216,8 +218,8 @@ async fn restore(client: &Client, args: SnapshotRestoreArgs) -> Result<(), CliEr
     Ok(())
 }
 
-async fn latest(client: &Client, directory: &Path, prefix: &str) -> Result<Snapshot, CliError> {
-    let mut snapshots = ls::of_directory(client, directory).await?.snapshots.into_iter();
+async fn latest_snapshot(client: &Client, directory: &Path, prefix: &str) -> Result<Snapshot, CliError> {
+    let mut snapshots = ls::snapshot_directory(client, directory).await?.snapshots.into_iter();
     let missing = || CliError::Failed(format!("{directory}: it has no snapshot whose name begins with {prefix:?}"));
     snapshots.rfind(|snapshot| snapshot.name.starts_with(prefix)).ok_or_else(missing)
 }

@@ -39,7 +39,7 @@ struct ClassDetails {
 }
 
 impl ClassDetails {
-    async fn of(client: &Client, found: &ResolvedPath, default: &mut Option<String>) -> Result<Self, client::Error> {
+    async fn fetch(client: &Client, found: &ResolvedPath, default: &mut Option<String>) -> Result<Self, client::Error> {
         let kind = found.attributes.kind;
         if kind != Kind::File && found.attributes.policy.is_none() {
             return Ok(Self::default());
@@ -72,13 +72,13 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), CliError>
     let mut failures = FailureTracker::default();
     let mut out = CommandOutput::stdout();
     let mut json = JsonArray::default();
-    let found = remote::expand_as_named(client, &args.paths, &mut failures).await?;
+    let found = remote::expand_no_follow(client, &args.paths, &mut failures).await?;
     if !args.json && !found.is_empty() {
         load_cluster_users(client).await?;
     }
     let mut default_class = None;
     for (index, found) in found.iter().enumerate() {
-        let class = match ClassDetails::of(client, found, &mut default_class).await {
+        let class = match ClassDetails::fetch(client, found, &mut default_class).await {
             Ok(class) => class,
             Err(error) => {
                 failures.add(error.into())?;

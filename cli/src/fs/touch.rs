@@ -8,7 +8,7 @@ use crate::base::exit::CliError;
 use crate::base::failures::FailureTracker;
 use crate::base::mode::umask;
 use crate::cluster::remote::{self, RemotePath};
-use crate::copy::upload::failed;
+use crate::copy::upload::create_error;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TouchArgs {
@@ -38,7 +38,7 @@ async fn touch(client: &Client, path: &Path, no_create: bool) -> Result<(), CliE
         Ok(_) => Ok(()),
         // Another client created the file first.
         Err(error) if error.code() == Code::Exists => set_times(client, path).await.map(|_| ()),
-        Err(error) => Err(failed(&error, true)),
+        Err(error) => Err(create_error(&error, true)),
     }
 }
 

@@ -39,7 +39,7 @@ struct TrashOwnerArgs {
 }
 
 impl TrashOwnerArgs {
-    async fn of(&self, client: &Client) -> Result<u32, CliError> {
+    async fn resolve_uid(&self, client: &Client) -> Result<u32, CliError> {
         match &self.user {
             Some(user) => uid(client, user).await,
             None => Ok(client.uid()),
@@ -130,10 +130,10 @@ fn parse(text: OsString) -> Result<TrashSelector, String> {
 pub(crate) async fn run(client: &Client, args: TrashArgs) -> Result<(), CliError> {
     match args.command {
         TrashCommand::Ls(args) => {
-            let uid = if args.all { None } else { Some(args.owner.of(client).await?) };
+            let uid = if args.all { None } else { Some(args.owner.resolve_uid(client).await?) };
             list(client, uid, &args.format).await
         }
-        TrashCommand::Restore(args) => restore(client, args.owner.of(client).await?, args.selection).await,
+        TrashCommand::Restore(args) => restore(client, args.owner.resolve_uid(client).await?, args.selection).await,
         TrashCommand::Empty(args) => empty(client, args).await,
     }
 }
@@ -154,7 +154,7 @@ struct TrashItemJson {
 
 impl TrashItemJson {
     fn new(item: &TrashItem) -> Self {
-        let DeletionTotals { files, bytes } = DeletionTotals::of(&item.attributes);
+        let DeletionTotals { files, bytes } = DeletionTotals::new(&item.attributes);
         let attributes = &item.attributes;
         let raw = attributes.length.get() * u64::from(attributes.replication);
         Self {
@@ -193,7 +193,7 @@ pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &TrashFormatAr
                 user(item.uid),
                 local_minutes(item.removed),
                 local_minutes(item.due),
-                sizes.show(DeletionTotals::of(&item.attributes).bytes),
+                sizes.show(DeletionTotals::new(&item.attributes).bytes),
                 String::from_utf8_lossy(&path).into_owned(),
             ]);
         }
@@ -261,7 +261,7 @@ pub(crate) async fn restore(client: &Client, uid: u32, args: RestoreSelectionArg
 }
 
 async fn empty(client: &Client, args: TrashEmptyArgs) -> Result<(), CliError> {
-    let uid = args.owner.of(client).await?;
+    let uid = args.owner.resolve_uid(client).await?;
     let items = all_items(client, uid).await?;
     let mut failures = FailureTracker::default();
     let mut chosen = Vec::new();
@@ -273,7 +273,7 @@ async fn empty(client: &Client, args: TrashEmptyArgs) -> Result<(), CliError> {
     }
     if !args.yes {
         let selected = items.iter().filter(|item| args.items.is_empty() || chosen.contains(&item.item));
-        rm::confirm(selected.map(|item| DeletionTotals::of(&item.attributes)).sum())?;
+        rm::confirm(selected.map(|item| DeletionTotals::new(&item.attributes)).sum())?;
     }
     if args.items.is_empty() {
         client.empty_trash(uid, None).await?;
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn items_are_named_by_path_or_number() {
-        let path = Path::parse(b"/a/b").expect("a path");
+        let path = Path::parse(b"/a/b").expect("valid path");
         assert_eq!(parse("/a//b".into()), Ok(TrashSelector::Path(path)));
         assert_eq!(parse("17".into()), Ok(TrashSelector::Item(TrashId::new(17))));
         for invalid in ["", "0", "-1", "a/b", "99999999999999999999999", "/../x"] {

@@ -8,7 +8,7 @@ use super::touch;
 use crate::base::exit::CliError;
 use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
-use crate::copy::upload::failed;
+use crate::copy::upload::create_error;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TruncateArgs {
@@ -41,7 +41,7 @@ async fn truncate(client: &Client, path: &Path, args: &TruncateArgs) -> Result<(
         Ok(_) => {}
         // Another client created the file first.
         Err(error) if error.code() == Code::Exists => {}
-        Err(error) => return Err(failed(&error, true)),
+        Err(error) => return Err(create_error(&error, true)),
     }
     set_length(client, path, args.size).await.map(|_| ())
 }

@@ -81,8 +81,8 @@ async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(),
     if out.is_terminal() {
         table.row(["STAYS", "BY", "PATH"]);
     }
-    for found in remote::expand_as_named(client, paths, &mut failures).await? {
-        let nearest = match nearest(client, &found).await {
+    for found in remote::expand_no_follow(client, paths, &mut failures).await? {
+        let nearest = match effective_ttl(client, &found).await {
             Ok(nearest) => nearest,
             Err(failure) => {
                 failures.add(failure)?;
@@ -96,11 +96,11 @@ async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(),
         }
         let text =
             |path: &Path| String::from_utf8_lossy(&escape_name(&path.to_bytes(), out.is_terminal())).into_owned();
-        let (ttl, by) = match &nearest {
-            Some((by, ttl)) => (humantime::format_duration(*ttl).to_string(), text(by)),
+        let (ttl, origin) = match &nearest {
+            Some((origin, ttl)) => (humantime::format_duration(*ttl).to_string(), text(origin)),
             None => ("for ever".to_owned(), "-".to_owned()),
         };
-        table.row([ttl, by, text(&found.path)]);
+        table.row([ttl, origin, text(&found.path)]);
     }
     if as_json {
         json.end(&mut out)?
@@ -112,7 +112,7 @@ async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(),
 }
 
 /// Returns the nearest directory at or above the path that sets a time to live, together with that time.
-async fn nearest(client: &Client, found: &ResolvedPath) -> Result<Option<(Path, Duration)>, CliError> {
+async fn effective_ttl(client: &Client, found: &ResolvedPath) -> Result<Option<(Path, Duration)>, CliError> {
     let mut path = found.path.clone();
     let mut attributes = found.attributes.clone();
     loop {

@@ -45,16 +45,16 @@ pub(super) struct VisitedEntry {
     pub(super) attributes: Attributes,
 }
 
-/// Calls `change` on each of `roots`, and with `recursive` on all their descendants. Errors go to `failures` and do not
+/// Calls `visit` on each of `roots`, and with `recursive` on all their descendants. Errors go to `failures` and do not
 /// stop the walk.
 ///
 /// A directory is listed before it is changed, because the change may remove the permission to list it.
-pub(super) async fn each(
+pub(super) async fn for_each_entry(
     client: &Client,
     roots: Vec<ResolvedPath>,
     recursive: bool,
     failures: &mut FailureTracker,
-    mut change: impl AsyncFnMut(&VisitedEntry) -> Result<(), CliError>,
+    mut visit: impl AsyncFnMut(&VisitedEntry) -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     let mut pending: Vec<_> = roots
         .into_iter()
@@ -68,7 +68,7 @@ pub(super) async fn each(
                 Err(failure) => failures.add(failure)?,
             }
         }
-        if let Err(failure) = change(&visited).await {
+        if let Err(failure) = visit(&visited).await {
             failures.add(failure)?;
         }
     }

@@ -99,7 +99,7 @@ pub(crate) async fn set(client: &Client, args: SetfattrArgs) -> Result<(), CliEr
             (None, Some(name)) => {
                 client.set_xattr(found.place(), name.as_bytes(), args.value.as_bytes(), XattrMode::Any).await
             }
-            (None, None) => unreachable!("one of the two is required"),
+            (None, None) => unreachable!("clap requires --name or --remove"),
         };
         if let Err(error) = result {
             failures.add(error.into())?;
@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_shown_as_text_or_in_hexadecimal() {
+    fn values_print_as_text_or_hex() {
         assert_eq!(value_text(b"plain \"text\""), r#""plain \"text\"""#);
         assert_eq!(value_text(&[0, 255]), "0x00ff");
     }

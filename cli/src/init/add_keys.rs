@@ -15,7 +15,7 @@ use super::keys::CLUSTER_KEY;
 use super::{hosts, layout, s3_files};
 use crate::base::exit::CliError;
 use crate::base::output::CommandOutput;
-use crate::config::{ConfigEditor, ConfigError, addresses, write_key_like};
+use crate::config::{ConfigEditor, ConfigError, addresses, write_key_with_owner_of};
 
 /// The first cluster level that supports keys.
 const MIN_LEVEL: ClusterLevel = ClusterLevel::new(2);
@@ -69,7 +69,7 @@ fn node_name(path: &Path) -> Option<&str> {
     path.file_name()?.to_str()?.strip_prefix("node-")?.strip_suffix(".toml")
 }
 
-/// Refuses a change after which the cluster would not work.
+/// Checks that the cluster will still work after the keys are added.
 async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddress>) -> Result<(), CliError> {
     let admin = Admin::unconnected(config);
     let not_running = |error| CliError::Failed(format!("{error}; --add-keys needs a running cluster"));
@@ -123,7 +123,7 @@ fn install_key(editor: &mut ConfigEditor, cluster: &KeyPair) -> Result<Option<(S
     let path = editor.path.with_file_name(&name);
     let pair = if datanode.is_some() { read_or_generate(&path)? } else { cluster.clone() };
     let secrets = editor.path.parent().map(s3_files::secrets_file).filter(|secrets| secrets.exists());
-    write_key_like(&path, &pair, secrets.as_ref().unwrap_or(&editor.path))?;
+    write_key_with_owner_of(&path, &pair, secrets.as_ref().unwrap_or(&editor.path))?;
     editor.set(&[], "cluster_key", cluster.public().to_string());
     editor.set(&["credentials"], "key_file", name);
     Ok(datanode.map(|name| (name, pair.public())))

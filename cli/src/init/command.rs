@@ -165,8 +165,8 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), CliError> {
     let keys = args.keys.then(|| ClusterKeys::generate(names));
     let layout = ClusterLayout::generate(ports.choose(args.namenodes, args.datanodes)?, keys.as_ref())?;
     layout.create(&dir, keys.as_ref())?;
-    s3_files::prepare(&dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
-    hdfs_files::prepare(&dir, &layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
+    s3_files::prepare(&dir, &layout.preamble(s3_files::FILE_HEADING, CLUSTER_KEY))?;
+    hdfs_files::prepare(&dir, &layout.preamble(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
 
     let mut out = CommandOutput::stdout();
     out.line(format!("created a cluster in {}; start each of its nodes:", dir.display()))?;

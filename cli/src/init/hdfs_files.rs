@@ -25,15 +25,15 @@ pub(crate) fn node_file(dir: &Path) -> PathBuf {
     dir.join("node-hdfs.toml")
 }
 
-/// Writes the files of a gateway that are missing. `head` is the beginning that the files of all nodes share.
-pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), CliError> {
+/// Writes any missing files of the gateway. `preamble` is the text that all configuration files start with.
+pub(crate) fn prepare(dir: &Path, preamble: &str) -> Result<(), CliError> {
     let key = dir.join("hdfs.key");
     let path = node_file(dir);
     if !key.exists() {
         SigningKey::create(&key).map_err(|error| CliError::Failed(error.to_string()))?;
     }
     if !path.exists() {
-        fs::write(&path, format!("{head}{SECTIONS}")).map_err(|error| CliError::local(&path, &error))?;
+        fs::write(&path, format!("{preamble}{SECTIONS}")).map_err(|error| CliError::local(&path, &error))?;
     }
     Ok(())
 }

@@ -55,8 +55,9 @@ impl FromStr for HostSpec {
             Some((name, rest)) => (Some(name.to_owned()), rest),
             None => (None, text),
         };
-        let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
-        if name.as_ref().is_some_and(|name| name.is_empty() || !name.chars().all(plain) || name.starts_with('.')) {
+        let is_name_char = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+        if name.as_ref().is_some_and(|name| name.is_empty() || !name.chars().all(is_name_char) || name.starts_with('.'))
+        {
             return Err(format!("{text:?}: a host name may contain letters, digits, and - . _"));
         }
         let (address, rack) = match rest.split_once(',') {
@@ -64,7 +65,8 @@ impl FromStr for HostSpec {
             None => (rest, None),
         };
         // The rack is written to the configuration file without escaping.
-        let is_rack = |rack: &str| rack.starts_with('/') && rack.chars().all(|letter| plain(letter) || letter == '/');
+        let is_rack =
+            |rack: &str| rack.starts_with('/') && rack.chars().all(|letter| is_name_char(letter) || letter == '/');
         if rack.as_ref().is_some_and(|rack| !is_rack(rack)) {
             return Err(format!("{text:?}: invalid rack; write a path such as /room1/rack7"));
         }
@@ -90,7 +92,7 @@ struct MultiHostPlan {
 }
 
 impl MultiHostPlan {
-    fn of(
+    fn new(
         namenodes: &[HostSpec],
         datanodes: &[HostSpec],
         http_port: Option<u16>,
@@ -136,13 +138,13 @@ impl MultiHostPlan {
                 .map(|(index, host)| (name(host, "dn", index), host.rack.clone()))
                 .collect(),
         };
-        let mut taken = BTreeSet::new();
+        let mut used = BTreeSet::new();
         let nodes = || plan.layout.namenodes.iter().chain(&plan.layout.datanodes).cloned();
         // Compare HTTP ports per host, because every machine uses the same loopback address.
         let servers = nodes().zip(plan.layout.http.iter().flatten());
         let servers = servers.map(|(node, http)| node.with_port(http.port()));
         for address in nodes().chain(servers) {
-            if !taken.insert(address.clone()) {
+            if !used.insert(address.clone()) {
                 return Err(CliError::Usage(format!("{address} is named twice; give each node its own")));
             }
         }
@@ -186,11 +188,11 @@ impl MultiHostPlan {
             if let Some(keys) = keys {
                 keys::write(&dir.join(name).join(CLUSTER_KEY), &keys.cluster)?;
             }
-            let head = self.layout.head(&file_heading("namenode", name), CLUSTER_KEY);
+            let preamble = self.layout.preamble(&file_heading("namenode", name), CLUSTER_KEY);
             write_node(
                 &dir.join(name),
                 name,
-                &(head + &self.layout.namenode_section(node, name, keys)),
+                &(preamble + &self.layout.namenode_section(node, name, keys)),
                 Some(&client),
             )?;
         }
@@ -203,25 +205,25 @@ impl MultiHostPlan {
             if let Some(keys) = keys {
                 keys::write(&dir.join(name).join(NODE_KEY), &keys.datanodes[index].1)?;
             }
-            let head = self.layout.head(&file_heading("datanode", name), NODE_KEY);
+            let preamble = self.layout.preamble(&file_heading("datanode", name), NODE_KEY);
             // Clients cannot use a datanode's key, so a cluster with keys gets no `client.toml` here.
-            write_node(&dir.join(name), name, &(head + &section), Some(&client).filter(|_| keys.is_none()))?;
+            write_node(&dir.join(name), name, &(preamble + &section), Some(&client).filter(|_| keys.is_none()))?;
         }
         if let Some(keys) = keys {
             keys::write(&dir.join(CLUSTER_KEY), &keys.cluster)?;
         }
-        s3_files::prepare(dir, &self.layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
-        hdfs_files::prepare(dir, &self.layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
-        let last = layout::client_file(dir);
-        layout::write(&last, &client).map_err(|error| CliError::local(&last, &error))
+        s3_files::prepare(dir, &self.layout.preamble(s3_files::FILE_HEADING, CLUSTER_KEY))?;
+        hdfs_files::prepare(dir, &self.layout.preamble(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
+        let client_file = layout::client_file(dir);
+        layout::write(&client_file, &client).map_err(|error| CliError::local(&client_file, &error))
     }
 }
 
 /// Returns whether `name` is valid as the name of a node's key.
 pub(super) fn is_key_name(name: &str) -> bool {
     let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
-    let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
-    name.len() <= 64 && is_plain && !is_number && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+    let has_valid_chars = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
+    name.len() <= 64 && has_valid_chars && !is_number && name.starts_with(|first: char| first.is_ascii_alphanumeric())
 }
 
 fn file_heading(role: &str, name: &str) -> String {
@@ -245,7 +247,7 @@ pub(super) fn run(
     http_port: Option<u16>,
     keys: bool,
 ) -> Result<(), CliError> {
-    let plan = MultiHostPlan::of(namenodes, datanodes, http_port, keys)?;
+    let plan = MultiHostPlan::new(namenodes, datanodes, http_port, keys)?;
     let dir = layout::create_dir(dir)?;
     let _lock = layout::lock(&dir)?;
     let exists = |name: &String| dir.join(name).exists();
@@ -301,25 +303,25 @@ mod tests {
         assert_eq!(host("dn1=127.0.2.1:99,/r1"), full);
         let minimal = HostSpec { name: None, address: address("127.0.2.1:0"), rack: None };
         assert_eq!(host("127.0.2.1"), minimal);
-        let refused = |text: &str| text.parse::<HostSpec>().expect_err("invalid input");
+        let parse_error = |text: &str| text.parse::<HostSpec>().expect_err("invalid input");
         for text in ["", "dn1=", "=127.0.0.1", "../x=127.0.0.1", "a/b=127.0.0.1", "127.0.0.1,r1", "127.0.0.1,/r\"1"] {
-            refused(text);
+            parse_error(text);
         }
-        assert!(refused("0.0.0.0").contains("not the address of a host"));
+        assert!(parse_error("0.0.0.0").contains("not the address of a host"));
     }
 
     #[test]
     fn invalid_or_duplicate_hosts_are_rejected() {
-        let three = || ["127.0.1.1", "127.0.1.2", "127.0.1.3"].map(host);
-        let failed = |namenodes: &[HostSpec], datanodes: &[HostSpec]| {
-            MultiHostPlan::of(namenodes, datanodes, None, false).expect_err("invalid input").to_string()
+        let three_hosts = || ["127.0.1.1", "127.0.1.2", "127.0.1.3"].map(host);
+        let plan_error = |namenodes: &[HostSpec], datanodes: &[HostSpec]| {
+            MultiHostPlan::new(namenodes, datanodes, None, false).expect_err("invalid input").to_string()
         };
-        assert!(failed(&three()[..2], &[]).contains("1, 3 or 5"));
-        assert!(failed(&three(), &[host("127.0.1.1:8020")]).contains("named twice"));
-        assert!(failed(&three(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
+        assert!(plan_error(&three_hosts()[..2], &[]).contains("1, 3 or 5"));
+        assert!(plan_error(&three_hosts(), &[host("127.0.1.1:8020")]).contains("named twice"));
+        assert!(plan_error(&three_hosts(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
         // The name of a datanode is also the name of its key.
-        assert!(failed(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is not a number"));
-        assert!(failed(&three(), &[host("10.0.2.1")]).contains("10.0.2.1:9866 cannot reach it"));
+        assert!(plan_error(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is not a number"));
+        assert!(plan_error(&three_hosts(), &[host("10.0.2.1")]).contains("10.0.2.1:9866 cannot reach it"));
     }
 
     #[test]
@@ -327,23 +329,24 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let namenodes = [host("meta=127.0.1.1")];
         let datanodes = [host("127.0.2.1,/r1"), host("127.0.2.2:9000")];
-        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("valid input");
+        let plan = MultiHostPlan::new(&namenodes, &datanodes, None, false).expect("valid input");
         plan.create(dir.path()).expect("created");
-        let load =
-            |name: &str| config::load_as_written(&layout::node_file(&dir.path().join(name), name)).expect("loads");
-        let settings = load("meta").namenode.expect("a namenode's");
+        let load = |name: &str| {
+            config::load_as_written(&layout::node_file(&dir.path().join(name), name)).expect("valid configuration")
+        };
+        let settings = load("meta").namenode.expect("a namenode section");
         assert_eq!(
             (settings.member.node, settings.member.dir, settings.files.replication),
             (1, dir.path().join("meta/meta"), 2)
         );
-        let settings = load("dn1").datanode.expect("a datanode's");
+        let settings = load("dn1").datanode.expect("a datanode section");
         assert_eq!((settings.rack.as_str(), settings.listen), ("/r1", address("127.0.2.1:9866")));
         assert_eq!(settings.volumes, [dir.path().join("dn1/dn1").into()]);
         assert_eq!(load("dn1").http.listen, Some(([127, 0, 2, 1], 9766).into()));
         let page = load("meta").http;
         let secrets = dir.path().join("meta/secrets.key");
         assert_eq!((page.listen, page.secrets_key), (Some(([127, 0, 1, 1], 8030).into()), Some(secrets.clone())));
-        access_keys::SealingKey::load(&secrets).expect("it is private");
+        access_keys::SealingKey::load(&secrets).expect("the key file is private");
         assert_eq!(load("dn2").namenodes, ["127.0.1.1:8020"]);
         assert!(layout::client_file(&dir.path().join("dn2")).exists() && layout::client_file(dir.path()).exists());
         assert!(!dir.path().join(CLUSTER_KEY).exists());
@@ -354,22 +357,25 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let namenodes = [host("10.0.0.1")];
         let datanodes = [host("10.0.1.1,/r1"), host("10.0.1.2")];
-        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("valid input");
+        let plan = MultiHostPlan::new(&namenodes, &datanodes, None, false).expect("valid input");
         plan.create(dir.path()).expect("created");
         let load = |file: PathBuf| {
-            let loaded = config::load_as_written(&file).expect("loads");
+            let loaded = config::load_as_written(&file).expect("valid configuration");
             assert_eq!(loaded.check(&file), Ok(()));
-            let credentials = loaded.credentials(&file).expect("readable").expect("it has keys");
+            let credentials = loaded.credentials(&file).expect("readable").expect("the file has credentials");
             (loaded, credentials.key_pair)
         };
         let keys = plan.keys.expect("generated");
         assert_eq!(load(layout::client_file(dir.path())).1, keys.cluster);
         let (file, pair) = load(layout::node_file(&dir.path().join("nn1"), "nn1"));
         assert_eq!(pair, keys.cluster);
-        assert_eq!(file.http.listen, Some(([127, 0, 0, 1], 8030).into()), "it has no TLS");
+        assert_eq!(file.http.listen, Some(([127, 0, 0, 1], 8030).into()), "HTTP without TLS must stay on loopback");
         let (file, pair) = load(layout::node_file(&dir.path().join("dn2"), "dn2"));
-        assert_eq!((file.datanode.expect("its own").listen, &pair), (address("10.0.1.2:9866"), &keys.datanodes[1].1));
+        assert_eq!(
+            (file.datanode.expect("a datanode section").listen, &pair),
+            (address("10.0.1.2:9866"), &keys.datanodes[1].1)
+        );
         let on_datanode: Vec<_> = fs::read_dir(dir.path().join("dn2")).expect("a directory").collect();
-        assert_eq!(on_datanode.len(), 3, "its files have nothing that a client could use: {on_datanode:?}");
+        assert_eq!(on_datanode.len(), 3, "a datanode must not get client credentials: {on_datanode:?}");
     }
 }

@@ -91,15 +91,15 @@ pub(super) struct CreatedNamenode {
     file: PathBuf,
     listen: NodeAddress,
     http: SocketAddr,
-    has_page: bool,
+    has_web_ui: bool,
 }
 
-/// Creates the directory and the configuration of a new namenode. `choose_number` picks its ID, given the lowest one
+/// Creates the directory and the configuration of a new namenode. `choose_id` picks its ID, given the lowest one
 /// above all that the cluster has used.
 pub(super) async fn create(
     dir: &Path,
     request: &NewNamenode<'_>,
-    choose_number: impl FnOnce(u64) -> u64,
+    choose_id: impl FnOnce(u64) -> u64,
 ) -> Result<CreatedNamenode, CliError> {
     let seed = request.seed;
     let listen = listen_address(request.listen, seed)?;
@@ -118,7 +118,7 @@ pub(super) async fn create(
         let text = "the directories of its namenodes were made by an older program; its members cannot change";
         return Err(CliError::Failed(format!("{seed}: {text}")));
     }
-    let node = choose_number(next_number(&status));
+    let node = choose_id(next_node_id(&status));
     let name = format!("nn{node}");
     let file = layout::node_file(&dir, &name);
     if file.exists() {
@@ -127,38 +127,38 @@ pub(super) async fn create(
     let http = http_address(&listen, hosts::NAMENODE_HTTP_OFFSET, request.http_port)?;
     let credentials = request.credentials.map(|credentials| install_cluster_key(&dir, credentials)).transpose()?;
     let credentials = credentials.unwrap_or_default();
-    let has_page = install_sealing_key(&dir, request.secrets_key)?;
-    let secrets_key = if has_page { "secrets_key = \"secrets.key\"\n" } else { "" };
+    let has_web_ui = install_sealing_key(&dir, request.secrets_key)?;
+    let secrets_key = if has_web_ui { "secrets_key = \"secrets.key\"\n" } else { "" };
     let founders: Vec<_> = founders.into_iter().map(|(node, disk)| namenode::Founder { node, disk }).collect();
     namenode::join(&dir.join(&name), cluster, node, &founders).map_err(|error| CliError::Failed(error.to_string()))?;
     let settings = shared_settings(&config).await;
     let mut namenodes: Vec<String> = status.members.iter().map(|member| format!("\"{}\"", member.address)).collect();
     namenodes.push(format!("\"{listen}\""));
-    let head = format!(
+    let preamble = format!(
         "# Relative paths are seen from the directory of this file.\ncluster = \"{cluster}\"\nnamenodes = [{}]\n{credentials}",
         namenodes.join(", "),
     );
     let text = format!(
-        "# Namenode {name}. Run it: ashlar namenode -c node-{name}.toml\n{head}\n[namenode]\nnode = {node}\nlisten = \
+        "# Namenode {name}. Run it: ashlar namenode -c node-{name}.toml\n{preamble}\n[namenode]\nnode = {node}\nlisten = \
          \"{listen}\"\ndir = \"{name}\"\n{settings}\n[http]\nlisten = \"{http}\"\n{secrets_key}",
     );
     layout::write(&file, &text).map_err(|error| CliError::local(&file, &error))?;
     let client = layout::client_file(&dir);
     if !client.exists() {
-        let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{head}");
+        let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{preamble}");
         layout::write(&client, &text).map_err(|error| CliError::local(&client, &error))?;
     }
-    Ok(CreatedNamenode { node, file, listen, http, has_page })
+    Ok(CreatedNamenode { node, file, listen, http, has_web_ui })
 }
 
 pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), CliError> {
-    let CreatedNamenode { node, file, listen, http, has_page } = create(dir, request, |unused| unused).await?;
+    let CreatedNamenode { node, file, listen, http, has_web_ui } = create(dir, request, |unused| unused).await?;
     let mut out = CommandOutput::stdout();
     out.line(format!("created the directory of namenode {node}; start it:"))?;
     out.line(format!("  ashlar namenode -c {}", file.display()))?;
-    let page = if has_page { "web page, metrics and health" } else { "metrics and health" };
+    let page = if has_web_ui { "web page, metrics and health" } else { "metrics and health" };
     out.line(format!("    {page}: http://{http}/"))?;
-    if !has_page {
+    if !has_web_ui {
         out.line(
             "    for a web page, copy the secrets.key of another namenode beside this file, and write in [http]:",
         )?;
@@ -181,7 +181,7 @@ async fn shared_settings(config: &Config) -> String {
 }
 
 /// Returns the lowest ID above those of all current and removed members.
-fn next_number(status: &MemberStatus) -> u64 {
+fn next_node_id(status: &MemberStatus) -> u64 {
     let members = status.members.iter().map(|member| member.node);
     members.chain(status.removed.iter().copied()).map(|node| node.get()).max().unwrap_or(0) + 1
 }

@@ -73,8 +73,8 @@ impl JoinedCluster {
 /// Formats the volumes and writes the configuration. Returns the path of the configuration file and the HTTP address.
 pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(PathBuf, SocketAddr), CliError> {
     let NewDatanode { seed, name, .. } = *request;
-    let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
-    if name.is_empty() || name.starts_with('.') || !name.chars().all(plain) {
+    let is_name_char = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
+    if name.is_empty() || name.starts_with('.') || !name.chars().all(is_name_char) {
         return Err(CliError::Usage(format!("{name:?}: a datanode name may contain letters, digits, and - . _")));
     }
     // The key file would collide with one that namenodes and clients use.
@@ -85,7 +85,7 @@ pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(Pat
     }
     if request
         .rack
-        .is_some_and(|rack| !rack.starts_with('/') || !rack.chars().all(|letter| plain(letter) || letter == '/'))
+        .is_some_and(|rack| !rack.starts_with('/') || !rack.chars().all(|letter| is_name_char(letter) || letter == '/'))
     {
         return Err(CliError::Usage("invalid rack; write a path such as /room1/rack7".to_owned()));
     }

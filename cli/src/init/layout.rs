@@ -136,7 +136,7 @@ impl ClusterLayout {
 
     /// Returns the default replication of this cluster.
     pub(crate) fn replication(&self) -> usize {
-        // Without datanodes, all of them join later.
+        // A cluster without initial datanodes gets them later, so it keeps the default.
         if self.datanodes.is_empty() { REPLICATION } else { REPLICATION.min(self.datanodes.len()) }
     }
 
@@ -192,12 +192,12 @@ impl ClusterLayout {
         let mut files = Vec::new();
         for (name, node) in self.namenode_names().iter().zip(1..) {
             let heading = format!("Namenode {name}. Run it: ashlar namenode -c node-{name}.toml");
-            let text = self.head(&heading, CLUSTER_KEY) + &self.namenode_section(node, name, keys);
+            let text = self.preamble(&heading, CLUSTER_KEY) + &self.namenode_section(node, name, keys);
             files.push((node_file(dir, name), text));
         }
         for (index, (name, listen)) in self.datanode_names().iter().zip(&self.datanodes).enumerate() {
             let heading = format!("Datanode {name}. Run it: ashlar datanode -c node-{name}.toml");
-            let mut text = self.head(&heading, &format!("{name}.key"));
+            let mut text = self.preamble(&heading, &format!("{name}.key"));
             let section = format!("\n[datanode]\nhost = \"{name}\"\nlisten = \"{listen}\"\nvolumes = [\"{name}\"]\n");
             text.push_str(&section);
             text.push_str(&self.http_section(self.namenodes.len() + index, ""));
@@ -209,7 +209,7 @@ impl ClusterLayout {
 
     /// Returns the text of `client.toml`. In a cluster with keys it grants full rights.
     pub(super) fn client_text(&self) -> String {
-        self.head("For clients: ashlar fs --config client.toml ls /, or ASHLAR_CONFIG=client.toml", CLUSTER_KEY)
+        self.preamble("For clients: ashlar fs --config client.toml ls /, or ASHLAR_CONFIG=client.toml", CLUSTER_KEY)
     }
 
     /// Returns the `[namenode]` and `[http]` sections of a namenode.
@@ -231,7 +231,7 @@ impl ClusterLayout {
     }
 
     /// Returns the preamble that all configuration files share. `key_file` is used only if the cluster has keys.
-    pub(crate) fn head(&self, heading: &str, key_file: &str) -> String {
+    pub(crate) fn preamble(&self, heading: &str, key_file: &str) -> String {
         let mut text = format!("# {heading}\n# Relative paths are seen from the directory of this file.\n");
         let quoted: Vec<_> = self.namenodes.iter().map(|address| format!("\"{address}\"")).collect();
         write!(text, "cluster = \"{}\"\nnamenodes = [{}]\n", self.cluster, quoted.join(", "))
@@ -257,7 +257,7 @@ impl ClusterLayout {
                 break;
             }
             let file = config::load_as_written(&path)?;
-            let Some(settings) = &file.datanode else { return Err(file.other_role(&path, "datanode").into()) };
+            let Some(settings) = &file.datanode else { return Err(file.wrong_role_error(&path, "datanode").into()) };
             datanodes.push(settings.listen.clone());
             http.push(file.http.listen);
         }
@@ -275,11 +275,11 @@ impl ClusterLayout {
             all.map(|address| format!("\"{address}\"")).collect::<Vec<_>>()
         };
         let old = quoted(&self.namenodes, &self.datanodes, &self.http);
-        let moves: Vec<(String, String)> = old.into_iter().zip(quoted(&namenodes, &datanodes, &http)).collect();
+        let replacements: Vec<(String, String)> = old.into_iter().zip(quoted(&namenodes, &datanodes, &http)).collect();
         let gateways = [super::s3_files::node_file(dir), super::hdfs_files::node_file(dir)];
         let gateways = gateways.into_iter().filter(|file| file.exists());
         for path in self.files(dir, None).into_iter().map(|(path, _)| path).chain(gateways) {
-            let moved = fs::read_to_string(&path).and_then(|text| write(&path, &replace_all(&text, &moves)));
+            let moved = fs::read_to_string(&path).and_then(|text| write(&path, &replace_all(&text, &replacements)));
             moved.map_err(|error| CliError::local(&path, &error))?;
         }
         (self.namenodes, self.datanodes, self.http) = (namenodes, datanodes, http);
@@ -288,11 +288,11 @@ impl ClusterLayout {
 }
 
 /// Applies all `(old, new)` replacements in one pass, so that inserted text is not replaced again.
-fn replace_all(text: &str, moves: &[(String, String)]) -> String {
+fn replace_all(text: &str, replacements: &[(String, String)]) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
     while !rest.is_empty() {
-        match moves.iter().find(|(old, _)| rest.starts_with(old.as_str())) {
+        match replacements.iter().find(|(old, _)| rest.starts_with(old.as_str())) {
             Some((old, new)) => {
                 out.push_str(new);
                 rest = &rest[old.len()..];

@@ -70,11 +70,11 @@ impl PortChoice {
                 }
             }
             Self::WellKnown => {
-                let run =
+                let range =
                     |base, count| port_range(base, count).expect("there are enough ports above the well-known ones");
-                let http = [run(NAMENODE_HTTP_PORT, namenodes), run(DATANODE_HTTP_PORT, datanodes)].concat();
+                let http = [range(NAMENODE_HTTP_PORT, namenodes), range(DATANODE_HTTP_PORT, datanodes)].concat();
                 let preferred =
-                    ListenAddresses::new(run(NAMENODE_PORT, namenodes), run(DATANODE_PORT, datanodes), http);
+                    ListenAddresses::new(range(NAMENODE_PORT, namenodes), range(DATANODE_PORT, datanodes), http);
                 let free = preferred.all().all(is_free);
                 if free { Ok(preferred) } else { Self::Free.choose(namenodes, datanodes) }
             }
@@ -99,8 +99,8 @@ fn free_port_range(count: usize) -> Result<Vec<SocketAddr>, CliError> {
     for _ in 0..ATTEMPTS {
         let random = getrandom::u32().map_err(|error| CliError::Failed(format!("no source of randomness: {error}")))?;
         let base = SEARCH_RANGE.start + (random % u32::from(SEARCH_RANGE.end - SEARCH_RANGE.start)) as u16;
-        if let Some(run) = port_range(base, count).filter(|run| run.iter().all(|address| is_free(*address))) {
-            return Ok(run);
+        if let Some(range) = port_range(base, count).filter(|range| range.iter().all(|address| is_free(*address))) {
+            return Ok(range);
         }
     }
     Err(CliError::Failed(format!("found no {count} free ports in a row; choose them with --ports")))
@@ -112,19 +112,19 @@ mod tests {
 
     #[test]
     fn ports_in_use_are_rejected_or_avoided() {
-        let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
-        let address = taken.local_addr().expect("it is bound");
-        let failure = PortChoice::From(address.port()).choose(1, 0).expect_err("it is taken");
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
+        let address = listener.local_addr().expect("the listener is bound");
+        let failure = PortChoice::From(address.port()).choose(1, 0).expect_err("the port is in use");
         assert_eq!(failure.to_string(), format!("{address} is taken; choose other ports with --ports"));
 
-        let free = PortChoice::Free.choose(3, 2).expect("some are free");
+        let free = PortChoice::Free.choose(3, 2).expect("free ports exist");
         assert_eq!((free.namenodes.len(), free.datanodes.len(), free.http.len()), (3, 2, 5));
         assert!(free.all().all(|address| address.ip().is_loopback() && is_free(address)));
     }
 
     #[test]
     fn port_range_cannot_exceed_65535() {
-        assert_eq!(port_range(65_535, 1).map(|run| run.len()), Some(1));
+        assert_eq!(port_range(65_535, 1).map(|range| range.len()), Some(1));
         assert_eq!(port_range(65_535, 2), None);
     }
 }

@@ -27,12 +27,12 @@ pub(crate) fn ensure_sealing_key(dir: &Path) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Writes the files of a gateway that are missing. `head` is the preamble that all configuration files share.
-pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), CliError> {
+/// Writes any missing files of the gateway. `preamble` is the text that all configuration files start with.
+pub(crate) fn prepare(dir: &Path, preamble: &str) -> Result<(), CliError> {
     ensure_sealing_key(dir)?;
     let path = node_file(dir);
     if !path.exists() {
-        let text = format!("{head}\n[s3]\nlisten = \"127.0.0.1:9000\"\nsecrets_key = \"secrets.key\"\n");
+        let text = format!("{preamble}\n[s3]\nlisten = \"127.0.0.1:9000\"\nsecrets_key = \"secrets.key\"\n");
         fs::write(&path, text).map_err(|error| CliError::local(&path, &error))?;
     }
     Ok(())

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Signal, set_parent_process_death_signal};
 
-use super::{READY, helper_arguments};
+use super::{READY_PREFIX, helper_arguments};
 use crate::base::exit::{CliError, reason};
 use crate::base::output::CommandOutput;
 
@@ -27,10 +27,10 @@ pub(super) fn start(log: Option<&Path>) -> Result<(), CliError> {
     let arguments = helper_arguments(std::env::args_os().collect());
     command.args(arguments.into_iter().skip(1)).args(["--foreground", "--detached"]);
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors).spawn().map_err(failed)?;
-    let stdout = child.stdout.take().expect("it is piped");
+    let stdout = child.stdout.take().expect("stdout is piped");
     let mut line = String::new();
     BufReader::new(stdout).read_line(&mut line).map_err(failed)?;
-    if line.starts_with(READY) {
+    if line.starts_with(READY_PREFIX) {
         let mut out = CommandOutput::stdout();
         return out.line(line.trim_end()).and_then(|()| out.flush());
     }

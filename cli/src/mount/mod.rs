@@ -18,7 +18,7 @@ use crate::cluster::args::ClusterArgs;
 use options::MountOption;
 
 /// The prefix of the line that reports a successful mount. Scripts and the daemon's parent wait for it.
-const READY: &str = "mounted on ";
+const READY_PREFIX: &str = "mounted on ";
 
 /// The default log filter. `fuser` is off, because it logs an error for every external unmount.
 const LOG_DEFAULT: &str = "warn,fuser=off";
@@ -68,13 +68,13 @@ pub(crate) fn helper_arguments(original: Vec<OsString>) -> Vec<OsString> {
         return original;
     }
     let mut arguments = vec!["ashlar".into(), "mount".into()];
-    let mut words = original.into_iter().skip(1);
+    let mut remaining = original.into_iter().skip(1);
     let mut positionals = 0;
-    while let Some(word) = words.next() {
-        match word.to_str() {
-            Some("-o") => arguments.extend(["-o".into()].into_iter().chain(words.next())),
+    while let Some(argument) = remaining.next() {
+        match argument.to_str() {
+            Some("-o") => arguments.extend(["-o".into()].into_iter().chain(remaining.next())),
             // The process is already in that mount namespace, and the type is implied.
-            Some("-N" | "-t") => drop(words.next()),
+            Some("-N" | "-t") => drop(remaining.next()),
             // These flags concern mtab and verbosity, and may be combined. Only `-f` has an effect.
             Some(flags) if flags.starts_with('-') && flags.chars().skip(1).all(|flag| "sfnv".contains(flag)) => {
                 if flags.contains('f') {
@@ -83,9 +83,9 @@ pub(crate) fn helper_arguments(original: Vec<OsString>) -> Vec<OsString> {
             }
             _ => {
                 if positionals == 0 {
-                    arguments.extend(["--device".into(), word.clone()]);
+                    arguments.extend(["--device".into(), argument.clone()]);
                 }
-                match word.to_str().and_then(|word| word.split_once(":/")) {
+                match argument.to_str().and_then(|argument| argument.split_once(":/")) {
                     // This is the form that /proc/mounts shows.
                     Some((cluster, directory)) if positionals == 0 => {
                         let subdir = format!("--subdir=/{directory}");
@@ -95,7 +95,7 @@ pub(crate) fn helper_arguments(original: Vec<OsString>) -> Vec<OsString> {
                         if positionals == 0 {
                             arguments.push("--cluster".into());
                         }
-                        arguments.push(word);
+                        arguments.push(argument);
                     }
                 }
                 positionals += 1;
@@ -164,13 +164,13 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), CliError> {
 /// Mounts, reports readiness, and serves until the file system is unmounted or a signal arrives.
 async fn serve(args: &MountArgs, options: FuseOptions) -> Result<(), CliError> {
     let mut stop = ShutdownSignal::listen()?;
-    let client = stop.or(args.cluster.connect()).await?;
+    let client = stop.run_startup(args.cluster.connect()).await?;
     let mut mounted = ActiveMount::new(client, &args.point, options).await?;
     if args.detached {
         background::clear_parent_death_signal()?;
     }
     let mut out = CommandOutput::stdout();
-    match out.line(format!("{READY}{}", args.point.display())).and_then(|()| out.flush()) {
+    match out.line(format!("{READY_PREFIX}{}", args.point.display())).and_then(|()| out.flush()) {
         // The parent has stopped waiting for the mount.
         Err(CliError::OutputClosed) if args.detached => return mounted.unmount().await,
         Ok(()) | Err(CliError::OutputClosed) => {}
@@ -240,23 +240,26 @@ mod tests {
 
     #[test]
     fn mount_helper_arguments_are_translated() {
-        let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
-        let helper = words("/sbin/mount.ashlar h:1,h:2 /mnt/a -n -o rw,_netdev");
+        let split_args = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
+        let helper = split_args("/sbin/mount.ashlar h:1,h:2 /mnt/a -n -o rw,_netdev");
         assert_eq!(
             helper_arguments(helper),
-            words("ashlar mount --device h:1,h:2 --cluster h:1,h:2 /mnt/a -o rw,_netdev")
+            split_args("ashlar mount --device h:1,h:2 --cluster h:1,h:2 /mnt/a -o rw,_netdev")
         );
         // As mount(8) of util-linux 2.39 and later calls it, for `mount -f -t fuse.ashlar`.
-        let helper = words("/sbin/mount.ashlar h:1 /mnt/a -sfv -N /proc/1/ns/mnt -o rw -t fuse.ashlar");
-        assert_eq!(helper_arguments(helper), words("ashlar mount --device h:1 --cluster h:1 /mnt/a --fake -o rw"));
-        let helper = words("/sbin/mount.ashlar h:1,h:2:/data /mnt/a -o rw");
+        let helper = split_args("/sbin/mount.ashlar h:1 /mnt/a -sfv -N /proc/1/ns/mnt -o rw -t fuse.ashlar");
+        assert_eq!(helper_arguments(helper), split_args("ashlar mount --device h:1 --cluster h:1 /mnt/a --fake -o rw"));
+        let helper = split_args("/sbin/mount.ashlar h:1,h:2:/data /mnt/a -o rw");
         assert_eq!(
             helper_arguments(helper),
-            words("ashlar mount --device h:1,h:2:/data --cluster h:1,h:2 --subdir=/data /mnt/a -o rw")
+            split_args("ashlar mount --device h:1,h:2:/data --cluster h:1,h:2 --subdir=/data /mnt/a -o rw")
         );
-        let helper = words("ashlar h:1 /mnt/a -o remount,ro");
-        assert_eq!(helper_arguments(helper), words("ashlar mount --device h:1 --cluster h:1 /mnt/a -o remount,ro"));
-        let direct = words("ashlar mount /mnt/a -o ro");
+        let helper = split_args("ashlar h:1 /mnt/a -o remount,ro");
+        assert_eq!(
+            helper_arguments(helper),
+            split_args("ashlar mount --device h:1 --cluster h:1 /mnt/a -o remount,ro")
+        );
+        let direct = split_args("ashlar mount /mnt/a -o ro");
         assert_eq!(helper_arguments(direct.clone()), direct);
     }
 }

@@ -17,7 +17,7 @@ pub(super) enum MountOption {
     AccessTimes(AccessTimes),
     Synchronous(bool),
     Durability(DurabilityMode),
-    Refuse(DisabledFeature),
+    Disable(DisabledFeature),
     /// Applies `ro`, `nosuid` and similar flags to an existing mount.
     Remount,
     AllowOther,
@@ -32,12 +32,12 @@ pub(super) enum MountOption {
     Config(PathBuf),
     LogFile(PathBuf),
     Keeper(PathBuf),
-    /// An option without effect; see [`IGNORED`].
+    /// An option without effect; see [`IGNORED_OPTIONS`].
     NoOp,
 }
 
 /// The options that are meant for mount(8) or are always in effect.
-const IGNORED: [&str; 16] = [
+const IGNORED_OPTIONS: [&str; 16] = [
     "defaults",
     "default_permissions",
     "auto",
@@ -56,7 +56,7 @@ const IGNORED: [&str; 16] = [
     "user_id",
     "group_id",
 ];
-const KNOWN: [&str; 25] = [
+const KNOWN_OPTIONS: [&str; 25] = [
     "durability",
     "dirsync",
     "remount",
@@ -88,10 +88,10 @@ impl FromStr for MountOption {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (word, value) = text.split_once('=').unwrap_or((text, ""));
-        let needs_value = |example: &str| format!("{word} needs a value; write {word}={example}");
+        let (name, value) = text.split_once('=').unwrap_or((text, ""));
+        let needs_value = |example: &str| format!("{name} needs a value; write {name}={example}");
         let size = || value.parse::<ByteSize>().map_err(|_| needs_value("256MiB"));
-        Ok(match word {
+        Ok(match name {
             "ro" => Self::ReadOnly(true),
             "rw" => Self::ReadOnly(false),
             "remount" => Self::Remount,
@@ -103,9 +103,9 @@ impl FromStr for MountOption {
             "durability" if value == "fsync" => Self::Durability(DurabilityMode::Fsync),
             "durability" if value != "close" => return Err(needs_value("fsync or durability=close")),
             "durability" | "dirsync" => Self::Durability(DurabilityMode::Close),
-            "nosuid" => Self::Refuse(DisabledFeature::Privileges),
-            "nodev" => Self::Refuse(DisabledFeature::Devices),
-            "noexec" => Self::Refuse(DisabledFeature::Programs),
+            "nosuid" => Self::Disable(DisabledFeature::Privileges),
+            "nodev" => Self::Disable(DisabledFeature::Devices),
+            "noexec" => Self::Disable(DisabledFeature::Programs),
             "allow_other" => Self::AllowOther,
             "root_squash" => Self::RootSquash(true),
             "no_root_squash" => Self::RootSquash(false),
@@ -132,16 +132,17 @@ impl FromStr for MountOption {
             "log_file" => Self::LogFile(value.into()),
             "keeper" if value.is_empty() => return Err(needs_value("/run/csi.sock.keeper")),
             "keeper" => Self::Keeper(std::path::absolute(value).map_err(|error| error.to_string())?),
-            _ if IGNORED.contains(&word) || word.starts_with("x-") || word.starts_with("comment") => Self::NoOp,
-            _ => return Err(unknown(word)),
+            _ if IGNORED_OPTIONS.contains(&name) || name.starts_with("x-") || name.starts_with("comment") => Self::NoOp,
+            _ => return Err(unknown_option_error(name)),
         })
     }
 }
 
-fn unknown(word: &str) -> String {
-    let nearest =
-        KNOWN.iter().max_by(|one, other| strsim::jaro_winkler(one, word).total_cmp(&strsim::jaro_winkler(other, word)));
-    format!("{word:?} is not an option of this mount; did you mean {}?", nearest.expect("the list is not empty"))
+fn unknown_option_error(name: &str) -> String {
+    let nearest = KNOWN_OPTIONS
+        .iter()
+        .max_by(|one, other| strsim::jaro_winkler(one, name).total_cmp(&strsim::jaro_winkler(other, name)));
+    format!("{name:?} is not an option of this mount; did you mean {}?", nearest.expect("the list is not empty"))
 }
 
 pub(super) fn path(text: &str) -> Result<Path, String> {
@@ -155,7 +156,7 @@ impl MountOption {
             Self::AccessTimes(mode) => options.access_times = *mode,
             Self::Synchronous(is_synchronous) => options.synchronous = *is_synchronous,
             Self::Durability(durability) => options.durability = *durability,
-            Self::Refuse(feature) => options.refused.push(*feature),
+            Self::Disable(feature) => options.refused.push(*feature),
             Self::AllowOther => options.allow_other = true,
             Self::RootSquash(squash) => options.root_squash = *squash,
             Self::PathChecks(checks) => options.path_checks = Some(*checks),
@@ -173,13 +174,13 @@ impl MountOption {
 
 /// Changes the kernel's flags for the mount at `point`. The daemon's settings are not affected.
 pub(super) fn remount(point: &std::path::Path, options: &FuseOptions) -> Result<(), CliError> {
-    let refused = options.refused.iter().map(|feature| match feature {
+    let disabled = options.refused.iter().map(|feature| match feature {
         DisabledFeature::Privileges => MountFlags::NOSUID,
         DisabledFeature::Devices => MountFlags::NODEV,
         DisabledFeature::Programs => MountFlags::NOEXEC,
     });
     let read_only = options.read_only.then_some(MountFlags::RDONLY);
-    rustix::mount::mount_remount(point, refused.chain(read_only).collect(), c"")
+    rustix::mount::mount_remount(point, disabled.chain(read_only).collect(), c"")
         .map_err(|error| CliError::local(point, &error.into()))
 }
 
@@ -192,8 +193,8 @@ mod tests {
         let mut options = FuseOptions::default();
         let mut cluster = Vec::new();
         let line = "defaults,_netdev,noatime,durability=fsync,sync,nosuid,nodev,ro,write_memory=1GiB,timeout=9s,attr_timeout=5s,subdir=/a/b,cluster=h:1,cluster=h:2,x-systemd.automount";
-        for word in line.split(',') {
-            word.parse::<MountOption>().expect("legal").apply(&mut options, &mut cluster);
+        for option in line.split(',') {
+            option.parse::<MountOption>().expect("valid option").apply(&mut options, &mut cluster);
         }
         let expected = FuseOptions {
             read_only: true,
@@ -204,7 +205,7 @@ mod tests {
             refused: vec![DisabledFeature::Privileges, DisabledFeature::Devices],
             write_memory: ByteSize::mib(1024),
             attr_timeout: Duration::from_secs(5),
-            subdir: Path::parse(b"/a/b").expect("legal"),
+            subdir: Path::parse(b"/a/b").expect("valid path"),
             ..FuseOptions::default()
         };
         assert_eq!((options, cluster), (expected, vec!["h:1".to_owned(), "h:2".to_owned()]));
@@ -212,16 +213,16 @@ mod tests {
 
     #[test]
     fn invalid_option_error_has_suggestion_or_example() {
-        let refused = |text: &str| text.parse::<MountOption>().expect_err("wrong");
+        let parse_error = |text: &str| text.parse::<MountOption>().expect_err("invalid option");
         assert_eq!(
-            refused("allow_others"),
+            parse_error("allow_others"),
             "\"allow_others\" is not an option of this mount; did you mean allow_other?"
         );
-        assert_eq!(refused("write_memory=much"), "write_memory needs a value; write write_memory=256MiB");
+        assert_eq!(parse_error("write_memory=much"), "write_memory needs a value; write write_memory=256MiB");
         assert_eq!(
-            refused("durability=memory"),
+            parse_error("durability=memory"),
             "durability needs a value; write durability=fsync or durability=close"
         );
-        assert_eq!(refused("threads=0"), "threads needs a value; write threads=4 (at most 64)");
+        assert_eq!(parse_error("threads=0"), "threads needs a value; write threads=4 (at most 64)");
     }
 }

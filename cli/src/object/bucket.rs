@@ -4,7 +4,7 @@ use client::{Client, MkdirOptions};
 use types::{Code, Name, Path};
 
 use super::name;
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 use crate::base::failures::FailureTracker;
 
 /// The directory in which gateways create buckets by default.
@@ -62,7 +62,7 @@ pub(super) async fn remove(client: &Client, args: RemoveBucketArgs) -> Result<()
     let mut failures = FailureTracker::default();
     for bucket in &args.buckets {
         if let Err(error) = client.objects().delete_bucket(bucket).await {
-            failures.add(advise(&error, &[(Code::NotEmpty, "remove its objects first, with object rm -r")]))?;
+            failures.add(with_advice(&error, &[(Code::NotEmpty, "remove its objects first, with object rm -r")]))?;
         }
     }
     failures.result()

@@ -5,7 +5,7 @@ use client::objects::Condition;
 use types::Code;
 
 use super::name::{ObjectName, Prefix};
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ObjectCpArgs {
@@ -23,13 +23,13 @@ pub(super) struct ObjectCpArgs {
 /// Copies an object by sharing its blocks, without transferring data.
 pub(super) async fn run(client: &Client, args: ObjectCpArgs) -> Result<(), CliError> {
     let ObjectCpArgs { from, to, if_absent } = args;
-    let key = target(&from.key, &to.prefix);
+    let key = target_key(&from.key, &to.prefix);
     let condition = if_absent.then_some(Condition::Absent);
     let source = (from.bucket.as_str(), from.key.as_bytes());
     let target = (to.bucket.as_str(), key.as_bytes());
     let copied = client.objects().duplicate(source, target, condition).await;
     copied.map(drop).map_err(|error| {
-        advise(
+        with_advice(
             &error,
             &[
                 (Code::NoSuchBucket, "make it first, with object mb"),
@@ -39,7 +39,7 @@ pub(super) async fn run(client: &Client, args: ObjectCpArgs) -> Result<(), CliEr
     })
 }
 
-fn target(from: &str, to: &str) -> String {
+fn target_key(from: &str, to: &str) -> String {
     if to.is_empty() || to.ends_with('/') {
         format!("{to}{}", from.trim_end_matches('/').rsplit('/').next().unwrap_or_default())
     } else {
@@ -54,7 +54,7 @@ mod tests {
     #[test]
     fn prefix_target_gets_last_component_of_source() {
         for (to, key) in [("", "c"), ("d/", "d/c"), ("d", "d"), ("d/e", "d/e")] {
-            assert_eq!(target("a/b/c", to), key, "{to}");
+            assert_eq!(target_key("a/b/c", to), key, "{to}");
         }
     }
 }

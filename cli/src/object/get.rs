@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_holes_are_left_out() {
+    fn long_holes_are_skipped() {
         const M: u64 = 1 << 20;
         let holes = [(M, 2 * M), (3 * M, 3 * M + 5), (5 * M, 9 * M)];
         assert_eq!(without_holes((0, 10 * M), &holes), [(0, M), (2 * M, 5 * M), (9 * M, 10 * M)]);

@@ -77,7 +77,7 @@ pub(crate) async fn run(args: ObjectArgs) -> Result<(), CliError> {
         ObjectCommand::Restore(args) => restore::run(client, args).await,
         ObjectCommand::Rm(args) => rm::run(client, args).await,
         ObjectCommand::Multipart(args) => multipart::run(client, args).await,
-        ObjectCommand::Presign(_) => unreachable!("done above"),
+        ObjectCommand::Presign(_) => unreachable!("handled before connecting"),
     })
     .await
 }

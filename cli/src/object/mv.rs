@@ -5,7 +5,7 @@ use client::objects::{Condition, RenameConditions};
 use types::Code;
 
 use super::name::ObjectName;
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ObjectMvArgs {
@@ -29,5 +29,5 @@ pub(super) async fn run(client: &Client, args: ObjectMvArgs) -> Result<(), CliEr
     }
     let conditions = RenameConditions { from: None, to: if_absent.then_some(Condition::Absent) };
     let moved = client.objects().rename(&from.bucket, from.key.as_bytes(), to.key.as_bytes(), conditions).await;
-    moved.map_err(|error| advise(&error, &[(Code::PreconditionFailed, "the new key already exists")]))
+    moved.map_err(|error| with_advice(&error, &[(Code::PreconditionFailed, "the new key already exists")]))
 }

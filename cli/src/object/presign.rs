@@ -31,11 +31,11 @@ pub(super) struct PresignArgs {
 }
 
 /// The variable that holds the secret key. There is no flag for it, because other processes can read the command line.
-const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
+const SECRET_VARIABLE: &str = "AWS_SECRET_ACCESS_KEY";
 
 pub(super) fn run(args: &PresignArgs) -> Result<(), CliError> {
-    let secret = std::env::var(SECRET)
-        .map_err(|_| CliError::Usage(format!("the secret of {} is expected in {SECRET}", args.access_key)))?;
+    let secret = std::env::var(SECRET_VARIABLE)
+        .map_err(|_| CliError::Usage(format!("the secret of {} is expected in {SECRET_VARIABLE}", args.access_key)))?;
     let presign = Presign {
         endpoint: &args.endpoint,
         region: &args.region,

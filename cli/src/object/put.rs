@@ -8,7 +8,7 @@ use client::objects::{Condition, PutOptions};
 use types::Code;
 
 use super::name::ObjectName;
-use crate::base::exit::{CliError, advise};
+use crate::base::exit::{CliError, with_advice};
 use crate::cluster::session;
 use crate::copy::upload::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
 
@@ -39,26 +39,26 @@ pub(super) async fn run(client: &Client, args: ObjectPutArgs) -> Result<(), CliE
         None => if_absent.then_some(Condition::Absent),
     };
     let options = PutOptions { condition, ..PutOptions::default() };
-    let local = |error: &std::io::Error| CliError::local(&from, error);
+    let local_error = |error: &std::io::Error| CliError::local(&from, error);
     let (mut pieces, length) = if from.as_os_str() == "-" {
         (pieces(StandardInput), None)
     } else {
-        let file = File::open(&from).map_err(|error| local(&error))?;
-        let metadata = file.metadata().map_err(|error| local(&error))?;
+        let file = File::open(&from).map_err(|error| local_error(&error))?;
+        let metadata = file.metadata().map_err(|error| local_error(&error))?;
         if metadata.is_dir() {
             return Err(CliError::Failed(format!("{}: is a directory; put takes one file at a time", from.display())));
         }
-        if let Some(length) = sparse_length(&file, &metadata).map_err(|error| local(&error))? {
+        if let Some(length) = sparse_length(&file, &metadata).map_err(|error| local_error(&error))? {
             return put_sparse(client, (&from, file, length), &to, options).await;
         }
         (pieces(file), metadata.is_file().then_some(metadata.len()))
     };
-    let mut writer = client.objects().writer(&to.bucket, to.key.as_bytes(), length).await.map_err(failed)?;
+    let mut writer = client.objects().writer(&to.bucket, to.key.as_bytes(), length).await.map_err(put_error)?;
     while let Some(piece) = pieces.recv().await {
         // On an error, dropping the writer discards the partial object.
-        writer.write(piece.map_err(|error| local(&error))?).await.map_err(failed)?;
+        writer.write(piece.map_err(|error| local_error(&error))?).await.map_err(put_error)?;
     }
-    writer.finish(options).await.map_err(failed)?;
+    writer.finish(options).await.map_err(put_error)?;
     Ok(())
 }
 
@@ -69,11 +69,11 @@ async fn put_sparse(
     to: &ObjectName,
     options: PutOptions,
 ) -> Result<(), CliError> {
-    let writer = client.objects().sparse_writer(&to.bucket, to.key.as_bytes()).await.map_err(failed)?;
+    let writer = client.objects().sparse_writer(&to.bucket, to.key.as_bytes()).await.map_err(put_error)?;
     let mut pieces = sparse_pieces(file, length);
     while let Some(piece) = pieces.recv().await {
         let written = match piece {
-            Ok(SparsePiece { offset, content }) => writer.write_at(offset, content).await.map_err(failed),
+            Ok(SparsePiece { offset, content }) => writer.write_at(offset, content).await.map_err(put_error),
             Err(error) => Err(CliError::local(from, &error)),
         };
         if let Err(failure) = written {
@@ -81,10 +81,10 @@ async fn put_sparse(
             return Err(failure);
         }
     }
-    writer.finish(length, options).await.map_err(failed)?;
+    writer.finish(length, options).await.map_err(put_error)?;
     Ok(())
 }
 
-fn failed(error: client::Error) -> CliError {
-    advise(&error, &[(Code::NoSuchBucket, "make it first, with object mb"), (Code::NotFound, "nothing is there")])
+fn put_error(error: client::Error) -> CliError {
+    with_advice(&error, &[(Code::NoSuchBucket, "make it first, with object mb"), (Code::NotFound, "nothing is there")])
 }

@@ -8,8 +8,8 @@ use super::name::Prefix;
 use crate::base::exit::CliError;
 use crate::base::failures::FailureTracker;
 
-/// Objects removed at a time.
-const AT_ONCE: usize = 16;
+/// The maximum number of concurrent deletions.
+const MAX_CONCURRENT_DELETES: usize = 16;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ObjectRmArgs {
@@ -23,31 +23,36 @@ pub(super) struct ObjectRmArgs {
 
 pub(super) async fn run(client: &Client, args: ObjectRmArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
-    for of in &args.objects {
+    for target in &args.objects {
         if args.recursive {
-            remove_all(client, of, &mut failures).await?;
-        } else if of.prefix.is_empty() {
-            failures.add(CliError::Usage(format!("{}: names no object (use -r for all of a bucket)", of.bucket)))?;
-        } else if let Err(error) = client.objects().delete(&of.bucket, of.prefix.as_bytes(), None).await {
+            remove_all(client, target, &mut failures).await?;
+        } else if target.prefix.is_empty() {
+            failures
+                .add(CliError::Usage(format!("{}: names no object (use -r for all of a bucket)", target.bucket)))?;
+        } else if let Err(error) = client.objects().delete(&target.bucket, target.prefix.as_bytes(), None).await {
             failures.add(error.into())?;
         }
     }
     failures.result()
 }
 
-async fn remove_all(client: &Client, of: &Prefix, failures: &mut FailureTracker) -> Result<(), CliError> {
-    let mut list =
-        ListKeys { prefix: of.prefix.clone().into_bytes(), delimiter: Vec::new(), after: Vec::new(), max: MAX_KEYS };
+async fn remove_all(client: &Client, target: &Prefix, failures: &mut FailureTracker) -> Result<(), CliError> {
+    let mut list = ListKeys {
+        prefix: target.prefix.clone().into_bytes(),
+        delimiter: Vec::new(),
+        after: Vec::new(),
+        max: MAX_KEYS,
+    };
     loop {
-        let page = client.objects().list(&of.bucket, list.clone()).await?;
+        let page = client.objects().list(&target.bucket, list.clone()).await?;
         let keys: Vec<Vec<u8>> = page.items.iter().map(|item| item.name().to_vec()).collect();
         let last = keys.last().cloned();
         let removed = stream::iter(keys).map(|key| {
             let objects = client.objects();
-            let bucket = of.bucket.clone();
+            let bucket = target.bucket.clone();
             async move { objects.delete(&bucket, &key, None).await }
         });
-        let mut removed = removed.buffer_unordered(AT_ONCE);
+        let mut removed = removed.buffer_unordered(MAX_CONCURRENT_DELETES);
         while let Some(removed) = removed.next().await {
             if let Err(error) = removed {
                 failures.add(error.into())?;

@@ -13,7 +13,7 @@ pub(super) fn parse_id(text: &str) -> Result<VersionId, &'static str> {
     VersionId::from_label(text).ok_or("expected an id that `ashlar object ls --versions` prints, or null")
 }
 
-/// Returns the content of a version, which a delete marker lacks.
+/// Returns the content of a version. Fails for a delete marker.
 pub(super) fn content<T>(name: &ObjectName, found: Versioned<Option<T>>) -> Result<T, CliError> {
     found
         .value
@@ -72,11 +72,11 @@ pub(super) fn describe_lock(lock: ObjectLock) -> Option<String> {
     let retention = lock
         .retention
         .map(|retention| format!("{} until {}", mode_name(retention.mode), local_minutes(retention.until)));
-    let hold = (lock.legal_hold == Some(true)).then(|| "legal hold".to_owned());
-    retention.into_iter().chain(hold).reduce(|one, other| format!("{one}, {other}"))
+    let legal_hold = (lock.legal_hold == Some(true)).then(|| "legal hold".to_owned());
+    retention.into_iter().chain(legal_hold).reduce(|one, other| format!("{one}, {other}"))
 }
 
-/// Prints all pages. Without `sizes`, it prints JSON.
+/// Prints all versions, as JSON if `sizes` is `None`.
 pub(super) async fn list(
     client: &Client,
     bucket: &str,

@@ -16,9 +16,9 @@ pub(super) fn find(directories: &[&Path], role: &str, name: Option<&str>) -> Res
             None => files_of_role(directory, role)?,
         };
         if matches.len() > 1 {
-            let escape_name = directory.display();
+            let directory_name = directory.display();
             return Err(CliError::Usage(format!(
-                "{escape_name} has {} files with a [{role}] section; select one with --node NAME",
+                "{directory_name} has {} files with a [{role}] section; select one with --node NAME",
                 matches.len()
             )));
         }
@@ -26,12 +26,12 @@ pub(super) fn find(directories: &[&Path], role: &str, name: Option<&str>) -> Res
             return Ok(path);
         }
     }
-    let places: Vec<_> = directories.iter().map(|directory| directory.display().to_string()).collect();
+    let searched: Vec<_> = directories.iter().map(|directory| directory.display().to_string()).collect();
     let expected =
         name.map_or_else(|| format!("node-NAME.toml with a [{role}] section"), |name| format!("node-{name}.toml"));
     Err(CliError::Usage(format!(
         "{} have no {expected}; create one with `ashlar init`, or name a file with --config",
-        places.join(" and ")
+        searched.join(" and ")
     )))
 }
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn file_is_found_by_name_or_as_the_only_one_of_its_role() {
+    fn file_is_found_by_name_or_unique_role() {
         let [first, second] = [(); 2].map(|()| tempfile::tempdir().expect("a temporary directory"));
         for (directory, name, role) in
             [(&first, "a", "namenode"), (&second, "a", "s3"), (&second, "b", "datanode"), (&second, "c", "datanode")]

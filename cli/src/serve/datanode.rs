@@ -49,7 +49,7 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     let (cluster, texts) = file.membership(&path)?;
     let namenodes = addresses(&path, &texts)?;
     let credentials = file.credentials(&path)?;
-    let Some(settings) = file.datanode.clone() else { return Err(file.other_role(&path, "datanode").into()) };
+    let Some(settings) = file.datanode.clone() else { return Err(file.wrong_role_error(&path, "datanode").into()) };
     let name = match settings.host.as_str() {
         "" => settings.listen.to_string(),
         host => host.to_owned(),
@@ -60,7 +60,7 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     let mut stop = ShutdownSignal::listen()?;
     let starting =
         Datanode::start(DatanodeConfig { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
-    let server = stop.or(starting).await?;
+    let server = stop.run_startup(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
     let web = match http::datanode(&file.http, registry, &server, &client).await {
         Ok(web) => web,
@@ -89,7 +89,7 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
 fn add_volume(file: &ConfigFile, config: &Path, command: &VolumeCommand) -> Result<(), CliError> {
     let (VolumeCommand::Format { directory } | VolumeCommand::Adopt { directory }) = command;
     let (cluster, _) = file.membership(config)?;
-    let Some(settings) = &file.datanode else { return Err(file.other_role(config, "datanode").into()) };
+    let Some(settings) = &file.datanode else { return Err(file.wrong_role_error(config, "datanode").into()) };
     let directory = std::path::absolute(directory).map_err(|error| CliError::local(directory, &error))?;
     let volumes: Vec<_> = settings.volumes.iter().map(|volume| volume.path.clone()).collect();
     let result = match command {

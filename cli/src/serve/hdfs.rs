@@ -1,4 +1,4 @@
-//! `ashlar hdfs`, and the gateway of a cluster in one directory.
+//! `ashlar hdfs`: runs an HDFS gateway. Also sets one up for `quickstart`.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -16,9 +16,9 @@ use crate::init::hdfs_files;
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("hdfs")?;
     let namenodes = file.required_namenodes(&path)?;
-    let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
+    let Some(settings) = file.hdfs else { return Err(file.wrong_role_error(&path, "hdfs").into()) };
     let mut stop = ShutdownSignal::listen()?;
-    let gateway = stop.or(start(settings, client::Config { namenodes, ..file.client })).await?;
+    let gateway = stop.run_startup(start(settings, client::Config { namenodes, ..file.client })).await?;
     readiness::announce("hdfs", "gateway", gateway.address())?;
     let reason = stop.recv().await;
     tracing::info!(reason, "stopping");
@@ -35,7 +35,7 @@ pub(crate) fn hadoop_directory(dir: &Path) -> PathBuf {
     dir.join("hadoop")
 }
 
-/// Starts the gateway of a cluster in one directory, and writes the configuration of Hadoop's clients.
+/// Starts the gateway of a quickstart cluster, and writes the configuration for Hadoop clients.
 pub(crate) async fn quickstart(
     dir: &Path,
     listen: SocketAddr,
@@ -43,7 +43,7 @@ pub(crate) async fn quickstart(
 ) -> Result<HdfsGateway, CliError> {
     let path = hdfs_files::node_file(dir);
     let file = config::load(&path, &[])?;
-    let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
+    let Some(settings) = file.hdfs else { return Err(file.wrong_role_error(&path, "hdfs").into()) };
     let gateway =
         start(HdfsSettings { listen, ..settings }, client::Config { user: file.client.user, ..client.clone() }).await?;
     let written = write_hadoop_files(&hadoop_directory(dir), gateway.address(), client).await;
@@ -60,7 +60,7 @@ async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: c
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
-    // Hadoop's clients send their own default with each file.
+    // Hadoop clients send their own default replication with each file, so configure them with the cluster's.
     let client = client::Client::connect(config).await?;
     let replication = client.defaults().replication;
     client.close().await?;

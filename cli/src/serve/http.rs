@@ -12,7 +12,7 @@ use web::{ClusterMonitor, HealthVerdict, HttpServer, HttpSettings, NodeEndpoints
 use super::certificate;
 use crate::base::exit::CliError;
 
-fn failed(error: web::Error) -> CliError {
+fn http_error(error: web::Error) -> CliError {
     CliError::Failed(format!("http: {error}"))
 }
 
@@ -32,8 +32,8 @@ pub(super) async fn namenode(
     });
     let judge = cluster.judge();
     let pages = Some(SiteBackend { cluster, config: config.clone() });
-    let role = NodeEndpoints { verdict_of: "cluster", registry, observe, judge, pages };
-    let http = HttpServer::open(settings, role, stop).await.map_err(failed)?;
+    let endpoints = NodeEndpoints { verdict_of: "cluster", registry, observe, judge, pages };
+    let http = HttpServer::open(settings, endpoints, stop).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
 
@@ -54,7 +54,7 @@ pub(super) async fn datanode(
         let (is_serving, reasons) = health_probe.health();
         async move { HealthVerdict::of(is_serving, reasons) }.boxed()
     });
-    let role = NodeEndpoints { verdict_of: "datanode", registry, observe, judge, pages: None };
-    let http = HttpServer::open(settings, role, CancellationToken::new()).await.map_err(failed)?;
+    let endpoints = NodeEndpoints { verdict_of: "datanode", registry, observe, judge, pages: None };
+    let http = HttpServer::open(settings, endpoints, CancellationToken::new()).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "datanode", http.address(), config)))
 }

@@ -16,7 +16,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let namenodes = addresses(&path, &texts)?;
     let credentials = file.credentials(&path)?;
     let old_key = file.old_key()?;
-    let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
+    let Some(settings) = file.namenode.clone() else { return Err(file.wrong_role_error(&path, "namenode").into()) };
     let name = format!("nn{}", settings.member.node);
 
     let failed = |error: namenode::NamenodeStartError| CliError::Failed(format!("namenode {name}: {error}"));
@@ -25,7 +25,7 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let starting =
         Namenode::start(NamenodeConfig { cluster, namenodes, credentials, old_key, settings }, &mut registry)
             .map_err(failed);
-    let server = stop.or(starting).await?;
+    let server = stop.run_startup(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
     let web = match http::namenode(&file.http, registry, &server, client).await {
         Ok(web) => web,

@@ -67,12 +67,12 @@ pub(crate) struct QuickstartArgs {
 pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
     let dir = layout::create_dir(&args.dir)?;
     let lock = layout::lock(&dir)?;
-    log_to(&dir, args.log_level.as_deref())?;
+    init_logging(&dir, args.log_level.as_deref())?;
     let ports = args.ports.map_or(PortChoice::WellKnown, PortChoice::From);
     let QuickstartArgs { namenodes, datanodes, s3, hdfs, mount: mountpoint, .. } = args;
     let options = QuickstartOptions { dir: dir.clone(), namenodes, datanodes, s3, hdfs, ports, settings: Vec::new() };
     let mut stop = ShutdownSignal::listen()?;
-    let mut cluster = stop.or(QuickstartCluster::start_locked(options, lock)).await?;
+    let mut cluster = stop.run_startup(QuickstartCluster::start_locked(options, lock)).await?;
     let mut mounted = match mountpoint.as_deref() {
         Some(mountpoint) => match mount(&cluster, mountpoint).await {
             Ok(mounted) => Some(mounted),
@@ -92,21 +92,21 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
         Ok(()) | Err(CliError::OutputClosed) => {}
         Err(failure) => return Err(failure),
     }
-    let ended = tokio::select! {
+    let result = tokio::select! {
         (name, reason) = cluster.failed() => Err(CliError::Failed(format!("{name} failed: {reason}; see {}", dir.join("logs").display()))),
         reason = stop.recv() => {
             tracing::info!(reason, "stopping");
             Ok(())
         }
-        failure = unmounted(&mut mounted) => Err(failure),
+        failure = wait_for_mount_failure(&mut mounted) => Err(failure),
     };
     // Unmount first, because flushing pending writes needs the servers.
-    let written = match mounted {
+    let unmount_result = match mounted {
         Some(mounted) => mounted.unmount().await,
         None => Ok(()),
     };
     cluster.stop().await;
-    ended.and(written)
+    result.and(unmount_result)
 }
 
 async fn mount(cluster: &QuickstartCluster, mountpoint: &Path) -> Result<ActiveMount, CliError> {
@@ -120,19 +120,19 @@ async fn mount(cluster: &QuickstartCluster, mountpoint: &Path) -> Result<ActiveM
 }
 
 /// Waits for an external unmount, after which the cluster keeps running. Resolves only if the mount lost data.
-async fn unmounted(mounted: &mut Option<ActiveMount>) -> CliError {
-    let ended = match mounted {
+async fn wait_for_mount_failure(mounted: &mut Option<ActiveMount>) -> CliError {
+    let result = match mounted {
         Some(mount) => mount.ended().await,
         None => std::future::pending().await,
     };
     *mounted = None;
-    match ended {
+    match result {
         Ok(()) => std::future::pending().await,
         Err(failure) => failure,
     }
 }
 
-fn log_to(dir: &Path, level: Option<&str>) -> Result<(), CliError> {
+fn init_logging(dir: &Path, level: Option<&str>) -> Result<(), CliError> {
     let logs = layout::create_log_dir(dir).map_err(|error| CliError::local(dir, &error))?;
     let path = logs.join("ashlar.log");
     let open = || {
@@ -213,9 +213,9 @@ impl QuickstartOptions {
     }
 
     /// Returns options for a benchmark or test: free ports, and no grace period for deleted data.
-    pub(crate) fn unattended(dir: PathBuf, namenodes: usize, datanodes: usize) -> Self {
+    pub(crate) fn for_benchmark(dir: PathBuf, namenodes: usize, datanodes: usize) -> Self {
         let settings = ["namenode.delete_grace=0s", "namenode.delete_holdoff=0s"]
-            .map(|text| text.parse().expect("these are settings"))
+            .map(|text| text.parse().expect("valid overrides"))
             .into();
         Self {
             dir,
@@ -297,7 +297,9 @@ impl QuickstartCluster {
             let file = config::load(&path, &options.settings)?;
             let (cluster, texts) = file.membership(&path)?;
             let namenodes = config::addresses(&path, &texts)?;
-            let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
+            let Some(settings) = file.namenode.clone() else {
+                return Err(file.wrong_role_error(&path, "namenode").into());
+            };
             let mut registry = Registry::default();
             let credentials = file.credentials(&path)?;
             let old_key = file.old_key()?;
@@ -314,7 +316,9 @@ impl QuickstartCluster {
             let file = config::load(&path, &[])?;
             let (cluster, texts) = file.membership(&path)?;
             let namenodes = config::addresses(&path, &texts)?;
-            let Some(settings) = file.datanode.clone() else { return Err(file.other_role(&path, "datanode").into()) };
+            let Some(settings) = file.datanode.clone() else {
+                return Err(file.wrong_role_error(&path, "datanode").into());
+            };
             let mut registry = Registry::default();
             let config =
                 datanode::DatanodeConfig { cluster, namenodes, credentials: file.credentials(&path)?, settings };
@@ -330,11 +334,11 @@ impl QuickstartCluster {
 
     async fn start_gateways(&mut self, options: &QuickstartOptions, layout: &ClusterLayout) -> Result<(), CliError> {
         if let Some(address) = options.hdfs {
-            hdfs_files::prepare(&options.dir, &layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
+            hdfs_files::prepare(&options.dir, &layout.preamble(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
             self.hdfs_gateway = Some(hdfs::quickstart(&options.dir, address, self.client_config()).await?);
         }
         let Some(address) = options.s3 else { return Ok(()) };
-        s3_files::prepare(&options.dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
+        s3_files::prepare(&options.dir, &layout.preamble(s3_files::FILE_HEADING, CLUSTER_KEY))?;
         self.gateway = Some(s3::quickstart(&options.dir, address, self.client_config()).await?);
         Ok(())
     }

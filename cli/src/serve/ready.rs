@@ -38,8 +38,10 @@ async fn wait_for_writes(client: &Client, replication: usize, deadline: Instant)
             Err(error) => error.brief(),
         };
         if Instant::now() > deadline {
-            let after = READY_TIMEOUT.as_secs();
-            return Err(CliError::Failed(format!("the cluster is not ready after {after} s: {reason}; see its logs")));
+            let seconds = READY_TIMEOUT.as_secs();
+            return Err(CliError::Failed(format!(
+                "the cluster is not ready after {seconds} s: {reason}; see its logs"
+            )));
         }
         tracing::debug!(reason, "not ready yet");
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -53,7 +55,7 @@ async fn datanodes_alive(client: &Client) -> Result<usize, client::Error> {
 
 /// Writes an unnamed file through a full pipeline and then discards it.
 async fn probe(client: &Client) -> Result<(), client::Error> {
-    let path = Path::parse(b"/.ashlar-ready").expect("a legal path");
+    let path = Path::parse(b"/.ashlar-ready").expect("valid path");
     let inline_max = client.defaults().inline_max.get() as usize;
     let mut writer = client.create(&path, CreateOptions { atomic: true, ..CreateOptions::default() }).await?;
     writer.write(vec![0; inline_max + 1].into()).await?;

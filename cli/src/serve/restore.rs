@@ -29,7 +29,7 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     let namenodes = addresses(&path, &namenodes)?;
     let credentials = file.credentials(&path)?;
     let Some(settings) = file.namenode.clone() else {
-        return Err(file.other_role(&path, "namenode").into());
+        return Err(file.wrong_role_error(&path, "namenode").into());
     };
     let source: Box<dyn Read + Send> = match backup.as_path() {
         path if path == Path::new("-") => Box::new(stdin()),
@@ -46,8 +46,8 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     out.line(
         "Access that was revoked after that time is granted again. Review these, and revoke them again if necessary:",
     )?;
-    for (what, names) in [("access keys", &restored.access_keys), ("nodes with keys", &restored.nodes)] {
-        out.line(format!("  {what}: {}", if names.is_empty() { "none".to_owned() } else { names.join(" ") }))?;
+    for (label, names) in [("access keys", &restored.access_keys), ("nodes with keys", &restored.nodes)] {
+        out.line(format!("  {label}: {}", if names.is_empty() { "none".to_owned() } else { names.join(" ") }))?;
     }
     if rustix::process::geteuid().is_root() {
         out.line(format!("if it runs as another user, such as ashlar: chown -R ashlar: {}", dir.display()))?;

@@ -26,10 +26,10 @@ use crate::init::s3_files::{node_file, secrets_file};
 pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("s3")?;
     let namenodes = file.required_namenodes(&path)?;
-    let Some(settings) = file.s3 else { return Err(file.other_role(&path, "s3").into()) };
+    let Some(settings) = file.s3 else { return Err(file.wrong_role_error(&path, "s3").into()) };
     let config = client::Config { namenodes, ..file.client };
     let mut stop = ShutdownSignal::listen()?;
-    let server = stop.or(start(settings, config)).await?;
+    let server = stop.run_startup(start(settings, config)).await?;
     readiness::announce("s3", "gateway", server.address())?;
     let reason = stop.recv().await;
     tracing::info!(reason, "stopping");
@@ -48,7 +48,7 @@ pub(crate) async fn start(settings: S3Settings, config: client::Config) -> Resul
 pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::Config) -> Result<S3Gateway, CliError> {
     let path = node_file(dir);
     let file = config::load(&path, &[])?;
-    let Some(settings) = file.s3 else { return Err(file.other_role(&path, "s3").into()) };
+    let Some(settings) = file.s3 else { return Err(file.wrong_role_error(&path, "s3").into()) };
     let region = settings.region.clone();
     let gateway = start(S3Settings { listen: address, ..settings }, client.clone()).await?;
     let scheme = if file_has_tls(&path)? { "https" } else { "http" };
@@ -150,8 +150,8 @@ mod tests {
         let first = fs::read(secrets_file(dir.path())).expect("the file exists");
         prepare(dir.path(), "").expect("idempotent");
         assert_eq!(fs::read(secrets_file(dir.path())).expect("the file exists"), first);
-        let file = config::load_as_written(&node_file(dir.path())).expect("legal");
-        let settings = file.s3.expect("a gateway's");
-        assert_eq!(settings.secrets_key, secrets_file(dir.path()), "seen from the file");
+        let file = config::load_as_written(&node_file(dir.path())).expect("valid configuration");
+        let settings = file.s3.expect("an s3 section");
+        assert_eq!(settings.secrets_key, secrets_file(dir.path()), "the path must resolve relative to the file");
     }
 }

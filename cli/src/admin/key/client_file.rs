@@ -34,13 +34,13 @@ impl PendingClientFile {
         user: &User,
     ) -> Result<Self, CliError> {
         let failed = |error: std::io::Error| CliError::local(path, &error);
-        let keyless = || {
+        let no_cluster_key = || {
             let text = "--client-file is for clusters with keys, and the configuration of this one has no cluster_key; clients \
                         on the machine of a namenode need no file";
             CliError::Failed(text.to_owned())
         };
-        let settings = admin_config.map(|file| config::load(file, &[])).transpose()?.ok_or_else(keyless)?;
-        let cluster_key = settings.cluster_key.ok_or_else(keyless)?;
+        let settings = admin_config.map(|file| config::load(file, &[])).transpose()?.ok_or_else(no_cluster_key)?;
+        let cluster_key = settings.cluster_key.ok_or_else(no_cluster_key)?;
         if path.symlink_metadata().is_ok() {
             return Err(CliError::Failed(format!("{}: already exists, and is not replaced", path.display())));
         }
@@ -91,11 +91,11 @@ mod tests {
         std::fs::write(&admin_config, format!("namenodes = [\"10.0.0.1:8020\"]\ncluster_key = \"{cluster}\"\n"))
             .expect("written");
         let new = write().expect("written");
-        assert!(!path.exists(), "the cluster does not know the key yet");
+        assert!(!path.exists(), "the file must not exist before it is published");
         new.publish().expect("published");
         assert_eq!(path.metadata().expect("the file exists").permissions().mode() & 0o777, 0o600);
-        let file = config::load_as_written(&path).expect("loads");
-        let credentials = file.credentials(&path).expect("readable").expect("it has a key");
+        let file = config::load_as_written(&path).expect("valid configuration");
+        let credentials = file.credentials(&path).expect("readable").expect("the file has credentials");
         assert_eq!((credentials.cluster_key, credentials.key_pair), (cluster, pair.clone()));
         assert_eq!((file.namenodes, file.client.user), (vec!["10.0.0.1:8020".to_owned()], user.clone()));
         assert!(matches!(write(), Err(CliError::Failed(reason)) if reason.contains("not replaced")));

@@ -97,7 +97,7 @@ impl CompareArgs {
 
     /// Measures a workload on files that are created immediately before each run.
     fn measure(&self, workload: Workload, stop: &InterruptFlag) -> anyhow::Result<Samples> {
-        self.each_run(workload, |directory| {
+        self.for_each_run(workload, |directory| {
             let root = self.prepare(workload, directory, stop)?;
             let sample = self.sample(workload, &root, stop)?;
             root.close()?;
@@ -117,19 +117,21 @@ impl CompareArgs {
     ) -> anyhow::Result<()> {
         let mut roots = Vec::new();
         for &workload in workloads {
-            self.each_run(workload, |directory| self.prepare(workload, directory, stop).map(|root| roots.push(root)))?;
+            self.for_each_run(workload, |directory| {
+                self.prepare(workload, directory, stop).map(|root| roots.push(root))
+            })?;
         }
         age(stop)?;
         let mut unused = roots.iter();
         for &workload in workloads {
             let run = |_: &Path| self.sample(workload, unused.next().expect("each run was prepared"), stop);
-            report(workload, self.each_run(workload, run)?)?;
+            report(workload, self.for_each_run(workload, run)?)?;
         }
         Ok(roots.into_iter().try_for_each(TempDir::close)?)
     }
 
     /// Calls `run` for each run and directory, with the directories taking turns. Returns the results by directory.
-    fn each_run<T>(
+    fn for_each_run<T>(
         &self,
         workload: Workload,
         mut run: impl FnMut(&Path) -> anyhow::Result<T>,
@@ -147,15 +149,15 @@ impl CompareArgs {
 
     fn prepare(&self, workload: Workload, directory: &Path, stop: &InterruptFlag) -> anyhow::Result<TempDir> {
         let root = tempfile::Builder::new().prefix("ashlar-bench-").tempdir_in(directory)?;
-        self.workspace(&root, stop).prepare(workload)?;
+        self.runner(&root, stop).prepare(workload)?;
         Ok(root)
     }
 
     fn sample(&self, workload: Workload, root: &TempDir, stop: &InterruptFlag) -> anyhow::Result<BenchSample> {
-        Ok(BenchSample { value: self.workspace(root, stop).measure(workload)?, ..BenchSample::default() })
+        Ok(BenchSample { value: self.runner(root, stop).measure(workload)?, ..BenchSample::default() })
     }
 
-    fn workspace<'a>(&self, root: &'a TempDir, stop: &'a InterruptFlag) -> WorkloadRunner<'a> {
+    fn runner<'a>(&self, root: &'a TempDir, stop: &'a InterruptFlag) -> WorkloadRunner<'a> {
         WorkloadRunner { root: root.path(), files: self.files, size: self.size, stop }
     }
 }
@@ -177,7 +179,11 @@ mod tests {
         // Other tests rely on the names that the kernel has cached.
         for workload in args.workloads().into_iter().filter(|workload| !workload.needs_root()) {
             assert_eq!(Workload::from_str(workload.label().0, false), Ok(workload));
-            assert!(args.measure(workload, &InterruptFlag::default()).expect("it runs")[0][0].value.is_normal());
+            assert!(
+                args.measure(workload, &InterruptFlag::default()).expect("the workload succeeds")[0][0]
+                    .value
+                    .is_normal()
+            );
         }
         let interrupted = InterruptFlag::default();
         interrupted.set();
@@ -186,12 +192,13 @@ mod tests {
     }
 
     #[test]
-    fn old_files_of_all_runs_are_created_before_they_age() -> anyhow::Result<()> {
+    fn old_files_are_created_before_aging() -> anyhow::Result<()> {
         let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
         let trees = || dirs.each_ref().map(|dir| dir.path().read_dir().expect("listed").count());
         let directories = dirs.iter().map(|dir| dir.path().into()).collect();
         let args = CompareArgs { directories, only: Vec::new(), runs: 2, files: 7, size: ByteSize::ZERO };
-        let old: Vec<_> = Workload::value_variants().iter().copied().filter(|each| each.needs_old_files()).collect();
+        let old: Vec<_> =
+            Workload::value_variants().iter().copied().filter(|workload| workload.needs_old_files()).collect();
         let trees_when_aged = std::cell::Cell::new(None);
         let age = |_: &InterruptFlag| {
             trees_when_aged.set(Some(trees()));

@@ -11,7 +11,8 @@ use anyhow::Context as _;
 use super::workloads::{PAGE, WorkloadRunner};
 use crate::bench::limits::InterruptFlag;
 
-/// A mount of Ashlar keeps an idle delegation for four seconds, and its hold on a closed file for up to eleven.
+/// The minimum age of old files. A mount keeps an idle delegation for four seconds, and pins a closed file for up to
+/// eleven.
 const MIN_AGE: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const DROP_CACHES: &str = "/proc/sys/vm/drop_caches";
@@ -23,7 +24,7 @@ const LARGE_FILE: usize = 32 << 10;
 /// The minimum size of the large directory. It exceeds one page of a listing.
 const LARGE_DIRECTORY: u32 = 1500;
 
-/// Waits until the files that exist are old, and then drops the kernel's caches.
+/// Waits for [`MIN_AGE`], and then drops the kernel's caches.
 pub(super) fn age(stop: &InterruptFlag) -> anyhow::Result<()> {
     let started = Instant::now();
     // The kernel drops only clean pages.
@@ -38,7 +39,7 @@ pub(super) fn age(stop: &InterruptFlag) -> anyhow::Result<()> {
 impl WorkloadRunner<'_> {
     /// Creates the files of the tree with their directories, or replaces their content.
     pub(super) fn write_tree(&self, content: &[u8], create_directories: bool) -> anyhow::Result<u64> {
-        self.each(1, |number| {
+        self.for_each_file(1, |number| {
             let directory = self.tree().join(format!("{}/{}", number / FAN_OUT / FAN_OUT, number / FAN_OUT % FAN_OUT));
             if create_directories && number.is_multiple_of(FAN_OUT) {
                 fs::create_dir_all(&directory)?;
@@ -67,12 +68,12 @@ impl WorkloadRunner<'_> {
 
     pub(super) fn create_large_directory(&self) -> anyhow::Result<u64> {
         fs::create_dir(self.tree())?;
-        let all = WorkloadRunner { files: self.files.max(LARGE_DIRECTORY), ..*self };
-        all.each(1, |number| File::create_new(self.tree().join(number.to_string())))
+        let runner = WorkloadRunner { files: self.files.max(LARGE_DIRECTORY), ..*self };
+        runner.for_each_file(1, |number| File::create_new(self.tree().join(number.to_string())))
     }
 
     pub(super) fn rename_in_large_directory(&self) -> anyhow::Result<u64> {
-        self.each(1, |number| {
+        self.for_each_file(1, |number| {
             let path = self.tree().join(number.to_string());
             fs::rename(&path, path.with_extension("new"))
         })
@@ -104,19 +105,19 @@ mod tests {
     #[test]
     fn tree_workloads_reach_every_file() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
-        let workspace =
+        let runner =
             WorkloadRunner { root: dir.path(), files: 300, size: ByteSize::ZERO, stop: &InterruptFlag::default() };
         let last = dir.path().join("tree/1/2/299");
-        workspace.write_tree(&vec![1; LARGE_FILE], true)?;
-        workspace.write_tree(&vec![2; LARGE_FILE], false)?;
+        runner.write_tree(&vec![1; LARGE_FILE], true)?;
+        runner.write_tree(&vec![2; LARGE_FILE], false)?;
         assert_eq!(fs::read(&last)?, [2; PAGE]);
-        assert_eq!(workspace.read_tree()?, 300);
+        assert_eq!(runner.read_tree()?, 300);
 
         let before = fs::metadata(&last)?.permissions();
-        assert_eq!(workspace.chmod_tree()?, 300);
+        assert_eq!(runner.chmod_tree()?, 300);
         assert_ne!(fs::metadata(&last)?.permissions(), before);
 
-        workspace.remove_tree()?;
+        runner.remove_tree()?;
         assert_eq!(dir.path().read_dir()?.count(), 0);
         Ok(())
     }

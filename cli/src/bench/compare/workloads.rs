@@ -97,7 +97,7 @@ impl Workload {
         }
     }
 
-    /// Returns whether its files have to age between preparation and measurement.
+    /// Returns whether the workload's files must age between preparation and measurement.
     pub(super) const fn needs_old_files(self) -> bool {
         matches!(
             self,
@@ -111,7 +111,7 @@ impl Workload {
         )
     }
 
-    /// Returns whether it drops the kernel's caches.
+    /// Returns whether the workload drops the kernel's caches, which requires root.
     pub(super) const fn needs_root(self) -> bool {
         matches!(self, Self::StatCold) || self.needs_old_files()
     }
@@ -130,11 +130,11 @@ impl WorkloadRunner<'_> {
     pub(super) fn measure(&self, workload: Workload) -> anyhow::Result<f64> {
         let mut content = random_content()?;
         let started = Instant::now();
-        let done = self.run(workload, &mut content)?;
+        let completed = self.run(workload, &mut content)?;
         if workload.needs_old_files() {
             self.commit_deferred_changes()?;
         }
-        Ok(done as f64 / started.elapsed().as_secs_f64())
+        Ok(completed as f64 / started.elapsed().as_secs_f64())
     }
 
     /// Creates the files that a workload needs.
@@ -158,7 +158,7 @@ impl WorkloadRunner<'_> {
             | Workload::ReadRandom => {
                 self.run(Workload::WriteLarge, content)?;
                 if matches!(workload, Workload::ReadLarge | Workload::ReadRandom) {
-                    // A store may have written past the page cache of its servers.
+                    // A store may have bypassed the page cache of its servers when writing.
                     self.evict_large_file()?;
                     self.run(Workload::ReadLarge, content)?;
                 }
@@ -198,49 +198,52 @@ impl WorkloadRunner<'_> {
     fn run(&self, workload: Workload, content: &mut [u8]) -> anyhow::Result<u64> {
         let page = &content[..PAGE];
         match workload {
-            Workload::Create => self.each(THREADS, |number| File::create_new(self.small_file(number))),
+            Workload::Create => self.for_each_file(THREADS, |number| File::create_new(self.small_file(number))),
             Workload::WriteSmall => {
-                self.each(THREADS, |number| open_to_write(&self.small_file(number))?.write_all(page))
+                self.for_each_file(THREADS, |number| open_to_write(&self.small_file(number))?.write_all(page))
             }
-            Workload::Open => self.each(THREADS, |number| File::open(self.small_file(number))),
+            Workload::Open => self.for_each_file(THREADS, |number| File::open(self.small_file(number))),
             Workload::StatCold | Workload::StatOld => {
-                self.each(THREADS, |number| fs::metadata(self.small_file(number)))
+                self.for_each_file(THREADS, |number| fs::metadata(self.small_file(number)))
             }
-            Workload::Rename => self.each(THREADS, |number| {
+            Workload::Rename => self.for_each_file(THREADS, |number| {
                 fs::rename(self.small_file(number), self.small_file(number).with_extension("new"))
             }),
-            Workload::Unlink => self.each(THREADS, |number| fs::remove_file(self.small_file(number))),
-            Workload::Mkdir => self.each(THREADS, |number| fs::create_dir(self.small_file(number))),
-            Workload::Unpack => self.each(1, |number| unpack(&self.small_file(number), page)),
+            Workload::Unlink => self.for_each_file(THREADS, |number| fs::remove_file(self.small_file(number))),
+            Workload::Mkdir => self.for_each_file(THREADS, |number| fs::create_dir(self.small_file(number))),
+            Workload::Unpack => self.for_each_file(1, |number| unpack(&self.small_file(number), page)),
             Workload::AppendFsync => {
                 let file = File::options().create_new(true).append(true).open(self.large_file())?;
-                self.each(1, |_| (&file).write_all(page).and_then(|()| file.sync_all()))
+                self.for_each_file(1, |_| (&file).write_all(page).and_then(|()| file.sync_all()))
             }
             Workload::OverwriteFsync => {
                 let file = open_to_write(&self.large_file())?;
-                self.each(1, |number| {
+                self.for_each_file(1, |number| {
                     file.write_all_at(&content[..DATABASE_PAGE], self.scattered_offset(number, DATABASE_PAGE))?;
                     file.sync_all()
                 })
             }
             Workload::WriteRandom => {
                 let file = open_to_write(&self.large_file())?;
-                let done = self.each(1, |number| file.write_all_at(page, self.scattered_offset(number, PAGE)))?;
-                Ok(file.sync_all().map(|()| done)?)
+                let completed =
+                    self.for_each_file(1, |number| file.write_all_at(page, self.scattered_offset(number, PAGE)))?;
+                Ok(file.sync_all().map(|()| completed)?)
             }
             Workload::WriteLarge => {
                 let file = File::create_new(self.large_file())?;
-                let done = self.each_mib(|offset| file.write_all_at(content, offset))?;
-                Ok(file.sync_all().map(|()| done)?)
+                let completed = self.for_each_mib(|offset| file.write_all_at(content, offset))?;
+                Ok(file.sync_all().map(|()| completed)?)
             }
             Workload::ReadFirst | Workload::ReadLarge => {
                 let file = File::open(self.large_file())?;
-                self.each_mib(|offset| file.read_exact_at(content, offset))
+                self.for_each_mib(|offset| file.read_exact_at(content, offset))
             }
             Workload::ReadRandom => {
                 let file = File::open(self.large_file())?;
                 fadvise(&file, 0, None, Advice::Random)?;
-                self.each(THREADS, |number| file.read_exact_at(&mut [0; PAGE], self.scattered_offset(number, PAGE)))
+                self.for_each_file(THREADS, |number| {
+                    file.read_exact_at(&mut [0; PAGE], self.scattered_offset(number, PAGE))
+                })
             }
             Workload::ReadOld => self.read_tree(),
             Workload::ChmodOld => self.chmod_tree(),
@@ -256,7 +259,11 @@ impl WorkloadRunner<'_> {
     }
 
     /// Calls `operation` for each file number, spread over `threads` threads. Returns the number of calls.
-    pub(super) fn each<T>(&self, threads: u32, operation: impl Fn(u32) -> io::Result<T> + Sync) -> anyhow::Result<u64> {
+    pub(super) fn for_each_file<T>(
+        &self,
+        threads: u32,
+        operation: impl Fn(u32) -> io::Result<T> + Sync,
+    ) -> anyhow::Result<u64> {
         let work = &|first| {
             for number in (first..self.files).step_by(threads as usize) {
                 self.stop.check()?;
@@ -271,7 +278,7 @@ impl WorkloadRunner<'_> {
         Ok(self.files.into())
     }
 
-    fn each_mib(&self, mut operation: impl FnMut(u64) -> io::Result<()>) -> anyhow::Result<u64> {
+    fn for_each_mib(&self, mut operation: impl FnMut(u64) -> io::Result<()>) -> anyhow::Result<u64> {
         for number in 0..self.mib() {
             self.stop.check()?;
             operation(number * MIB as u64)?;

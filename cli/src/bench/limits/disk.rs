@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use types::ByteSize;
 
-use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use super::{BenchTarget, PIECE_BYTES, for_each_piece};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::{BenchSample, latencies};
 
@@ -20,7 +20,7 @@ const SYNC_TIME: Duration = Duration::from_secs(2);
 pub(super) fn cached_file(target: &BenchTarget) -> anyhow::Result<File> {
     let mut file = tempfile::tempfile_in(target.dir)?;
     let piece = vec![7_u8; PIECE_BYTES];
-    in_pieces(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
+    for_each_piece(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
     file.rewind()?;
     Ok(file)
 }
@@ -30,13 +30,13 @@ pub(super) fn pagecache_read(target: &BenchTarget) -> anyhow::Result<BenchSample
     let mut buffer = vec![0_u8; PIECE_BYTES];
     let mut offset = 0;
     let meter = CostMeter::start();
-    in_pieces(target.bytes, &target.stop, |length| {
+    for_each_piece(target.bytes, &target.stop, |length| {
         file.read_exact_at(&mut buffer[..length], offset)?;
         offset += length as u64;
         Ok(())
     })?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 /// Measures a sequential write followed by one sync.
@@ -44,10 +44,10 @@ pub(super) fn disk_write(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let mut file = tempfile::tempfile_in(target.dir)?;
     let piece = vec![7_u8; PIECE_BYTES];
     let meter = CostMeter::start();
-    in_pieces(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
+    for_each_piece(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
     file.sync_data()?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 /// Measures appends that are each synced, like a log without group commit.
@@ -75,5 +75,5 @@ pub(super) fn repeat_append(
         histogram.record(started.elapsed().as_nanos() as u64)?;
     }
     let cost = meter.stop();
-    Ok(BenchSample::of_ops(histogram.len(), cost.seconds, cost.cpu).with_latencies(&histogram))
+    Ok(BenchSample::from_ops(histogram.len(), cost.seconds, cost.cpu).with_latencies(&histogram))
 }

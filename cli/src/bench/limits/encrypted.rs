@@ -6,8 +6,8 @@ use std::thread;
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 use tls::{Acceptor, Connector, KeyPair};
 
-use super::network::{await_arrival, connected_pair, join_thread, read_all};
-use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use super::network::{connected_pair, join_thread, read_all, wait_for_ack};
+use super::{BenchTarget, PIECE_BYTES, for_each_piece};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::BenchSample;
 
@@ -26,11 +26,11 @@ pub(super) fn tls(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let meter = CostMeter::start();
     thread::scope(|scope| {
         let reader = scope.spawn(move || read_all(receiver, target.bytes));
-        let sent = in_pieces(target.bytes, &target.stop, |length| Ok(sender.write_all(&piece[..length])?))
-            .and_then(|()| await_arrival(&mut sender));
+        let sent = for_each_piece(target.bytes, &target.stop, |length| Ok(sender.write_all(&piece[..length])?))
+            .and_then(|()| wait_for_ack(&mut sender));
         drop(sender); // an interrupted sender ends the reader as well
         sent.and(join_thread(reader))
     })?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }

@@ -4,7 +4,7 @@ use std::hint::black_box;
 
 use types::checksum::CHUNK;
 
-use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use super::{BenchTarget, PIECE_BYTES, for_each_piece};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::BenchSample;
 
@@ -16,25 +16,25 @@ pub(super) fn memcpy(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let mut to = vec![1_u8; COPY_AREA];
     let mut offset = 0;
     let meter = CostMeter::start();
-    in_pieces(target.bytes, &target.stop, |length| {
+    for_each_piece(target.bytes, &target.stop, |length| {
         black_box(&mut to)[offset..offset + length].copy_from_slice(&black_box(&from)[offset..offset + length]);
         offset = (offset + PIECE_BYTES) % COPY_AREA;
         Ok(())
     })?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 /// Measures CRC-32 per chunk on a buffer in the CPU cache, as for a packet that has just arrived.
 pub(super) fn crc32(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let piece = vec![7_u8; PIECE_BYTES];
     let meter = CostMeter::start();
-    in_pieces(target.bytes, &target.stop, |length| {
+    for_each_piece(target.bytes, &target.stop, |length| {
         for chunk in black_box(&piece)[..length].chunks(CHUNK) {
             black_box(crc32fast::hash(chunk));
         }
         Ok(())
     })?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }

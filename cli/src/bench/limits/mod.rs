@@ -107,17 +107,17 @@ pub(crate) fn run(target: &BenchTarget, runs: usize, reporter: &mut BenchReporte
 }
 
 /// Calls `step` with the length of each piece of `bytes`. Fails if `stop` is set.
-fn in_pieces(
+fn for_each_piece(
     bytes: ByteSize,
     stop: &InterruptFlag,
     mut step: impl FnMut(usize) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let mut left = bytes.get();
-    while left > 0 {
+    let mut remaining = bytes.get();
+    while remaining > 0 {
         stop.check()?;
-        let piece = left.min(PIECE_BYTES as u64);
+        let piece = remaining.min(PIECE_BYTES as u64);
         step(piece as usize)?;
-        left -= piece;
+        remaining -= piece;
     }
     Ok(())
 }
@@ -128,7 +128,7 @@ mod tests {
 
     #[test]
     fn every_limit_runs_and_cleans_up() {
-        let dir = tempfile::tempdir().expect("a temporary directory can be made");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let target = BenchTarget {
             dir: dir.path(),
             bytes: ByteSize::new(3 * PIECE_BYTES as u64 + 5),
@@ -138,13 +138,13 @@ mod tests {
             let sample = limit.run_once(&target).expect(limit.metric);
             assert!(sample.value > 0.0, "{}", limit.metric);
         }
-        let left: Vec<_> = dir.path().read_dir().expect("the directory can be listed").collect();
-        assert!(left.is_empty(), "{left:?}");
+        let remaining: Vec<_> = dir.path().read_dir().expect("the directory can be listed").collect();
+        assert!(remaining.is_empty(), "{remaining:?}");
     }
 
     #[test]
     fn stopped_limit_returns_interrupted() {
-        let dir = tempfile::tempdir().expect("a temporary directory can be made");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let target = BenchTarget { dir: dir.path(), bytes: ByteSize::mib(1), stop: InterruptFlag::default() };
         target.stop.set();
         for limit in ALL {

@@ -9,28 +9,28 @@ use anyhow::{Context as _, anyhow};
 use types::ByteSize;
 
 use super::disk::cached_file;
-use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use super::{BenchTarget, PIECE_BYTES, for_each_piece};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::BenchSample;
 
 /// The acknowledgement that the last receiver sends. Timing stops when it arrives, not when the last piece is sent.
-pub(super) const ARRIVED: [u8; 1] = [1];
+pub(super) const ACK: [u8; 1] = [1];
 
 pub(super) fn tcp(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let piece = vec![7_u8; PIECE_BYTES];
-    transfer(target, |mut to| in_pieces(target.bytes, &target.stop, |length| Ok(to.write_all(&piece[..length])?)))
+    transfer(target, |mut to| for_each_piece(target.bytes, &target.stop, |length| Ok(to.write_all(&piece[..length])?)))
 }
 
 /// Measures the upper bound for reads: from the page cache through a socket into the reader's buffer.
 pub(super) fn sendfile(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let file = cached_file(target)?;
     transfer(target, |to| {
-        in_pieces(target.bytes, &target.stop, |length| {
-            let mut left = length;
-            while left > 0 {
-                let sent = rustix::fs::sendfile(to, &file, None, left)?;
+        for_each_piece(target.bytes, &target.stop, |length| {
+            let mut remaining = length;
+            while remaining > 0 {
+                let sent = rustix::fs::sendfile(to, &file, None, remaining)?;
                 anyhow::ensure!(sent > 0, "the file ended early");
-                left -= sent;
+                remaining -= sent;
             }
             Ok(())
         })
@@ -67,14 +67,14 @@ fn chain(target: &BenchTarget, sync: bool) -> anyhow::Result<BenchSample> {
         let hops: Vec<_> = (receivers.into_iter().zip(downstreams).zip(files))
             .map(|((from, next), file)| scope.spawn(move || hop(from, next, file, sync, target)))
             .collect();
-        let sent = in_pieces(target.bytes, &target.stop, |length| Ok(first.write_all(&piece[..length])?))
-            .and_then(|()| await_arrival(&mut first));
+        let sent = for_each_piece(target.bytes, &target.stop, |length| Ok(first.write_all(&piece[..length])?))
+            .and_then(|()| wait_for_ack(&mut first));
         drop(first); // an interrupted sender ends the hops as well
         let received = hops.into_iter().map(join_thread).collect::<anyhow::Result<Vec<()>>>();
         sent.and(received.map(|_| ()))
     })?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 fn hop(
@@ -85,8 +85,8 @@ fn hop(
     target: &BenchTarget,
 ) -> anyhow::Result<()> {
     let mut buffer = vec![0_u8; PIECE_BYTES];
-    let mut left = target.bytes.get();
-    while left > 0 {
+    let mut remaining = target.bytes.get();
+    while remaining > 0 {
         target.stop.check()?;
         let length = from.read(&mut buffer)?;
         anyhow::ensure!(length > 0, "the pipeline failed");
@@ -94,15 +94,15 @@ fn hop(
         if let Some(next) = &mut next {
             next.write_all(&buffer[..length])?;
         }
-        left -= length as u64;
+        remaining -= length as u64;
     }
     if sync {
         file.sync_data()?;
     }
     if let Some(next) = &mut next {
-        await_arrival(next)?;
+        wait_for_ack(next)?;
     }
-    from.write_all(&ARRIVED)?;
+    from.write_all(&ACK)?;
     Ok(())
 }
 
@@ -112,29 +112,29 @@ fn transfer(target: &BenchTarget, send: impl FnOnce(&TcpStream) -> anyhow::Resul
     let meter = CostMeter::start();
     thread::scope(|scope| {
         let reader = scope.spawn(move || read_all(receiver, target.bytes));
-        let sent = send(&sender).and_then(|()| await_arrival(&mut sender));
+        let sent = send(&sender).and_then(|()| wait_for_ack(&mut sender));
         drop(sender);
         let received = join_thread(reader);
         sent.and(received)
     })?;
     let cost = meter.stop();
-    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 pub(super) fn read_all(mut from: impl Read + Write, bytes: ByteSize) -> anyhow::Result<()> {
     let mut buffer = vec![0_u8; PIECE_BYTES];
-    let mut left = bytes.get();
-    while left > 0 {
+    let mut remaining = bytes.get();
+    while remaining > 0 {
         let length = from.read(&mut buffer)?;
         anyhow::ensure!(length > 0, "the sender stopped");
-        left -= length as u64;
+        remaining -= length as u64;
     }
-    from.write_all(&ARRIVED)?;
+    from.write_all(&ACK)?;
     Ok(())
 }
 
-pub(super) fn await_arrival(from: &mut impl Read) -> anyhow::Result<()> {
-    let mut ack = [0_u8; ARRIVED.len()];
+pub(super) fn wait_for_ack(from: &mut impl Read) -> anyhow::Result<()> {
+    let mut ack = [0_u8; ACK.len()];
     from.read_exact(&mut ack).context("no reply from the end of the pipeline")
 }
 

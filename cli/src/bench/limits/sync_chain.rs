@@ -1,4 +1,4 @@
-//! The bound of a small synced write: standing TCP connections, and one `fdatasync` on each hop.
+//! The limit for small synced writes: persistent TCP connections, and one `fdatasync` on each hop.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -7,7 +7,7 @@ use std::thread;
 
 use super::BenchTarget;
 use super::disk::{APPEND, repeat_append};
-use super::network::{ARRIVED, await_arrival, connected_pair, join_thread};
+use super::network::{ACK, connected_pair, join_thread, wait_for_ack};
 use crate::bench::report::BenchSample;
 
 /// Measures appends to one replica.
@@ -33,7 +33,7 @@ fn measure(target: &BenchTarget, replicas: &[File]) -> anyhow::Result<BenchSampl
         let mut head = head.expect("a pipeline has at least one hop");
         let sample = repeat_append(target, |record| {
             head.write_all(record)?;
-            await_arrival(&mut head)
+            wait_for_ack(&mut head)
         });
         // The hops end one after the other when their upstream connection closes.
         drop(head);
@@ -55,9 +55,9 @@ fn serve_hop(mut upstream: TcpStream, mut downstream: Option<TcpStream>, mut rep
         replica.write_all(&record)?;
         replica.sync_data()?;
         if let Some(downstream) = &mut downstream {
-            await_arrival(downstream)?;
+            wait_for_ack(downstream)?;
         }
-        upstream.write_all(&ARRIVED)?;
+        upstream.write_all(&ACK)?;
     }
 }
 

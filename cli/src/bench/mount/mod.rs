@@ -55,7 +55,7 @@ impl BenchMount {
         // A separate process group keeps Ctrl-C from the daemon, so that the benchmark can stop it cleanly.
         let mut daemon = command.stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).spawn()?;
         let mut line = String::new();
-        BufReader::new(daemon.stdout.take().expect("it is piped")).read_line(&mut line)?;
+        BufReader::new(daemon.stdout.take().expect("stdout is piped")).read_line(&mut line)?;
         if !line.starts_with("mounted on ") {
             daemon.kill()?;
             daemon.wait()?;
@@ -76,7 +76,7 @@ impl Drop for BenchMount {
 }
 
 impl MountBenchArgs {
-    pub(super) const fn shape(&self) -> BenchClusterSize {
+    pub(super) const fn cluster_size(&self) -> BenchClusterSize {
         BenchClusterSize { namenodes: 1, datanodes: self.datanodes as usize }
     }
 
@@ -94,27 +94,32 @@ impl MountBenchArgs {
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let mounts = self.mount(testbed).await?;
-        for work in MountWorkload::ALL {
-            if !self.only.is_empty() && !self.only.iter().any(|name| name == work.metric()) {
+        for workload in MountWorkload::ALL {
+            if !self.only.is_empty() && !self.only.iter().any(|name| name == workload.metric()) {
                 continue;
             }
             let mut samples = [Vec::new(), Vec::new()];
             for _ in 0..self.runs {
                 // Alternate between the two, so that background load affects both equally.
                 for (mount, samples) in mounts.iter().zip(&mut samples) {
-                    testbed.settle().await?;
-                    samples.push(self.sample(work, mount, testbed).await?);
+                    testbed.flush_dirty_pages().await?;
+                    samples.push(self.sample(workload, mount, testbed).await?);
                 }
             }
             let [measured, limit] = samples;
-            let limit = Measurement::new(work.limit(), work.unit(), &limit);
+            let limit = Measurement::new(workload.limit(), workload.unit(), &limit);
             reporter.print(&limit)?;
-            reporter.print(&Measurement::new(work.metric(), work.unit(), &measured).against(&limit))?;
+            reporter.print(&Measurement::new(workload.metric(), workload.unit(), &measured).with_baseline(&limit))?;
         }
         Ok(())
     }
 
-    async fn sample(&self, work: MountWorkload, mount: &BenchMount, testbed: &Testbed) -> anyhow::Result<BenchSample> {
+    async fn sample(
+        &self,
+        workload: MountWorkload,
+        mount: &BenchMount,
+        testbed: &Testbed,
+    ) -> anyhow::Result<BenchSample> {
         let target = workloads::MountWorkloadTarget {
             root: mount.mountpoint.clone(),
             bytes: self.size.get(),
@@ -123,9 +128,9 @@ impl MountBenchArgs {
         let servers: Vec<u32> = testbed.servers().iter().copied().chain([mount.daemon.id()]).collect();
         // Blocking calls to the mount must not stall the servers in this process, which serve them.
         tokio::task::spawn_blocking(move || {
-            work.prepare(&target)?;
+            workload.prepare(&target)?;
             let meter = CostMeter::start_with(&servers);
-            let outcome = work.run(&target)?;
+            let outcome = workload.run(&target)?;
             let cost = meter.stop();
             Ok(outcome.sample(cost))
         })

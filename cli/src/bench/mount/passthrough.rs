@@ -31,7 +31,7 @@ pub(super) fn serve(source: &Path, mountpoint: &Path, ready: impl FnOnce()) -> i
     config.mount_options = vec![MountOption::FSName("passthrough".to_owned()), MountOption::DefaultPermissions];
     config.n_threads = Some(THREADS);
     config.clone_fd = true;
-    // Before mounting: afterwards the path cannot be resolved until the mount is served.
+    // Resolve the path before mounting: afterwards the lookup would block until the mount is served.
     let mountpoint = &mountpoint.canonicalize()?;
     let session = Session::new(Passthrough::new(source), mountpoint, &config)?;
     fuse_mount::raise_read_ahead(mountpoint)?;
@@ -48,7 +48,7 @@ struct Passthrough {
     inodes: Mutex<HashMap<u64, KernelInode>>,
     files: Mutex<HashMap<u64, Arc<File>>>,
     directories: Mutex<HashMap<u64, Listing>>,
-    next: AtomicU64,
+    next_handle: AtomicU64,
 }
 
 /// An inode that the kernel holds.
@@ -63,7 +63,7 @@ impl Passthrough {
         let inodes = Mutex::default();
         let files = Mutex::default();
         let directories = Mutex::default();
-        Self { root: root.to_owned(), inodes, files, directories, next: AtomicU64::new(1) }
+        Self { root: root.to_owned(), inodes, files, directories, next_handle: AtomicU64::new(1) }
     }
 
     fn path(&self, inode: INodeNo) -> io::Result<Arc<Path>> {
@@ -87,7 +87,7 @@ impl Passthrough {
     }
 
     fn open(&self, file: File) -> FileHandle {
-        let handle = self.next.fetch_add(1, Ordering::Relaxed);
+        let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
         self.files.lock().insert(handle, Arc::new(file));
         FileHandle(handle)
     }
@@ -299,7 +299,7 @@ impl Filesystem for Passthrough {
                 let kind = FileType::from_std(entry.file_type()?).unwrap_or(FileType::RegularFile);
                 entries.push((entry.file_name(), std::os::unix::fs::DirEntryExt::ino(&entry), kind));
             }
-            let handle = self.next.fetch_add(1, Ordering::Relaxed);
+            let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
             self.directories.lock().insert(handle, Arc::new(entries));
             Ok(FileHandle(handle))
         };

@@ -52,11 +52,11 @@ pub(super) struct WorkloadOutcome {
 impl WorkloadOutcome {
     pub(super) fn sample(self, cost: BenchCost) -> BenchSample {
         match self {
-            Self { ops: 0, bytes, .. } => BenchSample::of_bytes(bytes, cost.seconds, cost.cpu),
+            Self { ops: 0, bytes, .. } => BenchSample::from_bytes(bytes, cost.seconds, cost.cpu),
             Self { ops, latencies: Some(latencies), .. } => {
-                BenchSample::of_ops(ops, cost.seconds, cost.cpu).with_latencies(&latencies)
+                BenchSample::from_ops(ops, cost.seconds, cost.cpu).with_latencies(&latencies)
             }
-            Self { ops, .. } => BenchSample::of_ops(ops, cost.seconds, cost.cpu),
+            Self { ops, .. } => BenchSample::from_ops(ops, cost.seconds, cost.cpu),
         }
     }
 
@@ -66,7 +66,7 @@ impl WorkloadOutcome {
 }
 
 impl MountWorkloadTarget {
-    fn large(&self) -> PathBuf {
+    fn large_file(&self) -> PathBuf {
         self.root.join("large")
     }
 
@@ -74,12 +74,12 @@ impl MountWorkloadTarget {
         self.root.join("tree")
     }
 
-    fn small(&self, number: u32) -> PathBuf {
+    fn small_file(&self, number: u32) -> PathBuf {
         self.tree().join((number / FILES_PER_DIRECTORY).to_string()).join(number.to_string())
     }
 
     fn is_written(&self) -> bool {
-        fs::metadata(self.large()).is_ok_and(|metadata| metadata.size() == self.bytes)
+        fs::metadata(self.large_file()).is_ok_and(|metadata| metadata.size() == self.bytes)
     }
 }
 
@@ -121,8 +121,8 @@ impl MountWorkload {
     pub(super) fn prepare(self, target: &MountWorkloadTarget) -> anyhow::Result<()> {
         match self {
             Self::Write => {
-                if target.large().exists() {
-                    fs::remove_file(target.large())?;
+                if target.large_file().exists() {
+                    fs::remove_file(target.large_file())?;
                 }
             }
             Self::Read | Self::Random => {
@@ -132,7 +132,7 @@ impl MountWorkload {
                 // Warm the cache: datanodes bypass it for large writes, while the baseline's file is already cached.
                 read(target)?;
                 // Evict only the mount's pages of this file. The caches behind the mount stay warm.
-                fadvise(File::open(target.large())?, 0, None, Advice::DontNeed)?;
+                fadvise(File::open(target.large_file())?, 0, None, Advice::DontNeed)?;
             }
             Self::Create => {
                 if target.tree().exists() {
@@ -143,7 +143,7 @@ impl MountWorkload {
                 }
             }
             Self::WalkCold | Self::Walk => {
-                if !target.small(target.files - 1).exists() {
+                if !target.small_file(target.files - 1).exists() {
                     Self::Create.prepare(target)?;
                     create(target)?;
                 }
@@ -160,7 +160,7 @@ impl MountWorkload {
         match self {
             Self::Write => write(target),
             Self::Read => read(target),
-            Self::Random => random(target),
+            Self::Random => read_random(target),
             Self::Create => create(target),
             Self::WalkCold | Self::Walk => Ok(WorkloadOutcome::ops(walk(&target.tree())?, None)),
         }
@@ -169,7 +169,7 @@ impl MountWorkload {
 
 /// Writes the large file from end to end, and makes it durable.
 fn write(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
-    let file = OpenOptions::new().create(true).truncate(true).write(true).open(target.large())?;
+    let file = OpenOptions::new().create(true).truncate(true).write(true).open(target.large_file())?;
     let piece: Vec<u8> = (0..PIECE_BYTES).map(|offset| (offset % 251) as u8).collect();
     let mut offset = 0;
     while offset < target.bytes {
@@ -182,7 +182,7 @@ fn write(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
 }
 
 fn read(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
-    let file = File::open(target.large())?;
+    let file = File::open(target.large_file())?;
     let mut buffer = vec![0; PIECE_BYTES];
     let mut offset = 0;
     while offset < target.bytes {
@@ -197,13 +197,13 @@ fn read(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
 }
 
 /// Reads random pages, with a different sequence in each thread.
-fn random(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
+fn read_random(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
     let pages = (target.bytes / SMALL_IO_BYTES as u64).max(1);
     let mut merged = latencies();
     let histograms: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
         let reader = |thread: u64| {
             move || {
-                let file = File::open(target.large())?;
+                let file = File::open(target.large_file())?;
                 // Disable read-ahead.
                 fadvise(&file, 0, None, Advice::Random)?;
                 let mut buffer = vec![0; SMALL_IO_BYTES];
@@ -237,7 +237,7 @@ fn create(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
                 let mut latencies = latencies();
                 for number in (thread..target.files).step_by(CREATE_THREADS as usize) {
                     let started = Instant::now();
-                    fs::write(target.small(number), &content)?;
+                    fs::write(target.small_file(number), &content)?;
                     latencies.record(started.elapsed().as_nanos() as u64)?;
                 }
                 anyhow::Ok(latencies)

@@ -95,9 +95,9 @@ pub(super) fn empty() -> GeneratedBody {
 
 /// Returns a body of `length` bytes that repeats `piece`.
 pub(super) fn repeated_body(piece: Bytes, length: u64) -> GeneratedBody {
-    let pieces = stream::unfold(length, move |left| {
-        let part = piece.slice(..piece.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
-        async move { (left > 0).then(|| (Ok(Frame::data(part.clone())), left - part.len() as u64)) }
+    let pieces = stream::unfold(length, move |remaining| {
+        let part = piece.slice(..piece.len().min(usize::try_from(remaining).unwrap_or(usize::MAX)));
+        async move { (remaining > 0).then(|| (Ok(Frame::data(part.clone())), remaining - part.len() as u64)) }
     });
     StreamBody::new(pieces).boxed_unsync()
 }

@@ -21,7 +21,8 @@ const MAX_BUFFERED_BYTES: u64 = 1 << 20;
 const PIECE_BYTES: u64 = 1 << 20;
 /// The maximum size of a piece of a sparse file. Each piece becomes a block, so long ones are better.
 const SPARSE_PIECE_BYTES: u64 = 8 << 20;
-/// A shorter hole is stored as zeros: each piece between holes costs a block and a commit.
+/// The shortest hole to preserve. Shorter ones are stored as zeros, because each piece between holes costs a block and
+/// a commit.
 const MIN_HOLE_BYTES: u64 = 64 << 10;
 /// The number of pieces to read ahead.
 const READ_AHEAD_PIECES: usize = 4;
@@ -32,7 +33,7 @@ const SECTOR_BYTES: u64 = 512;
 
 pub(super) struct OpenedSource {
     pub(super) source: SourceMetadata,
-    /// The length in bytes, if it is known in advance.
+    /// The length in bytes, if it is known before reading.
     pub(super) length: Option<u64>,
     pub(super) content: SourceContent,
 }
@@ -44,14 +45,14 @@ pub(super) enum SourceContent {
     Sparse(File, u64),
 }
 
-pub(super) fn open(path: &Path, follow: bool, keep: PreserveLevel) -> io::Result<OpenedSource> {
+pub(super) fn open(path: &Path, follow: bool, preserve_level: PreserveLevel) -> io::Result<OpenedSource> {
     let flags = if follow { OFlags::empty() } else { OFlags::NOFOLLOW };
     let mut file = File::options().read(true).custom_flags(flags.bits().cast_signed()).open(path)?;
     let metadata = file.metadata()?;
     if metadata.is_dir() {
         return Err(io::Error::other("is a directory"));
     }
-    let source = SourceMetadata::local(&metadata, PreservedXattrs::read_local(&file, keep)?);
+    let source = SourceMetadata::local(&metadata, PreservedXattrs::read_local(&file, preserve_level)?);
     let length = metadata.is_file().then_some(metadata.len());
     if let Some(length) = sparse_length(&file, &metadata)? {
         return Ok(OpenedSource { source, length: Some(length), content: SourceContent::Sparse(file, length) });
@@ -102,7 +103,7 @@ impl Read for StandardInput {
     }
 }
 
-/// Reads ahead in a thread, which ends when the receiver is gone.
+/// Reads ahead on a blocking thread, which exits when the receiver is dropped.
 pub(crate) fn pieces(mut from: impl Read + Send + 'static) -> mpsc::Receiver<io::Result<Bytes>> {
     let (sender, receiver) = mpsc::channel(READ_AHEAD_PIECES);
     tokio::task::spawn_blocking(move || {
@@ -183,12 +184,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn pieces_add_up_to_the_content() {
-        let content: Vec<u8> = (0..3 * PIECE_BYTES + 5).map(|at| (at / 1000) as u8).collect();
+    async fn pieces_concatenate_to_content() {
+        let content: Vec<u8> = (0..3 * PIECE_BYTES + 5).map(|offset| (offset / 1000) as u8).collect();
         let mut pieces = pieces(io::Cursor::new(content.clone()));
         let mut received = Vec::new();
         while let Some(piece) = pieces.recv().await {
-            received.extend_from_slice(&piece.expect("memory is readable"));
+            received.extend_from_slice(&piece.expect("reading from memory cannot fail"));
         }
         assert!(received == content);
     }
@@ -209,9 +210,9 @@ mod tests {
     #[tokio::test]
     async fn holes_are_not_read() {
         let file = tempfile::tempfile().expect("a file");
-        file.set_len(40 << 20).expect("grows");
-        file.write_all_at(&[7; 4096], 20 << 20).expect("writes");
-        if !has_holes(&file, 40 << 20).expect("a file") {
+        file.set_len(40 << 20).expect("the file is extended");
+        file.write_all_at(&[7; 4096], 20 << 20).expect("written");
+        if !has_holes(&file, 40 << 20).expect("seek succeeds") {
             return;
         }
         let mut pieces = sparse_pieces(file, 40 << 20);

@@ -201,22 +201,22 @@ mod tests {
     }
 
     fn apply(acl: &Acl, modify: &str, directory: bool) -> Acl {
-        let set = numeric(AclSpec::modify(modify)).select(false, false);
-        apply_edits(acl.clone().into_entries(), &set, &[], directory).expect("whole")
+        let set = resolve_numeric(AclSpec::modify(modify)).select(false, false);
+        apply_edits(acl.clone().into_entries(), &set, &[], directory).expect("valid ACL")
     }
 
-    fn numeric(parsed: Result<AclSpec<String>, String>) -> AclSpec {
-        let resolved = parsed.expect("entries").resolve(async |name| name.parse());
-        resolved.now_or_never().expect("nothing waits").expect("uids")
+    fn resolve_numeric(parsed: Result<AclSpec<String>, String>) -> AclSpec {
+        let resolved = parsed.expect("valid entries").resolve(async |name| name.parse());
+        resolved.now_or_never().expect("the future is ready").expect("numeric uids")
     }
 
-    fn removed(acl: &Acl, remove: &str) -> Result<Acl, AclError> {
-        let entries = numeric(AclSpec::remove(remove)).select(false, false);
+    fn remove_entries(acl: &Acl, remove: &str) -> Result<Acl, AclError> {
+        let entries = resolve_numeric(AclSpec::remove(remove)).select(false, false);
         apply_edits(acl.clone().into_entries(), &[], &entries, false)
     }
 
     #[test]
-    fn entries_are_set_and_the_mask_follows() {
+    fn setting_entries_recomputes_mask() {
         let acl = apply(&Acl::of_mode(0o640), "u:1000:rw,g:7:x", false);
         assert_eq!(acl.users(), [Named { id: 1000, permissions: bits(6) }]);
         assert_eq!(acl.groups(), [Named { id: 7, permissions: bits(1) }]);
@@ -225,10 +225,10 @@ mod tests {
         assert_eq!((acl.users(), acl.mask()), (&[Named { id: 1000, permissions: bits(4) }][..], Some(bits(4))));
         let acl = apply(&acl, "u::7,g::rx,o::-", false);
         assert_eq!((acl.owner(), acl.group(), acl.others(), acl.mask()), (bits(7), bits(5), bits(0), Some(bits(5))));
-        assert_eq!(removed(&acl, "m"), Err(AclError::NoMask));
-        let acl = removed(&acl, "u:1000,g:7").expect("whole");
+        assert_eq!(remove_entries(&acl, "m"), Err(AclError::NoMask));
+        let acl = remove_entries(&acl, "u:1000,g:7").expect("valid ACL");
         assert_eq!((acl.users(), acl.groups(), acl.mask()), (&[][..], &[][..], Some(bits(5))));
-        assert_eq!(removed(&acl, "mask"), Ok(Acl::of_mode(0o750)));
+        assert_eq!(remove_entries(&acl, "mask"), Ok(Acl::of_mode(0o750)));
         assert_eq!(apply(&Acl::of_mode(0o600), "u::rx", false), Acl::of_mode(0o500), "no mask without named entries");
     }
 
@@ -240,7 +240,7 @@ mod tests {
 
     #[test]
     fn default_entries_are_selected_separately() {
-        let spec = numeric(AclSpec::modify("u:5:r,d:u:6:w,default:o::-"));
+        let spec = resolve_numeric(AclSpec::modify("u:5:r,d:u:6:w,default:o::-"));
         let tags = |entries: Vec<AclEntrySpec>| entries.iter().map(|entry| entry.tag).collect::<Vec<_>>();
         assert_eq!(tags(spec.select(false, false)), [AclSubject::User(5)]);
         assert_eq!(tags(spec.select(false, true)), [AclSubject::User(6), AclSubject::Others]);

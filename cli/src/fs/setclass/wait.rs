@@ -11,13 +11,13 @@ use crate::base::exit::{self, CliError};
 use crate::cluster::remote::is_absent;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The reasons are printed after this time without progress.
+/// The time without progress after which the reasons are printed.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
 /// The time without progress after which the command checks with the leader whether only a remainder is left.
 const REMAINDER_AFTER: Duration = Duration::from_secs(2);
 const CONCURRENT_QUERIES: usize = 64;
 
-/// The files that still have waiting blocks, and the sum of the others.
+/// The files that still have unconverted blocks, and the total progress of the finished ones.
 struct Conversion {
     waiting: Vec<Place>,
     finished: ClassProgress,
@@ -45,7 +45,7 @@ impl Conversion {
     }
 }
 
-/// Returns when no block waits or only too few for a stripe, or fails after `timeout` without progress.
+/// Waits until all blocks are converted, or the rest cannot fill a stripe. Fails after `timeout` without progress.
 pub(super) async fn until_converted(
     client: &Client,
     config: &Config,
@@ -55,14 +55,14 @@ pub(super) async fn until_converted(
 ) -> Result<(), CliError> {
     let mut conversion = Conversion { waiting: files, finished: ClassProgress::default() };
     let started = Instant::now();
-    let mut least = u64::MAX;
-    let mut progressed = Instant::now();
+    let mut min_waiting = u64::MAX;
+    let mut last_progress = Instant::now();
     let mut is_explained = false;
     loop {
-        let polled = Instant::now();
+        let poll_started = Instant::now();
         let total = conversion.poll(client).await?;
-        if total.waiting_bytes < least {
-            (least, progressed, is_explained) = (total.waiting_bytes, Instant::now(), false);
+        if total.waiting_bytes < min_waiting {
+            (min_waiting, last_progress, is_explained) = (total.waiting_bytes, Instant::now(), false);
             exit::to_stderr(&format!("{}\n", summary(total)));
         }
         if total.waiting_bytes == 0 {
@@ -73,18 +73,19 @@ pub(super) async fn until_converted(
             return Ok(());
         }
         let waiting = ByteSize::new(total.waiting_bytes).human();
-        if progressed.elapsed() >= REMAINDER_AFTER && is_remainder(config, class, total.waiting_bytes, started).await {
+        if last_progress.elapsed() >= REMAINDER_AFTER && is_remainder(config, class, total.waiting_bytes, started).await
+        {
             exit::to_stderr(&format!(
                 "{waiting} cannot fill a stripe, and keep their replicas until more data of the class arrives\n"
             ));
             return Ok(());
         }
-        if !is_explained && progressed.elapsed() >= EXPLAIN_AFTER.min(timeout) {
+        if !is_explained && last_progress.elapsed() >= EXPLAIN_AFTER.min(timeout) {
             let reasons = reasons(config, class).await;
             exit::print_error(&format!("{waiting} not converted yet{reasons}; see `ashlar admin doctor`"));
             is_explained = true;
         }
-        if progressed.elapsed() >= timeout {
+        if last_progress.elapsed() >= timeout {
             let timeout = humantime::format_duration(timeout);
             exit::print_error(&format!(
                 "no progress for {timeout}; the class is set, and the remaining blocks are converted when that is possible"
@@ -92,7 +93,7 @@ pub(super) async fn until_converted(
             return Err(CliError::Unhealthy);
         }
         // Polling a large tree takes at most half of the time.
-        tokio::time::sleep(POLL_INTERVAL.max(polled.elapsed())).await;
+        tokio::time::sleep(POLL_INTERVAL.max(poll_started.elapsed())).await;
     }
 }
 
@@ -113,7 +114,8 @@ async fn is_remainder(config: &Config, class: &StorageClass, waiting: u64, since
     matches!(backlog[..], [only] if only.reason == BacklogReason::TooFewBlocks && only.bytes >= waiting)
 }
 
-/// Returns the leader's reasons for the waiting blocks of a class, after a colon. It is empty if the user may not see them.
+/// Returns the leader's reasons for the backlog of a class, prefixed with a colon. Returns an empty string if none are
+/// visible to the user.
 async fn reasons(config: &Config, class: &StorageClass) -> String {
     let Some(stripes) = Assessment::ask(config).await.stripes else { return String::new() };
     let backlog = stripes.waiting.iter().filter(|backlog| backlog.class == class.name);

@@ -61,8 +61,8 @@ pub(super) async fn run(client: &Client, args: SnapshotLsArgs) -> Result<(), Cli
     }
 }
 
-/// Returns the snapshots of a directory that must allow them.
-pub(super) async fn of_directory(client: &Client, path: &Path) -> Result<SnapshotDirectory, CliError> {
+/// Returns the snapshots of a directory. Fails if the directory does not allow snapshots.
+pub(super) async fn snapshot_directory(client: &Client, path: &Path) -> Result<SnapshotDirectory, CliError> {
     client.snapshots(path).await?.ok_or_else(|| {
         let command = format!("ashlar fs snapshot allow {}", shell_word(&path.to_string()));
         CliError::Failed(format!("{path}: it does not allow snapshots (the superuser can run: {command})"))
@@ -73,7 +73,7 @@ async fn list_snapshots(client: &Client, path: &Path, args: &SnapshotLsArgs) -> 
     let sizes = SizeFormat::exact(args.bytes);
     let mut lines = Vec::new();
     let mut rows = Vec::new();
-    let directory = of_directory(client, path).await?;
+    let directory = snapshot_directory(client, path).await?;
     if directory.standby.is_some() && !args.json {
         to_stderr(&format!(
             "{path} is the target of a mirror: its times to live and lifecycle rules are inactive until a failover\n"
@@ -142,8 +142,12 @@ async fn list_directories(client: &Client, json: bool) -> Result<(), CliError> {
 
 /// Formats schedules as one word, such as `24x1h,7x1day`.
 fn describe(schedules: &[SnapshotSchedule]) -> String {
-    let word = |schedule: &SnapshotSchedule| {
+    let format_schedule = |schedule: &SnapshotSchedule| {
         format!("{}x{}", schedule.keep, humantime::format_duration(schedule.every)).replace(' ', "")
     };
-    if schedules.is_empty() { "-".to_owned() } else { schedules.iter().map(word).collect::<Vec<_>>().join(",") }
+    if schedules.is_empty() {
+        "-".to_owned()
+    } else {
+        schedules.iter().map(format_schedule).collect::<Vec<_>>().join(",")
+    }
 }

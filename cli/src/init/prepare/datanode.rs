@@ -12,8 +12,9 @@ use crate::base::exit::CliError;
 use crate::init::join_datanode::{self, NewDatanode};
 use crate::init::layout;
 
-/// The operator creates this file on the empty volume, so the decision applies to no other volume.
-const CONSENT: &str = "replace-lost-volume";
+/// The marker file with which an operator confirms the loss of a volume. It is created on the empty volume, so it
+/// cannot apply to another one.
+const CONSENT_FILE: &str = "replace-lost-volume";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PrepareDatanodeArgs {
@@ -45,15 +46,16 @@ pub(super) async fn prepare(args: &PrepareDatanodeArgs, operator: &OperatorAcces
         join_datanode::create(&staging, &request).await?;
         node.publish(&directory)?;
     }
-    let consent = node.volume.join(CONSENT);
+    let consent = node.volume.join(CONSENT_FILE);
     ignore_missing(&consent, fs::remove_file(&consent))?;
-    // Kubernetes may have made the key writable for a group, which is refused.
+    // Kubernetes may have made the key group-writable, which the datanode rejects.
     let key = directory.join(format!("{name}.key"));
     fs::set_permissions(&key, Permissions::from_mode(0o600)).map_err(|error| CliError::local(&key, &error))?;
     operator.edit(&layout::node_file(&directory, name))?.save_if_changed()
 }
 
-/// Returns an invitation, which revokes an earlier key of the name only if no data depends on that or the operator has consented.
+/// Creates an invitation. An existing key of that name is revoked only if no data depends on it, or if the operator has
+/// consented.
 async fn invite(
     PrepareDatanodeArgs { node, name, .. }: &PrepareDatanodeArgs,
     operator: &OperatorAccess,
@@ -63,23 +65,23 @@ async fn invite(
         Err(error) if error.reason() == Some(Reason::AdminConflict) => {}
         invited => return Ok(invited.map(|_| invitation)?),
     }
-    // The report of another member could lack the datanode.
+    // Query the leader, because a follower's report may lack the datanode.
     let leader = Facts::ask_namenodes(&operator.config).await.leader_address();
     let leader = leader.ok_or_else(|| CliError::Failed("the namenodes have no leader".to_owned()))?;
     let admin = Admin::unconnected(&leader_first(&operator.config, Some(leader)));
-    let mut earlier = admin.report().await?;
-    // If there is none, an earlier attempt has joined and never started, or the datanode was forgotten.
-    earlier.retain(|datanode| datanode.host == *name);
-    let (retired, needed): (Vec<_>, Vec<_>) =
-        earlier.iter().partition(|datanode| datanode.service == Service::Decommissioned);
-    let consent = node.volume.join(CONSENT);
-    if !needed.is_empty() && !exists(&consent)? {
+    let mut previous = admin.report().await?;
+    // The list is empty if an earlier attempt joined but never started, or if the datanode was forgotten.
+    previous.retain(|datanode| datanode.host == *name);
+    let (retired, active): (Vec<_>, Vec<_>) =
+        previous.iter().partition(|datanode| datanode.service == Service::Decommissioned);
+    let consent = node.volume.join(CONSENT_FILE);
+    if !active.is_empty() && !exists(&consent)? {
         return Err(needs_operator(&format!(
             "the volume is empty, but {name} has stored data; mount its disk, or create {} if that is lost permanently",
             consent.display()
         )));
     }
-    // The new datanode would inherit their state.
+    // Forget decommissioned predecessors, or the new datanode would inherit their service state.
     for datanode in retired {
         admin.forget(datanode.node).await?;
     }

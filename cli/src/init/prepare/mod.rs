@@ -1,7 +1,8 @@
 //! `ashlar prepare`: gives the volume of a container its identity in the cluster.
 //!
-//! An empty volume is that of a new node, a lost one, or a disk that is not mounted. Nothing here gives up an identity that may have data
-//! unless an operator has decided so. A directory gets its final name only when it is complete, so every step can be repeated.
+//! An empty volume can mean a new node, a lost volume or an unmounted disk. An identity that may own data is never
+//! discarded without an operator's decision. A directory is renamed into place only when it is complete, so every step
+//! is idempotent.
 
 mod datanode;
 mod namenode;
@@ -87,7 +88,7 @@ fn ignore_missing(path: &Path, removed: io::Result<()>) -> Result<(), CliError> 
 }
 
 impl NodeArgs {
-    /// Removes what an interrupted attempt has left, and returns the path for the next.
+    /// Removes the staging directory of an interrupted attempt, and returns its path.
     fn clear_staging(&self) -> Result<PathBuf, CliError> {
         let staging = self.volume.join(STAGING);
         ignore_missing(&staging, fs::remove_dir_all(&staging)).map(|()| staging)
@@ -106,7 +107,7 @@ impl NodeArgs {
 }
 
 impl OperatorAccess {
-    /// Opens the configuration of a node, and sets the present public key of the cluster in it.
+    /// Opens the configuration of a node, and updates its cluster key to the current one.
     fn edit(&self, node_file: &Path) -> Result<ConfigEditor, CliError> {
         let mut editor = ConfigEditor::open(node_file)?;
         if editor.file.cluster != ConfigEditor::open(&self.file)?.file.cluster {

@@ -42,7 +42,7 @@ pub(super) async fn prepare(args: &NamenodeArgs, operator: &OperatorAccess) -> R
         create_replacement(args, operator, &staging).await?;
         args.node.publish(&replacement)?;
     }
-    follow_keys(&replacement, operator)
+    sync_key_files(&replacement, operator)
 }
 
 fn copy_identity(source: &Path, directory: &Path) -> Result<(), CliError> {
@@ -55,7 +55,7 @@ fn copy_identity(source: &Path, directory: &Path) -> Result<(), CliError> {
     copy().map_err(|error| CliError::local(&target, &error))
 }
 
-/// Creates a namenode that is no member yet, but only in place of one that an operator has removed.
+/// Creates a namenode that is not a member yet. Fails unless an operator has removed the member that it replaces.
 async fn create_replacement(args: &NamenodeArgs, operator: &OperatorAccess, directory: &Path) -> Result<(), CliError> {
     let facts = Facts::ask_namenodes(&operator.config).await;
     let (leader, seed) = facts.leader().zip(facts.leader_address()).ok_or_else(|| {
@@ -78,8 +78,8 @@ async fn create_replacement(args: &NamenodeArgs, operator: &OperatorAccess, dire
         secrets_key: Some(&secrets_key),
         credentials: Some(&operator.credentials),
     };
-    join::create(directory, &request, |unused| number_at(unused, args.position)).await?;
-    // The keys stay with the operator's configuration.
+    join::create(directory, &request, |first_unused| node_id_for_position(first_unused, args.position)).await?;
+    // Remove the copied keys, and refer to those of the operator's configuration instead.
     let cluster_key = directory.join(CLUSTER_KEY);
     let link = s3_files::secrets_file(directory);
     [&cluster_key, &link].into_iter().try_for_each(|copy| ignore_missing(copy, fs::remove_file(copy)))?;
@@ -87,13 +87,13 @@ async fn create_replacement(args: &NamenodeArgs, operator: &OperatorAccess, dire
     linked.map_err(|error| CliError::local(&link, &error))
 }
 
-/// Returns the first number from `unused` on that no other position can get.
-const fn number_at(unused: u64, position: u64) -> u64 {
-    unused + (position + MAX_NAMENODES - unused % MAX_NAMENODES) % MAX_NAMENODES
+/// Returns the lowest node ID, starting at `first_unused`, that is reserved for `position`.
+const fn node_id_for_position(first_unused: u64, position: u64) -> u64 {
+    first_unused + (position + MAX_NAMENODES - first_unused % MAX_NAMENODES) % MAX_NAMENODES
 }
 
-/// Makes the configuration of a replacement name the same keys as that of the operator.
-fn follow_keys(directory: &Path, operator: &OperatorAccess) -> Result<(), CliError> {
+/// Updates the configuration of a replacement to use the operator's key files.
+fn sync_key_files(directory: &Path, operator: &OperatorAccess) -> Result<(), CliError> {
     let failed = |error| CliError::local(directory, &error);
     let keys = ConfigEditor::open(&operator.file)?.file.credentials;
     for entry in fs::read_dir(directory).map_err(failed)? {
@@ -118,8 +118,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn positions_never_share_a_number() {
-        assert_eq!([1, 2, 3, 4, 5].map(|position| number_at(4, position)), [6, 7, 8, 4, 5]);
-        assert_eq!([1, 2, 3, 4, 5].map(|position| number_at(8, position)), [11, 12, 8, 9, 10]);
+    fn positions_get_distinct_node_ids() {
+        assert_eq!([1, 2, 3, 4, 5].map(|position| node_id_for_position(4, position)), [6, 7, 8, 4, 5]);
+        assert_eq!([1, 2, 3, 4, 5].map(|position| node_id_for_position(8, position)), [11, 12, 8, 9, 10]);
     }
 }
