@@ -30,7 +30,7 @@ impl ResolvedUser {
     }
 }
 
-/// A source of names failed, so it is unknown whether the user exists.
+/// The failure of a name lookup, which leaves it unknown whether the user exists.
 #[derive(Debug, thiserror::Error)]
 pub enum ResolveError {
     #[error(transparent)]
@@ -39,26 +39,31 @@ pub enum ResolveError {
     Host { name: String, reason: io::Error },
 }
 
-/// Returns the user with a name, or `None` if neither the cluster nor this machine has one. A number is treated as a name.
-pub async fn resolve(client: &Client, name: &str, first: Precedence) -> Result<Option<ResolvedUser>, ResolveError> {
-    if first == Precedence::Host
+/// Looks up a user by name. Returns `None` if neither the cluster nor this machine defines it. A number is treated as a
+/// name.
+pub async fn resolve(
+    client: &Client,
+    name: &str,
+    precedence: Precedence,
+) -> Result<Option<ResolvedUser>, ResolveError> {
+    if precedence == Precedence::Host
         && let Some(user) = host_user(name).await?
     {
         return Ok(Some(user));
     }
     match client.user(name).await? {
         Some(named) => Ok(Some(ResolvedUser::Cluster(named))),
-        None if first == Precedence::Cluster => host_user(name).await,
+        None if precedence == Precedence::Cluster => host_user(name).await,
         None => Ok(None),
     }
 }
 
 async fn host_user(name: &str) -> Result<Option<ResolvedUser>, ResolveError> {
-    let owned = name.to_owned();
+    let owned_name = name.to_owned();
     let lookup = move || {
-        let Some(user) = name_service::user_by_name(&owned)? else { return Ok(None) };
+        let Some(user) = name_service::user_by_name(&owned_name)? else { return Ok(None) };
         Ok(Some(ResolvedUser::Host(User { uid: user.uid, gid: user.gid, groups: user.groups()? })))
     };
-    let found = tokio::task::spawn_blocking(lookup).await.unwrap_or_else(|error| Err(io::Error::other(error)));
-    found.map_err(|reason| ResolveError::Host { name: name.to_owned(), reason })
+    let result = tokio::task::spawn_blocking(lookup).await.unwrap_or_else(|error| Err(io::Error::other(error)));
+    result.map_err(|reason| ResolveError::Host { name: name.to_owned(), reason })
 }
