@@ -22,7 +22,7 @@ pub(crate) fn to_properties(attributes: &Attributes) -> Result<Properties> {
             Attribute::Metadata(name) => {
                 properties.metadata.insert(name.to_ascii_lowercase(), value);
             }
-            // The storage class is not a property; see `storing_in`.
+            // The storage class is not a property; see `with_storage_class`.
             Attribute::StorageClass => {}
             other => return Err(not_supported(&format!("the attribute {other:?} with the value {value:?}"))),
         }
@@ -31,7 +31,7 @@ pub(crate) fn to_properties(attributes: &Attributes) -> Result<Properties> {
 }
 
 /// Returns an object API whose new objects get the storage class in the attributes, if they name one.
-pub(crate) async fn storing_in(objects: &Objects, location: &Path, attributes: &Attributes) -> Result<Objects> {
+pub(crate) async fn with_storage_class(objects: &Objects, location: &Path, attributes: &Attributes) -> Result<Objects> {
     let Some(class) = attributes.get(&Attribute::StorageClass) else { return Ok(objects.clone()) };
     match objects.with_storage_class(class).await {
         // Below cluster level 3, all objects have this class.
@@ -40,8 +40,9 @@ pub(crate) async fn storing_in(objects: &Objects, location: &Path, attributes: &
     }
 }
 
-pub(crate) fn of(found: &Found) -> Attributes {
-    let properties = Properties::decode(&found.properties);
+/// Returns the attributes of a stored object.
+pub(crate) fn from_object(object: &Found) -> Attributes {
+    let properties = Properties::decode(&object.properties);
     let mut attributes = Attributes::new();
     for (attribute, value) in [
         (Attribute::ContentType, properties.content_type),
@@ -61,7 +62,7 @@ pub(crate) fn of(found: &Found) -> Attributes {
 }
 
 /// Returns the extended attribute that stores the tags, or nothing if there are none.
-pub(crate) fn of_tags(tags: &TagSet) -> Vec<(Vec<u8>, Vec<u8>)> {
+pub(crate) fn tags_to_xattrs(tags: &TagSet) -> Vec<(Vec<u8>, Vec<u8>)> {
     match tags.encoded() {
         "" => Vec::new(),
         encoded => vec![(TAGS.to_vec(), encoded.as_bytes().to_vec())],
@@ -88,8 +89,8 @@ mod tests {
         let class = Attributes::from_iter([(Attribute::StorageClass, "STANDARD_IA")]);
         assert_eq!(to_properties(&class).ok(), Some(Properties::default()));
         let mut tags = TagSet::default();
-        assert_eq!(of_tags(&tags), Vec::new());
+        assert_eq!(tags_to_xattrs(&tags), Vec::new());
         tags.push("a b", "1");
-        assert_eq!(of_tags(&tags), vec![(TAGS.to_vec(), tags.encoded().as_bytes().to_vec())]);
+        assert_eq!(tags_to_xattrs(&tags), vec![(TAGS.to_vec(), tags.encoded().as_bytes().to_vec())]);
     }
 }

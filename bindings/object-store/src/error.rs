@@ -21,11 +21,11 @@ pub(crate) fn store_error(location: &Path, error: client::Error) -> Error {
     }
 }
 
-pub(crate) fn exists(location: &Path, error: client::Error) -> Error {
+pub(crate) fn already_exists(location: &Path, error: client::Error) -> Error {
     Error::AlreadyExists { path: location.to_string(), source: error.into() }
 }
 
-pub(crate) fn precondition(location: &Path, error: client::Error) -> Error {
+pub(crate) fn precondition_failed(location: &Path, error: client::Error) -> Error {
     Error::Precondition { path: location.to_string(), source: error.into() }
 }
 

@@ -107,10 +107,10 @@ impl ObjectStore for AshlarStore {
         let put_options = ClientPutOptions {
             etag: None,
             properties: attributes::to_properties(&attributes)?.encode(),
-            attributes: attributes::of_tags(&tags),
+            attributes: attributes::tags_to_xattrs(&tags),
             condition,
         };
-        let objects = attributes::storing_in(&self.objects, location, &attributes).await?;
+        let objects = attributes::with_storage_class(&self.objects, location, &attributes).await?;
         let put = async {
             let length = payload.content_length() as u64;
             let mut writer = objects.writer(&self.bucket, location.as_ref().as_bytes(), Some(length)).await?;
@@ -122,9 +122,9 @@ impl ObjectStore for AshlarStore {
         match put.await {
             Ok(stored) => Ok(PutResult { e_tag: Some(stored.etag), version: None }),
             Err(error) => Err(match (mode, error.code()) {
-                (PutMode::Create, Code::PreconditionFailed) => error::exists(location, error),
+                (PutMode::Create, Code::PreconditionFailed) => error::already_exists(location, error),
                 // A missing object cannot have the expected version.
-                (PutMode::Update(_), Code::NotFound) => error::precondition(location, error),
+                (PutMode::Update(_), Code::NotFound) => error::precondition_failed(location, error),
                 (_, _) => store_error(location, error),
             }),
         }
@@ -137,9 +137,12 @@ impl ObjectStore for AshlarStore {
     ) -> Result<Box<dyn MultipartUpload>> {
         let PutMultipartOptions { tags, attributes, extensions: _ } = options;
         let properties = attributes::to_properties(&attributes)?;
-        let store =
-            Self { objects: attributes::storing_in(&self.objects, location, &attributes).await?, ..self.clone() };
-        let upload = multipart::AshlarUpload::begin(&store, location, properties, attributes::of_tags(&tags)).await?;
+        let store = Self {
+            objects: attributes::with_storage_class(&self.objects, location, &attributes).await?,
+            ..self.clone()
+        };
+        let upload =
+            multipart::AshlarUpload::create(&store, location, properties, attributes::tags_to_xattrs(&tags)).await?;
         Ok(Box::new(upload))
     }
 
@@ -157,13 +160,13 @@ impl ObjectStore for AshlarStore {
             }
         };
         let found = found.map_err(|error| store_error(location, error))?;
-        let meta = meta(location.clone(), &found.attributes, &found.etag);
+        let meta = object_meta(location.clone(), &found.attributes, &found.etag);
         options.check_preconditions(&meta)?;
         let range = match &options.range {
             None => 0..meta.size,
             Some(range) => range.as_range(meta.size).map_err(error::generic)?,
         };
-        let attributes = attributes::of(&found);
+        let attributes = attributes::from_object(&found);
         let bytes = match reader {
             Some(mut reader) if range.start < range.end => {
                 reader.seek(range.start, range.end);
@@ -220,7 +223,7 @@ impl ObjectStore for AshlarStore {
         let target = to.as_ref().as_bytes();
         let copied = self.objects.duplicate((&self.bucket, source), (&self.bucket, target), condition).await.map(drop);
         copied.map_err(|error| match error.code() {
-            Code::PreconditionFailed => error::exists(to, error),
+            Code::PreconditionFailed => error::already_exists(to, error),
             _ => store_error(from, error),
         })
     }
@@ -236,13 +239,13 @@ impl ObjectStore for AshlarStore {
         let target = to.as_ref().as_bytes();
         let renamed = self.objects.rename(&self.bucket, source, target, conditions).await;
         renamed.map_err(|error| match error.code() {
-            Code::PreconditionFailed => error::exists(to, error),
+            Code::PreconditionFailed => error::already_exists(to, error),
             _ => store_error(from, error),
         })
     }
 }
 
-fn meta(location: Path, attributes: &client::Attributes, etag: &str) -> ObjectMeta {
+fn object_meta(location: Path, attributes: &client::Attributes, etag: &str) -> ObjectMeta {
     let nanos = i64::try_from(attributes.mtime.nanos()).unwrap_or(i64::MAX);
     ObjectMeta {
         location,

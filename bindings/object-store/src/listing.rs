@@ -8,7 +8,7 @@ use object_store::path::Path;
 use object_store::{ListResult, ObjectMeta, Result};
 
 use crate::error::{generic, store_error};
-use crate::{AshlarStore, meta};
+use crate::{AshlarStore, object_meta};
 
 /// The separator of path components.
 const DELIMITER: &str = "/";
@@ -22,10 +22,10 @@ fn key_prefix(prefix: Option<&Path>) -> Vec<u8> {
 }
 
 /// Fetches one page, and returns it with the request for the next page, if any.
-async fn page(store: &AshlarStore, list: ListKeys) -> Result<(KeyPage, Option<ListKeys>)> {
-    let subject = Path::from(String::from_utf8_lossy(&list.prefix).into_owned());
-    let page = store.objects.list(&store.bucket, list.clone()).await.map_err(|error| store_error(&subject, error))?;
-    let next = page.items.last().filter(|_| page.more).map(|last| ListKeys { after: last.name().to_vec(), ..list });
+async fn fetch_page(store: &AshlarStore, request: ListKeys) -> Result<(KeyPage, Option<ListKeys>)> {
+    let prefix = Path::from(String::from_utf8_lossy(&request.prefix).into_owned());
+    let page = store.objects.list(&store.bucket, request.clone()).await.map_err(|error| store_error(&prefix, error))?;
+    let next = page.items.last().filter(|_| page.more).map(|last| ListKeys { after: last.name().to_vec(), ..request });
     Ok((page, next))
 }
 
@@ -33,7 +33,7 @@ async fn page(store: &AshlarStore, list: ListKeys) -> Result<(KeyPage, Option<Li
 ///
 /// Returns `None` for keys such as `a//b` or `/a` and for invalid UTF-8, so that a listing skips them instead of
 /// failing.
-fn location(key: &[u8]) -> Option<Path> {
+fn key_to_location(key: &[u8]) -> Option<Path> {
     let text = std::str::from_utf8(key).ok()?;
     let text = text.strip_suffix(DELIMITER).unwrap_or(text);
     Path::parse(text).ok().filter(|path| path.as_ref() == text)
@@ -41,10 +41,10 @@ fn location(key: &[u8]) -> Option<Path> {
 
 /// Returns the metadata of a listed object. Returns `None` for a prefix, and for a directory object, whose location
 /// would denote a file.
-fn object(item: KeyItem) -> Option<ObjectMeta> {
+fn item_meta(item: KeyItem) -> Option<ObjectMeta> {
     match item {
         KeyItem::Object { key, attributes, etag } if !key.ends_with(b"/") => {
-            Some(meta(location(&key)?, &attributes, &etag))
+            Some(object_meta(key_to_location(&key)?, &attributes, &etag))
         }
         KeyItem::Object { .. } | KeyItem::Prefix(_) => None,
     }
@@ -59,9 +59,9 @@ pub(crate) fn objects(
     let after = offset.map(|offset| offset.as_ref().as_bytes().to_vec()).unwrap_or_default();
     let first = ListKeys { prefix: key_prefix(prefix), after, max: MAX_KEYS, ..ListKeys::default() };
     let pages = stream::try_unfold((store, Some(first)), |(store, next)| async move {
-        let Some(list) = next else { return Ok(None) };
-        let (page, next) = page(&store, list).await?;
-        let objects = stream::iter(page.items.into_iter().filter_map(object).map(Ok).collect::<Vec<_>>());
+        let Some(request) = next else { return Ok(None) };
+        let (page, next) = fetch_page(&store, request).await?;
+        let objects = stream::iter(page.items.into_iter().filter_map(item_meta).map(Ok).collect::<Vec<_>>());
         Ok::<_, object_store::Error>(Some((objects, (store, next))))
     });
     pages.try_flatten().boxed()
@@ -73,19 +73,19 @@ pub(crate) async fn directory(store: &AshlarStore, prefix: Option<&Path>) -> Res
     let prefix = key_prefix(prefix);
     let delimiter = DELIMITER.into();
     let mut next = Some(ListKeys { prefix, delimiter, max: MAX_KEYS, ..ListKeys::default() });
-    while let Some(list) = next {
-        let (page, following) = page(store, list).await?;
-        next = following;
-        add(&mut result, page);
+    while let Some(request) = next {
+        let (page, next_request) = fetch_page(store, request).await?;
+        next = next_request;
+        append_page(&mut result, page);
     }
     Ok(result)
 }
 
-fn add(result: &mut ListResult, page: KeyPage) {
+fn append_page(result: &mut ListResult, page: KeyPage) {
     for item in page.items {
         match item {
-            KeyItem::Prefix(prefix) => result.common_prefixes.extend(location(&prefix)),
-            item @ KeyItem::Object { .. } => result.objects.extend(object(item)),
+            KeyItem::Prefix(prefix) => result.common_prefixes.extend(key_to_location(&prefix)),
+            item @ KeyItem::Object { .. } => result.objects.extend(item_meta(item)),
         }
     }
 }
@@ -102,9 +102,9 @@ impl PaginatedListStore for AshlarStore {
         let max = max_keys.and_then(|max| u32::try_from(max).ok()).unwrap_or(MAX_KEYS).clamp(1, MAX_KEYS);
         let prefix = prefix.unwrap_or_default().into();
         let delimiter = delimiter.unwrap_or_default().as_bytes().to_vec();
-        let (page, next) = page(self, ListKeys { prefix, delimiter, after, max }).await?;
+        let (page, next) = fetch_page(self, ListKeys { prefix, delimiter, after, max }).await?;
         let mut result = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
-        add(&mut result, page);
+        append_page(&mut result, page);
         Ok(PaginatedListResult { result, page_token: next.map(|next| hex::encode(next.after)) })
     }
 }
@@ -115,10 +115,10 @@ mod tests {
 
     #[test]
     fn invalid_paths_have_no_location() {
-        let has_location = |key: &str| location(key.as_bytes()).is_some();
+        let has_location = |key: &str| key_to_location(key.as_bytes()).is_some();
         assert!(["a/b", "a/", "a b"].into_iter().all(has_location));
         assert!(!["a//b", "/a", "a//", "a/./b", "a/../b"].into_iter().any(has_location));
-        assert_eq!(location(b"\xFF"), None);
+        assert_eq!(key_to_location(b"\xFF"), None);
     }
 
     #[test]

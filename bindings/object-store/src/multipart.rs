@@ -31,7 +31,7 @@ pub(crate) struct AshlarUpload {
 }
 
 impl AshlarUpload {
-    pub(crate) async fn begin(
+    pub(crate) async fn create(
         store: &AshlarStore,
         location: &Path,
         properties: Properties,
@@ -47,7 +47,7 @@ impl AshlarUpload {
 }
 
 /// Stores a part and returns its inode, which distinguishes it from other parts with the same number.
-async fn put(
+async fn store_part(
     store: &AshlarStore,
     name: &UploadName,
     number: u16,
@@ -74,7 +74,8 @@ async fn complete(
 ) -> Result<PutResult> {
     if parts.is_empty() {
         // An upload needs at least one part, so an empty object gets an empty part.
-        let empty = put(store, name, 1, PutPayload::default()).await.map_err(|error| store_error(location, error))?;
+        let empty =
+            store_part(store, name, 1, PutPayload::default()).await.map_err(|error| store_error(location, error))?;
         parts.push((1, empty));
     }
     let completion = Completion {
@@ -99,7 +100,8 @@ impl MultipartUpload for AshlarUpload {
         let number = self.started_parts;
         let stored_parts = Arc::clone(&self.stored_parts);
         async move {
-            let inode = put(&store, &name, number, payload).await.map_err(|error| store_error(&location, error))?;
+            let inode =
+                store_part(&store, &name, number, payload).await.map_err(|error| store_error(&location, error))?;
             stored_parts.lock().push((number, inode));
             Ok(())
         }
@@ -132,36 +134,36 @@ impl MultipartStore for AshlarStore {
     }
 
     async fn put_part(&self, path: &Path, id: &MultipartId, part: usize, data: PutPayload) -> Result<PartId> {
-        let name = self.upload(path, id)?;
-        let number = number(part)?;
-        let inode = put(self, &name, number, data).await.map_err(|error| store_error(path, error))?;
+        let name = self.upload_name(path, id)?;
+        let number = part_number(part)?;
+        let inode = store_part(self, &name, number, data).await.map_err(|error| store_error(path, error))?;
         Ok(PartId { content_id: inode.get().to_string() })
     }
 
     async fn complete_multipart(&self, path: &Path, id: &MultipartId, parts: Vec<PartId>) -> Result<PutResult> {
-        let name = self.upload(path, id)?;
+        let name = self.upload_name(path, id)?;
         let inode = |(index, part): (usize, PartId)| {
             let inode =
                 part.content_id.parse().map_err(|_| generic("invalid part id; use the id that put_part returned"))?;
-            Ok((number(index)?, InodeId::new(inode)))
+            Ok((part_number(index)?, InodeId::new(inode)))
         };
         let parts = parts.into_iter().enumerate().map(inode).collect::<Result<Vec<_>>>()?;
         complete(self, path, &name, parts, (&Properties::default(), &ExtendedAttributes::new())).await
     }
 
     async fn abort_multipart(&self, path: &Path, id: &MultipartId) -> Result<()> {
-        self.objects.abort_upload(&self.upload(path, id)?).await.map_err(|error| store_error(path, error))
+        self.objects.abort_upload(&self.upload_name(path, id)?).await.map_err(|error| store_error(path, error))
     }
 }
 
 impl AshlarStore {
-    fn upload(&self, path: &Path, id: &MultipartId) -> Result<UploadName> {
+    fn upload_name(&self, path: &Path, id: &MultipartId) -> Result<UploadName> {
         let id = id.parse().map_err(generic)?;
         Ok(UploadName { bucket: self.bucket.clone(), key: path.as_ref().as_bytes().to_vec(), id })
     }
 }
 
 /// Converts a zero-based part index to a part number, which starts at 1.
-fn number(index: usize) -> Result<u16> {
+fn part_number(index: usize) -> Result<u16> {
     u16::try_from(index + 1).map_err(|_| generic("an object has at most 10,000 parts"))
 }
