@@ -29,7 +29,7 @@ impl CompletionSender {
         let mut completed = self.completed.lock();
         completed.push(completion);
         if completed.len() == 1 {
-            // It fails only if the socket is readable already, or if the queue is gone.
+            // The write fails only if the socket is already readable or the queue has been dropped.
             drop((&self.wake).write(&[0]));
         }
     }

@@ -32,7 +32,7 @@ type LazyClient = Arc<OnceCell<Client>>;
 #[pyclass(frozen, module = "ashlar._native")]
 pub(crate) struct Connection {
     settings: Arc<ClientSettings>,
-    /// Only locked with the GIL, so never during a fork.
+    /// The client of this process. The lock is taken only with the GIL held, so never during a fork.
     client: Mutex<Option<ProcessLocal<LazyClient>>>,
 }
 
@@ -42,7 +42,7 @@ impl Connection {
         F: Future<Output = Result<T, OperationError>> + Send,
         T: for<'py> IntoPyObject<'py> + Send + 'static,
     {
-        let cell = self.client_of_process(py)?;
+        let cell = self.process_client(py)?;
         let settings = self.settings.clone();
         Ok(Operation::new(async move { call(cell.get_or_try_init(|| connect(&settings)).await?.clone()).await }))
     }
@@ -55,7 +55,7 @@ impl Connection {
         self.operation(py, |client| async move { Ok(call(client).await.map(|_| None::<()>)?) })
     }
 
-    fn client_of_process(&self, py: Python<'_>) -> PyResult<LazyClient> {
+    fn process_client(&self, py: Python<'_>) -> PyResult<LazyClient> {
         let mut client = self.client.lock();
         if let Some(Ok(cell)) = client.as_ref().map(ProcessLocal::get) {
             return Ok(cell.clone());
@@ -79,7 +79,7 @@ async fn describe_entry(client: &Client, path: &Path, entry: &Attributes) -> Res
         return Ok(entry.into());
     }
     match client.stat(path).await {
-        Ok(target) if target.kind == Kind::File => Ok(FileInfo::from(&target).behind_link()),
+        Ok(target) if target.kind == Kind::File => Ok(FileInfo::from(&target).via_symlink()),
         Err(error) if error.code() == Code::TimedOut => Err(error),
         _ => Ok(entry.into()),
     }
@@ -134,7 +134,7 @@ impl Connection {
         self.operation(py, |client| async move { Ok(FileInfo::from(&client.stat(path.0).await?)) })
     }
 
-    /// Describes a name as a listing of its directory would.
+    /// Returns the attributes of a path as a directory listing reports them.
     fn entry(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
         self.operation(py, |client| async move {
             let entry = client.lstat(&path.0).await?;
@@ -197,8 +197,8 @@ impl Connection {
         self.operation(py, move |client| async move {
             // A failed attempt to store an inline file costs only one request.
             if data.len() as u64 <= client.defaults().inline_max.get() {
-                let vacant = WriteDestination::vacant(client.clone(), path.0.clone(), FILE_MODE).await?;
-                match client.put(&vacant.path, data.clone(), vacant.options).await {
+                let optimistic = WriteDestination::assume_absent(client.clone(), path.0.clone(), FILE_MODE).await?;
+                match client.put(&optimistic.path, data.clone(), optimistic.options).await {
                     Err(error) if error.code() == Code::Exists => {}
                     stored => return Ok(stored.map(|_| None::<()>)?),
                 }

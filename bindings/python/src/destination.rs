@@ -10,10 +10,10 @@ const PERMISSIONS: u32 = 0o777;
 const STICKY: u32 = 0o1000;
 /// The umask with which a namenode creates missing parents.
 const DEFAULT_UMASK: u32 = 0o022;
-/// The masks of access(2).
+/// The permission masks of access(2).
 const WRITE: u32 = 2;
 const SEARCH: u32 = 1;
-/// As on Linux.
+/// The maximum number of symbolic links to follow, as on Linux.
 const MAX_LINKS: u32 = 40;
 
 /// Returns the umask of this process. umask(2) would change it for the other threads.
@@ -54,7 +54,7 @@ async fn ancestors(client: &Client, path: &Path) -> Result<(Path, Attributes, Ve
 async fn prepare_parents(client: &Client, path: &Path, umask: u32) -> Result<(), client::Error> {
     if umask != DEFAULT_UMASK {
         let (_, _, missing) = ancestors(client, path).await?;
-        // As with `mkdir -p`, the owner can always fill them.
+        // As with `mkdir -p`, the owner always gets write and search permission on the parents.
         let options = || MkdirOptions { parents: true, mode: PERMISSIONS, umask: umask & !0o300, uid: None, gid: None };
         for directory in missing {
             client.mkdir(directory, options()).await?;
@@ -72,11 +72,11 @@ pub(crate) async fn make_directory(client: &Client, path: Path, parents: bool, m
     client.mkdir(path, MkdirOptions { parents, mode, umask, ..MkdirOptions::default() }).await.map(drop)
 }
 
-/// Returns the path that a final symbolic link leads to, even if it is dangling, and the attributes of what is there.
+/// Resolves a final symbolic link, even a dangling one. Returns the target path, and its attributes if it exists.
 pub(crate) async fn follow_link(client: &Client, path: Path) -> Result<(Path, Option<Attributes>), OperationError> {
-    let found = if_found(client.lstat(&path).await)?;
-    if found.as_ref().is_none_or(|found| found.kind != Kind::Symlink) {
-        return Ok((path, found));
+    let existing = if_found(client.lstat(&path).await)?;
+    if existing.as_ref().is_none_or(|existing| existing.kind != Kind::Symlink) {
+        return Ok((path, existing));
     }
     let failure = |errno, cause: String| OperationError::new(errno, format!("cannot follow {path}: {cause}"));
     let mut pending: Vec<Vec<u8>> = path.names().iter().rev().map(|name| name.as_bytes().to_vec()).collect();
@@ -89,7 +89,7 @@ pub(crate) async fn follow_link(client: &Client, path: Path) -> Result<(Path, Op
             name => {
                 let next = Name::new(name).and_then(|name| resolved.join(name));
                 let next = next.map_err(|error| failure(libc::EINVAL, error.to_string()))?;
-                match if_found(client.lstat(&next).await)?.and_then(|found| found.target) {
+                match if_found(client.lstat(&next).await)?.and_then(|existing| existing.target) {
                     None => next,
                     Some(_) if links == MAX_LINKS => {
                         return Err(failure(libc::ELOOP, "too many levels of symbolic links".to_owned()));
@@ -103,11 +103,11 @@ pub(crate) async fn follow_link(client: &Client, path: Path) -> Result<(Path, Op
             }
         };
     }
-    let found = if_found(client.lstat(&resolved).await)?;
-    Ok((resolved, found))
+    let existing = if_found(client.lstat(&resolved).await)?;
+    Ok((resolved, existing))
 }
 
-/// The place of a new file, which appears when it is complete.
+/// The destination of a new file, which becomes visible only when it is complete.
 ///
 /// It keeps the permissions of a file that it replaces, and also the owner and group if the user may assign them.
 #[derive(Debug, Clone)]
@@ -129,8 +129,9 @@ impl WriteDestination {
         Self::replacing(client, path, replaced, overwrite, mode).await
     }
 
-    /// Assumes that nothing is at `path`, which saves a request. If that is wrong, storing the file fails with [`Code::Exists`].
-    pub(crate) async fn vacant(client: Client, path: Path, mode: u32) -> Result<Self, OperationError> {
+    /// Assumes that `path` does not exist, which saves a request. Otherwise storing the file fails with
+    /// [`Code::Exists`].
+    pub(crate) async fn assume_absent(client: Client, path: Path, mode: u32) -> Result<Self, OperationError> {
         Self::replacing(client, path, None, false, mode).await
     }
 
@@ -153,7 +154,7 @@ impl WriteDestination {
                 return Err(OperationError::new(libc::EISDIR, format!("cannot create {path}: is a directory")));
             }
             Some(old) => {
-                // The group bits are the mask of the list, so the file is private until it has the list.
+                // The group bits are the ACL mask, so keep the file private until its ACL is set.
                 options.mode = old.mode & if old.access_acl { 0o700 } else { PERMISSIONS };
                 options.uid = Some(old.uid);
                 options.gid = Some(old.gid);
@@ -173,10 +174,10 @@ impl WriteDestination {
             let message = format!("cannot create {path}: {ancestor} is not a directory");
             return Err(OperationError::new(libc::ENOTDIR, message));
         }
-        let refusal = |error: client::Error| {
+        let access_error = |error: client::Error| {
             OperationError::new(error.errno(), format!("cannot create {path} in {ancestor}: {error}"))
         };
-        client.access(directory.inode, WRITE | SEARCH).await.map_err(refusal)?;
+        client.access(directory.inode, WRITE | SEARCH).await.map_err(access_error)?;
         // The last check exempts superusers.
         if let Some(old) = &self.replaced
             && directory.mode & STICKY != 0

@@ -23,7 +23,7 @@ impl From<client::Error> for OperationError {
 }
 
 impl From<OperationError> for PyErr {
-    /// Python selects the subclass by the number.
+    /// Converts to `OSError`. Python selects the subclass from the errno.
     fn from(error: OperationError) -> Self {
         PyOSError::new_err((error.errno, error.message))
     }

@@ -8,13 +8,13 @@ use tokio::runtime::{Builder, Runtime};
 
 use crate::error::OperationError;
 
-/// Data loaders start many processes, so each takes only a few threads.
+/// The maximum number of runtime threads. It is low because data loaders start many processes.
 const MAX_THREADS: usize = 4;
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the runtime of this process, and starts it if necessary.
 pub(crate) fn runtime(_: Python<'_>) -> PyResult<&'static Runtime> {
-    // Only locked with the GIL, so never during a fork.
+    // The lock is taken only with the GIL held, so never during a fork.
     static CURRENT: Mutex<Option<(u32, &'static Runtime)>> = Mutex::new(None);
     let mut current = CURRENT.lock();
     if let Some((_, runtime)) = current.filter(|(process, _)| *process == std::process::id()) {
@@ -51,7 +51,7 @@ pub(crate) fn wait<T: Send>(
 pub(crate) struct ProcessLocal<T> {
     process: u32,
     runtime: &'static Runtime,
-    /// `None` only while it is dropped.
+    /// The value, which is `None` only during `drop`.
     value: Option<T>,
 }
 

@@ -14,7 +14,7 @@ use crate::operation::Operation;
 use crate::process::{self, ProcessLocal};
 use crate::values::FileInfo;
 
-/// A read of this size goes straight into the caller's buffer, even in a sequence.
+/// The minimum size of a read that bypasses read-ahead and fills the caller's buffer directly.
 const DIRECT_READ: usize = 1 << 20;
 /// The number of adjacent reads after which the following data is read ahead.
 const SEQUENCE_LENGTH: u32 = 3;
@@ -38,12 +38,12 @@ pub(crate) async fn read_ranges(file: &FileReader, ranges: Vec<SliceBounds>) -> 
     futures::stream::iter(ranges).map(read).buffered(CONCURRENT_RANGES).try_collect().await
 }
 
-/// A failed allocation would otherwise abort the interpreter.
+/// Allocates a zeroed buffer. Fails with `ENOMEM` instead of aborting the interpreter.
 fn allocate(length: u64) -> Result<Vec<u8>, OperationError> {
     let mut data = Vec::new();
-    let fitting = usize::try_from(length).ok().filter(|length| data.try_reserve_exact(*length).is_ok());
+    let reserved = usize::try_from(length).ok().filter(|length| data.try_reserve_exact(*length).is_ok());
     data.resize(
-        fitting.ok_or_else(|| OperationError::new(libc::ENOMEM, format!("{length} bytes do not fit in memory")))?,
+        reserved.ok_or_else(|| OperationError::new(libc::ENOMEM, format!("{length} bytes do not fit in memory")))?,
         0,
     );
     Ok(data)
@@ -97,7 +97,8 @@ impl Reader {
         (&self.attributes).into()
     }
 
-    /// Reads at `offset` into a buffer of bytes, and returns their number. It is 0 only at the end of the file.
+    /// Reads into `buffer` at `offset`. Returns the number of bytes read, which is 0 at the end of the file or for an
+    /// empty buffer.
     fn readinto(&self, py: Python<'_>, offset: u64, buffer: PyBuffer<u8>) -> PyResult<usize> {
         let state = self.state.get()?;
         if buffer.readonly() || !buffer.is_c_contiguous() {

@@ -1,4 +1,4 @@
-//! Arguments and results, as Python has them.
+//! Converts arguments and results between Rust and Python.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
@@ -47,7 +47,7 @@ pub(crate) struct FileInfo {
 
 impl FileInfo {
     /// Marks these as the attributes of the file that a symbolic link leads to.
-    pub(crate) fn behind_link(self) -> Self {
+    pub(crate) fn via_symlink(self) -> Self {
         Self { islink: true, ..self }
     }
 }

@@ -18,7 +18,7 @@ use crate::process::ProcessLocal;
 #[pyclass(frozen, module = "ashlar._native")]
 pub(crate) struct Writer {
     file: ProcessLocal<Arc<Mutex<Option<FileWriter>>>>,
-    /// `None` for an append.
+    /// The destination of a new file, or `None` for an append.
     destination: ProcessLocal<Option<WriteDestination>>,
     /// The length of the file when it was opened.
     #[pyo3(get)]
