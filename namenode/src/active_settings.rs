@@ -93,16 +93,16 @@ mod tests {
     #[test]
     fn policies_override_configuration() {
         let local = NamenodeSettings::default();
-        let set = [(Policy::Replication, 5), (Policy::TrashExpiry, 0)];
-        let settings = apply_policies(&local, &set.into_iter().collect());
+        let policies = [(Policy::Replication, 5), (Policy::TrashExpiry, 0)];
+        let settings = apply_policies(&local, &policies.into_iter().collect());
         assert_eq!((settings.files.replication, settings.removal.trash_expiry), (5, Duration::ZERO));
         assert_eq!(
             (settings.files.block_size, settings.removal.delete_grace),
             (local.files.block_size, local.removal.delete_grace)
         );
         for policy in Policy::ALL {
-            let same = apply_policies(&local, &BTreeMap::from([(policy, configured(&local, policy))]));
-            assert_eq!(format!("{same:?}"), format!("{local:?}"));
+            let effective = apply_policies(&local, &BTreeMap::from([(policy, configured(&local, policy))]));
+            assert_eq!(format!("{effective:?}"), format!("{local:?}"));
         }
     }
 }

@@ -57,7 +57,7 @@ pub(crate) struct AuditRecord {
     pub(crate) from: AuditSource,
     pub(crate) session: Option<SessionId>,
     /// The error code, or `None` if the operation succeeded.
-    pub(crate) refused: Option<Code>,
+    pub(crate) error_code: Option<Code>,
 }
 
 /// A message to the writer thread.
@@ -108,8 +108,8 @@ impl AuditLog {
     }
 
     /// Returns whether the configured level covers an operation of this class with this result.
-    pub(crate) fn should_log(&self, class: AuditClass, refused: Option<Code>) -> bool {
-        self.level.should_log(class, refused)
+    pub(crate) fn should_log(&self, class: AuditClass, error_code: Option<Code>) -> bool {
+        self.level.should_log(class, error_code)
     }
 
     /// Queues entries. If the queue stays full for [`ENQUEUE_TIMEOUT`], counts them as lost (invariant 2).

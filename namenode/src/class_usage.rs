@@ -1,4 +1,4 @@
-//! Counts the bytes in the stages of storage classes, and those that are not yet stored as their stage requests.
+//! Computes the usage of each storage class stage, including the bytes that still await a move or coding.
 
 use namespace::class;
 use namespace::query::FileBlocks;
@@ -9,7 +9,7 @@ use types::storage_class::StorageClass;
 use types::{BlockId, ByteSize};
 
 /// Returns all classes with the usage of these blocks.
-pub(crate) fn of_blocks(blocks: &[(BlockId, BlockRow)], facts: &ClusterFacts) -> Vec<v1::ClassState> {
+pub(crate) fn usage_by_class(blocks: &[(BlockId, BlockRow)], facts: &ClusterFacts) -> Vec<v1::ClassState> {
     let empty = |class: &StorageClass| v1::ClassState {
         class: Some(class.clone().into()),
         stages: vec![v1::StageUsage::default(); class.stages.len()],
@@ -29,8 +29,8 @@ pub(crate) fn of_blocks(blocks: &[(BlockId, BlockRow)], facts: &ClusterFacts) ->
     states
 }
 
-/// Returns the progress of one page of a file.
-pub(crate) fn of_file(page: &FileBlocks, facts: &ClusterFacts) -> v1::ClassProgress {
+/// Returns the storage class progress for one page of a file's extents.
+pub(crate) fn file_progress(page: &FileBlocks, facts: &ClusterFacts) -> v1::ClassProgress {
     let mut usage = v1::StageUsage::default();
     page.extents.iter().for_each(|(length, row)| add(&mut usage, *length, row, facts));
     let v1::StageUsage { bytes, coded_bytes, waiting_bytes, .. } = usage;
@@ -43,7 +43,7 @@ fn holds_data(block: BlockId, row: &BlockRow) -> bool {
 }
 
 fn add(usage: &mut v1::StageUsage, length: ByteSize, row: &BlockRow, facts: &ClusterFacts) {
-    let bytes_if = |counts: bool| if counts { length.get() } else { 0 };
+    let bytes_if = |condition: bool| if condition { length.get() } else { 0 };
     let is_coded = row.stripe.is_some();
     let wants_code = facts.goal(row).stage.code.is_some();
     let is_misplaced = repair::is_misplaced(row, facts);
@@ -76,7 +76,7 @@ mod tests {
             (block(3), BlockRow { class: None, ..member.clone() }),
             (stripe.parity_block(0), member),
         ];
-        let states = of_blocks(&blocks, &ClusterFacts::default());
+        let states = usage_by_class(&blocks, &ClusterFacts::default());
         let coded = v1::StageUsage { blocks: 1, bytes: 10, coded_bytes: 10, ..Default::default() };
         assert_eq!(states[1].stages, [coded]);
         assert_eq!(states[0].stages, [v1::StageUsage { waiting_bytes: 10, ..coded }], "STANDARD requests replicas");

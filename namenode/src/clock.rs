@@ -1,4 +1,4 @@
-//! The wall clock, for timestamps in commands, and the clock that measures the silence of peers.
+//! The wall clock for command timestamps, and the monotonic clock for peer timeouts.
 
 use std::sync::Weak;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -14,8 +14,8 @@ const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 /// Returns the wall-clock time with which the leader stamps commands. `apply` keeps these stamps from running
 /// backwards, and never compares them with a clock.
 pub(crate) fn wall_clock() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::EPOCH.saturating_add(since)
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::EPOCH.saturating_add(since_epoch)
 }
 
 /// A monotonic clock that stops while this process is suspended, and thus cannot receive heartbeats.

@@ -103,7 +103,7 @@ pub(crate) struct Heartbeat {
 /// The latest heartbeat of a datanode, and the history derived from earlier ones.
 #[derive(Debug)]
 struct DatanodeEntry {
-    at: Instant,
+    received_at: Instant,
     key: Option<PublicKey>,
     instance: u64,
     stability: Stability,
@@ -131,8 +131,8 @@ impl DatanodeEntry {
             && self.volumes.iter().map(details).eq(volumes.iter().map(details))
     }
 
-    fn former_volumes(&self, present: &[v1::VolumeDetails]) -> Vec<v1::VolumeDetails> {
-        let is_gone = |volume: &&v1::VolumeDetails| present.iter().all(|other| other.storage != volume.storage);
+    fn former_volumes(&self, current: &[v1::VolumeDetails]) -> Vec<v1::VolumeDetails> {
+        let is_gone = |volume: &&v1::VolumeDetails| current.iter().all(|other| other.storage != volume.storage);
         self.volumes.iter().chain(&self.former_volumes).filter(is_gone).take(MAX_FORMER_VOLUMES).cloned().collect()
     }
 }
@@ -148,11 +148,11 @@ struct DatanodeTable {
     draining_volumes: BTreeSet<StorageId>,
     heartbeats: BTreeMap<NodeId, DatanodeEntry>,
     /// When each row was first loaded.
-    listed: BTreeMap<NodeId, Instant>,
+    loaded_at: BTreeMap<NodeId, Instant>,
     /// When the latest heartbeat of any datanode arrived.
     last_heartbeat: Option<Instant>,
     /// When heartbeats last resumed after none had arrived for `suspect_after`.
-    silence_ended: Option<Instant>,
+    heartbeats_resumed_at: Option<Instant>,
     /// The addresses that tried to register as a datanode that is running elsewhere, with the time of their last
     /// attempt.
     duplicates: BTreeMap<NodeId, BTreeMap<String, Instant>>,
@@ -273,7 +273,8 @@ impl DatanodeRegistry {
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
         let mut table = self.table();
         let now = self.clock.now();
-        table.listed = rows.iter().map(|row| (row.id, table.listed.get(&row.id).copied().unwrap_or(now))).collect();
+        table.loaded_at =
+            rows.iter().map(|row| (row.id, table.loaded_at.get(&row.id).copied().unwrap_or(now))).collect();
         let is_large = table.owners.len() > SMALL_CLUSTER;
         if table.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect()) && is_large {
             self.topology.note_arrival();
@@ -316,10 +317,10 @@ impl DatanodeRegistry {
     /// Returns the datanode with this host or number if it has no key and is not in service.
     pub(crate) fn expelled(&self, name: &str) -> Option<NodeId> {
         let table = self.table();
-        let mut named = table.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
+        let mut matching = table.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
         let is_leaving =
             |row: &NodeRow| matches!(row.service(), ServiceState::Decommissioning | ServiceState::Decommissioned);
-        named.find(|row| is_leaving(row) && !table.keys.contains_key(&row.id)).map(|row| row.id)
+        matching.find(|row| is_leaving(row) && !table.keys.contains_key(&row.id)).map(|row| row.id)
     }
 
     pub(crate) fn has_volume(&self, storage: StorageId) -> bool {
@@ -333,7 +334,7 @@ impl DatanodeRegistry {
 
     /// Returns whether a datanode is registered at this address. A process that runs on a copy of its disk has a
     /// different address.
-    pub(crate) fn is_at(&self, node: NodeId, transfer: &str) -> bool {
+    pub(crate) fn is_registered_at(&self, node: NodeId, transfer: &str) -> bool {
         self.table().rows.get(&node).is_some_and(|row| transfer.is_empty() || transfer == row.transfer)
     }
 
@@ -354,7 +355,7 @@ impl DatanodeRegistry {
     }
 
     fn is_running(&self, entry: &DatanodeEntry) -> bool {
-        !entry.stopped && self.clock.since(entry.at) < self.suspect_after
+        !entry.stopped && self.clock.since(entry.received_at) < self.suspect_after
     }
 
     /// Records a heartbeat. Returns `false` if the datanode must register again.
@@ -366,21 +367,21 @@ impl DatanodeRegistry {
         let mut table = self.table();
         let Heartbeat { node, transfer, key, storages, writers, local, instance, volumes, reads, writes, stopping } =
             heartbeat;
-        let DatanodeTable { rows, owners, heartbeats, last_heartbeat, silence_ended, .. } = &mut *table;
+        let DatanodeTable { rows, owners, heartbeats, last_heartbeat, heartbeats_resumed_at, .. } = &mut *table;
         let Some(row) = rows.get(&node) else { return false };
         let moved = !transfer.is_empty() && transfer != row.transfer;
         if moved || storages.iter().any(|report| !row.storages.contains(&report.storage)) {
             return false;
         }
-        let at = self.clock.now();
-        if last_heartbeat.replace(at).is_some_and(|previous| at - previous > self.suspect_after) {
-            *silence_ended = Some(at);
+        let received_at = self.clock.now();
+        if last_heartbeat.replace(received_at).is_some_and(|previous| received_at - previous > self.suspect_after) {
+            *heartbeats_resumed_at = Some(received_at);
         }
         let previous = heartbeats.remove(&node);
-        let is_back = previous.as_ref().is_some_and(|previous| {
+        let has_returned = previous.as_ref().is_some_and(|previous| {
             // If no heartbeat arrived at all, this namenode was cut off, so the gap is not the datanode's fault.
-            let was_silent =
-                at - previous.at > self.suspect_after && silence_ended.is_none_or(|ended| ended <= previous.at);
+            let was_silent = received_at - previous.received_at > self.suspect_after
+                && heartbeats_resumed_at.is_none_or(|ended| ended <= previous.received_at);
             // A graceful restart does not count as flapping.
             !previous.stopped && (previous.instance != instance || was_silent)
         });
@@ -388,8 +389,8 @@ impl DatanodeRegistry {
         let was_restarted = previous.is_some() && !is_same_process;
         // An earlier heartbeat may arrive after the shutdown notice.
         let stopped = stopping || is_same_process && previous.as_ref().is_some_and(|previous| previous.stopped);
-        let has_other_volumes = previous.as_ref().is_some_and(|previous| !previous.has_volumes(&storages, &volumes));
-        if stopped || has_other_volumes || owners.len() <= SMALL_CLUSTER {
+        let volumes_changed = previous.as_ref().is_some_and(|previous| !previous.has_volumes(&storages, &volumes));
+        if stopped || volumes_changed || owners.len() <= SMALL_CLUSTER {
             self.topology.invalidate();
         } else if !is_same_process || !previous.as_ref().is_some_and(|previous| self.is_running(previous)) {
             self.topology.note_arrival();
@@ -398,17 +399,17 @@ impl DatanodeRegistry {
         let (mut stability, load) = previous.map(|previous| (previous.stability, previous.load)).unwrap_or_default();
         // The counters of a new process start at zero.
         let mut load = if is_same_process { load } else { LoadSampler::default() };
-        load.record(at, reads, writes);
-        if is_back {
-            stability.returned(at - self.started, self.hold_down);
-            if let Some(HoldDown { left, returns }) = stability.held(at - self.started) {
+        load.record(received_at, reads, writes);
+        if has_returned {
+            stability.returned(received_at - self.started, self.hold_down);
+            if let Some(HoldDown { left, returns }) = stability.held(received_at - self.started) {
                 warn!(%node, returns, ?left, "datanode is flapping; temporarily excluded from placement");
             }
         }
         heartbeats.insert(
             node,
             DatanodeEntry {
-                at,
+                received_at,
                 key,
                 instance,
                 stability,
@@ -432,16 +433,16 @@ impl DatanodeRegistry {
     }
 
     /// Returns the hold-down of a flapping datanode, if one is in effect.
-    fn held(&self, entry: &DatanodeEntry) -> Option<HoldDown> {
+    fn active_hold_down(&self, entry: &DatanodeEntry) -> Option<HoldDown> {
         entry.stability.held(self.clock.since(self.started))
     }
 
-    /// Returns the liveness of a datanode, which counts as dead after a silence of `dead_after`.
+    /// Returns the liveness of a datanode, which counts as dead after `dead_after` without a heartbeat.
     fn liveness(&self, entry: Option<&DatanodeEntry>, dead_after: Duration) -> Liveness {
-        match self.silence(entry) {
-            silence if silence > dead_after => Liveness::Dead,
+        match self.heartbeat_age(entry) {
+            heartbeat_age if heartbeat_age > dead_after => Liveness::Dead,
             _ if !entry.is_some_and(|entry| self.is_running(entry)) => Liveness::Suspect,
-            _ if entry.is_some_and(|entry| self.held(entry).is_some()) => Liveness::Held,
+            _ if entry.is_some_and(|entry| self.active_hold_down(entry).is_some()) => Liveness::Held,
             _ => Liveness::Alive,
         }
     }
@@ -450,15 +451,16 @@ impl DatanodeRegistry {
     /// a while, so members disagree only if a connection is blocked.
     pub(crate) fn reachable_and_silent(&self) -> [Vec<NodeId>; 2] {
         let table = self.table();
-        let recent = table.heartbeats.iter().filter(|(_, recent)| self.clock.since(recent.at) < self.suspect_after / 2);
-        let last_seen = |(node, listed): (&NodeId, &Instant)| {
-            (*node, table.heartbeats.get(node).map_or(*listed, |recent| recent.at))
+        let recent =
+            table.heartbeats.iter().filter(|(_, recent)| self.clock.since(recent.received_at) < self.suspect_after / 2);
+        let last_seen = |(node, loaded_at): (&NodeId, &Instant)| {
+            (*node, table.heartbeats.get(node).map_or(*loaded_at, |recent| recent.received_at))
         };
         let silent = table
-            .listed
+            .loaded_at
             .iter()
             .map(last_seen)
-            .filter(|(_, at)| self.clock.since(*at) > self.suspect_after + RECONNECT_TIME);
+            .filter(|(_, received_at)| self.clock.since(*received_at) > self.suspect_after + RECONNECT_TIME);
         [recent.map(|(node, _)| *node).collect(), silent.map(|(node, _)| node).collect()]
     }
 
@@ -468,24 +470,24 @@ impl DatanodeRegistry {
     pub(crate) fn detect_duplicate(&self, registration: &NodeRow) -> Option<(NodeId, String)> {
         let mut table = self.table();
         let owners = registration.storages.iter().filter_map(|storage| table.owners.get(storage));
-        let same = owners.chain([&registration.id]).filter_map(|node| table.rows.get(node));
+        let same_identity = owners.chain([&registration.id]).filter_map(|node| table.rows.get(node));
         let is_running = |row: &&NodeRow| table.heartbeats.get(&row.id).is_some_and(|entry| self.is_running(entry));
-        let elsewhere = same.filter(is_running).find(|row| row.transfer != registration.transfer);
-        let (node, address) = elsewhere.map(|row| (row.id, row.transfer.clone()))?;
+        let conflicting = same_identity.filter(is_running).find(|row| row.transfer != registration.transfer);
+        let (node, address) = conflicting.map(|row| (row.id, row.transfer.clone()))?;
         let duplicates = table.duplicates.entry(node).or_default();
         duplicates.retain(|_, last_attempt| self.clock.since(*last_attempt) < DUPLICATE_TTL);
         if duplicates.len() < MAX_DUPLICATES {
-            let before = duplicates.insert(registration.transfer.clone(), self.clock.now());
+            let previous = duplicates.insert(registration.transfer.clone(), self.clock.now());
             // A duplicate retries several times a second, so only its first attempt is logged.
-            if before.is_none() {
+            if previous.is_none() {
                 warn!(%node, address, transfer = registration.transfer, "duplicate datanode identity");
             }
         }
         Some((node, address))
     }
 
-    fn silence(&self, entry: Option<&DatanodeEntry>) -> Duration {
-        self.clock.since(entry.map_or(self.started, |entry| entry.at))
+    fn heartbeat_age(&self, entry: Option<&DatanodeEntry>) -> Duration {
+        self.clock.since(entry.map_or(self.started, |entry| entry.received_at))
     }
 
     /// Returns the datanodes that are being decommissioned, and those whose maintenance has expired, with their service
@@ -500,13 +502,15 @@ impl DatanodeRegistry {
         (leaving.collect(), services().filter(|(_, service)| has_expired(service)).collect())
     }
 
-    /// Returns the rack of each datanode in service, and its silence if that is suspect.
-    pub(crate) fn silences(&self) -> Vec<(NodeId, String, Option<Duration>)> {
+    /// Returns the rack of each datanode in service, and the age of its last heartbeat if that exceeds `suspect_after`.
+    pub(crate) fn heartbeat_ages(&self) -> Vec<(NodeId, String, Option<Duration>)> {
         let table = self.table();
-        let silence =
-            |node| Some(self.silence(table.heartbeats.get(node))).filter(|silence| *silence > self.suspect_after);
+        let heartbeat_age = |node| {
+            Some(self.heartbeat_age(table.heartbeats.get(node)))
+                .filter(|heartbeat_age| *heartbeat_age > self.suspect_after)
+        };
         let serving = table.rows.values().filter(|row| row.service() == ServiceState::InService);
-        serving.map(|row| (row.id, row.rack.clone(), silence(&row.id))).collect()
+        serving.map(|row| (row.id, row.rack.clone(), heartbeat_age(&row.id))).collect()
     }
 
     /// Discards the last heartbeat of a datanode, so that it counts as silent since this process started and is no

@@ -213,7 +213,7 @@ mod tests {
         for (at, instance) in [(0, 1), (1, 1), (2, 2), (3, 2), (10, 2)] {
             record(at, instance);
         }
-        assert_eq!(returns(10), 2, "another process, and a silence");
+        assert_eq!(returns(10), 2, "expected one restart and one timeout");
         assert_eq!(returns(605), 1);
         assert_eq!(returns(700), 0);
         for at in 11..1000 {

@@ -153,7 +153,7 @@ impl Namenode {
         let node = service.member.config.settings.member.node;
         let cluster = service.member.config.cluster;
         let reporter = failures.clone();
-        let probe = Probe::of(&service);
+        let probe = Probe::new(&service);
         let server = tokio::spawn(async move {
             if let Err(error) = rpc::serve(service, listener).await {
                 reporter.report("rpc server", error);
@@ -207,8 +207,8 @@ impl Namenode {
 }
 
 async fn hand_over(raft: &RaftHandle) {
-    let alone = raft.status().await.is_none_or(|status| status.matched.len() < 2);
-    if alone || !raft.leadership().serving {
+    let is_only_member = raft.status().await.is_none_or(|status| status.matched.len() < 2);
+    if is_only_member || !raft.leadership().serving {
         return;
     }
     match raft.hand_over(None, HANDOVER_TIMEOUT).await {

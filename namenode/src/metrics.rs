@@ -84,7 +84,7 @@ pub(crate) struct LossCounters {
     pub(crate) messages: Counter,
     pub(crate) events: Counter,
     pub(crate) unknown_reports: Counter,
-    pub(crate) refused_duties: Counter,
+    pub(crate) refused_proposals: Counter,
 }
 
 struct RequestMetrics {
@@ -162,7 +162,7 @@ impl NamenodeMetrics {
         registry.register(
             "refused_duties",
             "Proposals of background tasks that were refused or not answered",
-            self.losses.refused_duties.clone(),
+            self.losses.refused_proposals.clone(),
         );
         registry.register("installed_snapshots", "Raft snapshots installed", self.installed_snapshots.clone());
         registry.register("audit_lines", "Lines written to the audit log", self.audit.lines.clone());
@@ -186,8 +186,8 @@ impl NamenodeMetrics {
     }
 
     /// Records the result and the latency of a client operation.
-    pub(crate) fn record_reply(&self, operation: &AuditedOperation, refused: Option<Code>, latency: Duration) {
-        let result = refused.map_or("ok", Code::name);
+    pub(crate) fn record_reply(&self, operation: &AuditedOperation, error_code: Option<Code>, latency: Duration) {
+        let result = error_code.map_or("ok", Code::name);
         self.requests.replies.get_or_create(&ReplyLabels { operation: operation.name, result }).inc();
         match operation.class {
             AuditClass::Read => self.requests.queries.observe(latency.as_secs_f64()),
@@ -198,21 +198,21 @@ impl NamenodeMetrics {
     }
 
     /// Counts operations that Raft refused, and that clients must retry.
-    pub(crate) fn refuse(&self, refusal: RaftRefusal, operations: usize) {
+    pub(crate) fn record_refusal(&self, refusal: RaftRefusal, operations: usize) {
         let kind = match refusal {
             RaftRefusal::NotLeader => "not_leader",
             RaftRefusal::Busy => "busy",
             RaftRefusal::Unknown => "unknown",
             RaftRefusal::NotFinalized => "not_finalized",
         };
-        self.refuse_as(kind, operations);
+        self.record_refusal_kind(kind, operations);
     }
 
-    pub(crate) fn refuse_as(&self, kind: &'static str, operations: usize) {
+    pub(crate) fn record_refusal_kind(&self, kind: &'static str, operations: usize) {
         self.requests.refused.get_or_create(&KindLabel { kind }).inc_by(operations as u64);
     }
 
-    pub(crate) fn hand_out(&self, tasks: &[v1::Task]) {
+    pub(crate) fn record_dispatch(&self, tasks: &[v1::Task]) {
         for task in tasks {
             let kind = match &task.kind {
                 Some(v1::task::Kind::Copy(_)) => "copy",
@@ -253,13 +253,13 @@ mod tests {
     }
 
     #[test]
-    fn every_metric_that_rules_and_dashboards_name_exists() {
+    fn documented_metrics_exist() {
         let mut registry = Registry::default();
         let metrics = NamenodeMetrics::new(&mut registry);
         // A family is only exported once it has a member.
         metrics.record_reply(&AuditedOperation::change("Mkdir"), None, Duration::ZERO);
-        metrics.refuse(RaftRefusal::Busy, 1);
-        metrics.hand_out(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
+        metrics.record_refusal(RaftRefusal::Busy, 1);
+        metrics.record_dispatch(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
         metrics.task_failed("copy");
         metrics.leader.add_round("bulk", Duration::ZERO);
         metrics.leader.add_step("repair", Duration::ZERO);
@@ -279,7 +279,7 @@ mod tests {
         metrics.record_reply(&mkdir, None, Duration::from_millis(2));
         metrics.record_reply(&mkdir, Some(Code::Exists), Duration::from_millis(2));
         metrics.record_reply(&stat, Some(Code::Denied), Duration::from_millis(2));
-        metrics.refuse(RaftRefusal::Busy, 3);
+        metrics.record_refusal(RaftRefusal::Busy, 3);
         let status = v1::StatusReply { files: 7, term: 2, stalled: true, datanodes_dead: 1, ..Default::default() };
         let status = v1::StatusReply { safe_mode: Some(v1::SafeMode::default()), ..status };
         metrics.observed.set(&status, 5, true, &[("copy", 4)]);

@@ -13,7 +13,7 @@ use crate::rpc::{self, ServiceContext};
 pub struct Probe(Weak<ServiceContext>);
 
 impl Probe {
-    pub(crate) fn of(service: &Arc<ServiceContext>) -> Self {
+    pub(crate) fn new(service: &Arc<ServiceContext>) -> Self {
         Self(Arc::downgrade(service))
     }
 

@@ -84,13 +84,13 @@ mod tests {
     fn depth_counts_only_queued_messages() {
         let queue = Arc::new(QueueGauge::default());
         let (sender, receiver) = bounded(2, &queue);
-        sender.send(1).expect("there is room");
-        sender.try_send(2).expect("there is room");
+        sender.send(1).expect("the channel has capacity");
+        sender.try_send(2).expect("the channel has capacity");
         assert!(matches!(sender.try_send(3), Err(TrySendError::Full(3))));
         assert_eq!(queue.depth(), 2);
         assert_eq!((receiver.recv(), receiver.try_recv()), (Ok(1), Ok(2)));
         assert_eq!(queue.depth(), 0);
-        sender.send(4).expect("there is room");
+        sender.send(4).expect("the channel has capacity");
         drop((sender, receiver));
         assert_eq!(queue.depth(), 0, "a dropped channel is empty");
     }

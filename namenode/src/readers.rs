@@ -25,7 +25,7 @@ const MAX_THREADS: usize = 32;
 /// A job for a reader thread.
 pub(crate) enum ReaderJob {
     /// Runs a batch of queries against one snapshot.
-    Answer {
+    Queries {
         /// Each query with its reply tag and its principal.
         queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
         /// The id of the client's stream.
@@ -96,7 +96,7 @@ impl ReaderPool {
 
 impl ReaderThread {
     fn run(self) -> Result<(), String> {
-        while let Ok(ReaderJob::Answer { queries, stream, session, on_complete }) = self.jobs.recv() {
+        while let Ok(ReaderJob::Queries { queries, stream, session, on_complete }) = self.jobs.recv() {
             // Read before the snapshot, so that the snapshot includes at least this index.
             let applied = self.progress.applied.get();
             let state = self.store.state();
@@ -114,8 +114,8 @@ impl ReaderThread {
                 let state = &CachingView { view: &guard, ancestry: &ancestry };
                 let ctx =
                     QueryInputs { state, committed: &snapshot, caller, stream, session, datanodes, classes, watches };
-                let result = match query.answer(&ctx) {
-                    Ok(answer) => answer,
+                let result = match query.execute(&ctx) {
+                    Ok(reply) => reply,
                     Err(QueryError::Refused(error)) => v1::reply::Result::Error(wire::refusal(&error)),
                     Err(QueryError::View(error)) => return Err(error.to_string()),
                 };

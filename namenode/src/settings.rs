@@ -138,9 +138,9 @@ section! {
 
         /// The failure detection of datanodes, and the placement of blocks.
         datanodes: DatanodeSettings {
-            /// The silence after which a datanode is avoided for new blocks and is read from last.
+            /// The heartbeat timeout after which a datanode is avoided for new blocks and is read from last.
             suspect_after: Duration = Duration::from_secs(5),
-            /// The silence after which a datanode is shown as dead and its replicas are not counted.
+            /// The heartbeat timeout after which a datanode is shown as dead and its replicas are not counted.
             dead_after: Duration = Duration::from_secs(30),
             /// How long a datanode is avoided for new blocks after its second outage within an hour. Doubles with each
             /// further outage.
@@ -158,7 +158,7 @@ section! {
 
         /// The detection and repair of missing replicas.
         repair: RepairSettings {
-            /// The silence after which the replicas of a datanode are recreated elsewhere.
+            /// The heartbeat timeout after which the replicas of a datanode are recreated elsewhere.
             repair_after: Duration = Duration::from_secs(60),
             /// The interval between scans of all blocks for missing replicas.
             scan_interval: Duration = Duration::from_secs(10),
@@ -275,7 +275,7 @@ impl NamenodeSettings {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let rack_map = self.datanodes.rack_map.as_ref().map(absolute);
         let settings = self.clone().but(|settings| settings.datanodes.rack_map = rack_map);
-        let mut table = toml::Table::try_from(&settings).expect("settings are plain values");
+        let mut table = toml::Table::try_from(&settings).expect("settings serialize to TOML");
         // Members before 0.4.0 lack this key, so its default must not be reported as a difference.
         if self.repair.mass_failure_share == MASS_FAILURE_SHARE {
             table.remove("mass_failure_share");
@@ -463,23 +463,28 @@ mod tests {
         );
         assert_eq!((forwarded.check(), forwarded.advertised().to_string()), (Ok(()), "10.9.9.9:7".into()));
 
-        let later = with_keys(
+        let joined = with_keys(
             &three,
             NamenodeSettings::default().but(|settings| {
                 settings.member.node = 4;
                 settings.member.listen = wildcard(1);
             }),
         );
-        assert!(later.check().expect_err("it has no reachable address").contains("advertise"));
-        let plain =
+        assert!(joined.check().expect_err("a wildcard address must be refused").contains("advertise"));
+        let keyless =
             config(&["127.0.0.1:1"], NamenodeSettings::default().but(|settings| settings.member.listen = wildcard(1)));
-        assert!(plain.check().expect_err("it has no keys").contains("--add-keys"));
+        assert!(keyless.check().expect_err("a non-loopback address requires keys").contains("--add-keys"));
         let keys_only = NamenodeSettings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
         assert_eq!(with_keys(&three, keys_only.clone()).check(), Ok(()));
-        assert!(config(&["127.0.0.1:1"], keys_only).check().expect_err("it has none").contains("cluster_key"));
+        assert!(
+            config(&["127.0.0.1:1"], keys_only)
+                .check()
+                .expect_err("key access requires credentials")
+                .contains("cluster_key")
+        );
         let other = Credentials { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
         let wrong_key = NamenodeConfig { credentials: Some(other), ..second };
-        assert!(wrong_key.check().expect_err("the key of a node").contains("cluster.key"));
+        assert!(wrong_key.check().expect_err("a node key must be refused").contains("cluster.key"));
     }
 
     #[test]
@@ -516,7 +521,8 @@ mod tests {
 
     #[test]
     fn settings_read_units_and_refuse_unknown_fields() {
-        let settings: NamenodeSettings = toml::from_str("block_size = \"1MiB\"\ndead_after = \"7s\"").expect("legal");
+        let settings: NamenodeSettings =
+            toml::from_str("block_size = \"1MiB\"\ndead_after = \"7s\"").expect("valid settings");
         assert_eq!(
             (settings.files.block_size, settings.datanodes.dead_after),
             (ByteSize::mib(1), Duration::from_secs(7))

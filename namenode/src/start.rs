@@ -79,10 +79,10 @@ pub(crate) fn open(
     runtime: &Runtime,
 ) -> Result<StartedNamenode, NamenodeStartError> {
     let settings = config.settings.clone();
-    let home = MemberDirectory::new(&settings.member.dir);
-    raft::finish_install(&home)?;
+    let member_dir = MemberDirectory::new(&settings.member.dir);
+    raft::finish_install(&member_dir)?;
 
-    let store = Arc::new(StateStore::open(&home.state(), settings.member.cache)?);
+    let store = Arc::new(StateStore::open(&member_dir.state(), settings.member.cache)?);
     let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(NamenodeStartError::Config)?);
     let clock = Arc::new(RunningClock::default());
     runtime.spawn(RunningClock::run(Arc::downgrade(&clock)));
@@ -125,10 +125,10 @@ pub(crate) fn open(
         watches: watches.clone(),
         metrics: metrics.clone(),
     };
-    let log = raft::open_log(&home)?;
+    let log = raft::open_log(&member_dir)?;
     // The log and the state must exist before this mark, and the mark before the first vote.
     identity::begin(&settings.member.dir, &identity)?;
-    let raft = RaftThreads::start(&home, log, membership(&member, &identity), parts, observer, failures)?;
+    let raft = RaftThreads::start(&member_dir, log, membership(&member, &identity), parts, observer, failures)?;
 
     locks.connect(raft.handle());
     let lock_thread = {

@@ -23,7 +23,7 @@ mod watches;
 
 use proto::v1;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 
 use client::{FakeDatanodeClient, StreamTestClient, code, mkdir, put, stat};
@@ -35,19 +35,24 @@ async fn single_member_keeps_its_state_across_restart() {
     let mut cluster = NamenodeCluster::start(1).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     let session = client.open_session().await;
-    assert!(matches!(client.update(1, mkdir("/a", false)).await, Answer::Attributes(_) | Answer::Done(_)));
-    assert!(matches!(client.update(2, put("/a/small", b"content")).await, Answer::Attributes(_) | Answer::Done(_)));
+    assert!(matches!(client.update(1, mkdir("/a", false)).await, ReplyResult::Attributes(_) | ReplyResult::Done(_)));
+    assert!(matches!(
+        client.update(2, put("/a/small", b"content")).await,
+        ReplyResult::Attributes(_) | ReplyResult::Done(_)
+    ));
     assert_eq!(code(&client.update(3, mkdir("/a", false)).await), Some(Code::Exists));
     drop(client);
 
     cluster.stop(1).await;
     cluster.start_member(1).await;
     let mut client = StreamTestClient::connect(&cluster, session).await;
-    let Answer::Opened(opened) = client.read(client::open("/a/small")).await else { panic!("must open") };
+    let ReplyResult::Opened(opened) = client.read(client::open("/a/small")).await else {
+        panic!("expected an opened file")
+    };
     assert_eq!(opened.inline.as_deref(), Some(b"content".as_slice()));
     assert_eq!(code(&client.read(stat("/b")).await), Some(Code::NotFound));
     // The session and its stored results survive the restart (invariant 2).
-    assert!(matches!(client.read(Kind::KeepAlive(v1::KeepAlive {})).await, Answer::Done(_)));
+    assert!(matches!(client.read(Kind::KeepAlive(v1::KeepAlive {})).await, ReplyResult::Done(_)));
     assert_eq!(code(&client.update(3, mkdir("/c", false)).await), Some(Code::Exists));
     cluster.stop_all().await;
 }
@@ -70,7 +75,7 @@ async fn updates_survive_the_leader_and_are_applied_once() {
     assert_ne!(cluster.leader().await, old);
     // Resend the update, as if its reply had been lost with the leader.
     assert_eq!(client.update(1, mkdir("/once", false)).await, first);
-    let Answer::Attributes(row) = client.read(stat("/once")).await else { panic!("must be there") };
+    let ReplyResult::Attributes(row) = client.read(stat("/once")).await else { panic!("expected attributes") };
     assert_eq!(row.usage.map(|usage| usage.entries), Some(49));
     assert_eq!(code(&client.update(51, put("/once/51", b"x")).await), None);
 
@@ -84,7 +89,7 @@ async fn updates_survive_the_leader_and_are_applied_once() {
     let next = cluster.leader().await;
     cluster.stop(next).await;
     let mut client = StreamTestClient::connect(&cluster, session).await;
-    let Answer::Attributes(row) = client.read(stat("/once")).await else { panic!("must be there") };
+    let ReplyResult::Attributes(row) = client.read(stat("/once")).await else { panic!("expected attributes") };
     assert_eq!(row.usage.map(|usage| usage.entries), Some(50));
     cluster.stop_all().await;
 }
@@ -94,10 +99,10 @@ async fn updates_survive_the_leader_and_are_applied_once() {
 async fn follower_redirects_to_the_leader() {
     let cluster = NamenodeCluster::start(3).await;
     let leader = cluster.leader().await;
-    let follower = (1..=3).find(|node| *node != leader).expect("two of them");
+    let follower = (1..=3).find(|node| *node != leader).expect("a follower exists");
     let hello = v1::Hello { protocol: proto::PROTOCOL, ..Default::default() };
     let batch = client::hello(cluster.address(follower), hello.clone()).await.expect("a reply");
-    let not_leader = batch.not_leader.expect("it does not lead");
+    let not_leader = batch.not_leader.expect("a follower redirects");
     assert_eq!(not_leader.leader, cluster.address(leader).to_string());
     assert_eq!(batch.welcome, None);
 
@@ -126,8 +131,8 @@ async fn invalid_operations_fail_without_closing_the_stream() {
         with_block: true,
         ..Default::default()
     };
-    let answer = client.update(2, Kind::Create(create)).await;
-    assert_eq!(code(&answer), Some(Code::NoDatanodes));
+    let reply = client.update(2, Kind::Create(create)).await;
+    assert_eq!(code(&reply), Some(Code::NoDatanodes));
     assert_eq!(code(&client.update(3, mkdir("/fine", false)).await), None);
     cluster.stop_all().await;
 }
@@ -161,7 +166,9 @@ async fn new_leader_has_targets_at_once() {
     let session = client.open_session().await;
     cluster.stop(leader).await;
     let mut client = StreamTestClient::connect(&cluster, session).await;
-    let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
+    let ReplyResult::Created(created) = client.update(1, client::create("/file")).await else {
+        panic!("expected a created file")
+    };
     let mut hosts: Vec<String> =
         created.block.expect("a block was requested").targets.into_iter().map(|target| target.host).collect();
     hosts.sort();
@@ -178,14 +185,14 @@ async fn leadership_is_transferred_on_request_and_on_shutdown() {
     assert_eq!(code(&client.update(1, mkdir("/a", false)).await), None);
     let old = cluster.leader().await;
     let next = old % 3 + 1;
-    assert!(cluster.transfer(next, next).await.is_err(), "only the leader hands over");
-    assert!(cluster.transfer(old, 9).await.is_err(), "to a member only");
-    let reply = cluster.transfer(old, next).await.expect("all of them are up to date");
+    assert!(cluster.transfer(next, next).await.is_err(), "a follower must refuse a transfer");
+    assert!(cluster.transfer(old, 9).await.is_err(), "the target must be a member");
+    let reply = cluster.transfer(old, next).await.expect("leadership transferred");
     assert_eq!(reply.leader, next);
     // A transfer from the leader to itself is a no-op, which succeeds once it serves.
     let deadline = std::time::Instant::now() + cluster::DEADLINE;
     while cluster.transfer(next, next).await.map_or(0, |reply| reply.leader) != next {
-        assert!(std::time::Instant::now() < deadline, "it serves");
+        assert!(std::time::Instant::now() < deadline, "timed out waiting for the new leader");
         cluster::pause().await;
     }
     cluster.stop(next).await;

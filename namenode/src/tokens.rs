@@ -1,4 +1,4 @@
-//! Signs block tokens, and holds the keys for that.
+//! Signs block tokens, and holds the signing keys.
 //!
 //! 1. A key is used for signing only once every healthy datanode has received it, unless there is no other key.
 //! 2. A key is kept as long as a token signed with it may be valid by any member's clock.
@@ -210,11 +210,11 @@ mod tests {
 
     /// Checks invariant 1.
     #[test]
-    fn key_signs_once_it_is_known_everywhere() {
+    fn new_key_signs_only_after_propagation() {
         let tokens = tokens();
         assert_eq!(signer(&tokens, 0), None);
         tokens.load(vec![key(1, 50)]);
-        assert_eq!(signer(&tokens, 50), Some(1), "there is no other");
+        assert_eq!(signer(&tokens, 50), Some(1), "the only key must sign immediately");
         tokens.load(vec![key(1, 50), key(2, 1000)]);
         assert_eq!((signer(&tokens, 1009), signer(&tokens, 1010)), (Some(1), Some(2)));
     }
@@ -231,7 +231,7 @@ mod tests {
 
     /// Checks invariant 3.
     #[test]
-    fn datanodes_with_key_pairs_get_tokens_and_keys_of_their_own() {
+    fn keyed_datanodes_get_derived_token_keys() {
         let tokens = tokens();
         tokens.load(vec![key(1, 50)]);
         let keyed = |number: u8| TokenRecipient {

@@ -58,8 +58,8 @@ pub(crate) use journals::JournalTail;
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
 pub(crate) use page_size::fit_page;
 pub(crate) use reply::{
-    done, extents, in_force, listing, opened, refusal, reply, stat_reply, supergroup, with_write_token, xattr,
-    xattr_names,
+    effective_policy, empty_reply, extents, listing, opened, refusal, reply, stat_reply, supergroup, with_write_token,
+    xattr, xattr_names,
 };
 pub(crate) use sessions::{changes, lock_holder, lock_request};
 pub(crate) use stripes::{check_order, encode_order, margin, sign_encoding, sign_layout, stripe_layout};
@@ -72,7 +72,7 @@ const MAX_XATTR: usize = 64 << 10;
 /// The maximum number of groups of a principal. They are stored with each of its commands.
 const MAX_GROUPS: usize = 1024;
 
-type Answer = v1::reply::Result;
+type ReplyResult = v1::reply::Result;
 
 /// An operation of a client that is not a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -429,7 +429,7 @@ mod tests {
         let Ok(ClientRequest::Command(Command::PutInline(PutInline { layout, destination, .. }), None)) =
             request(Some(Kind::PutInline(put.clone())), &NamenodeSettings::default())
         else {
-            panic!("must be accepted");
+            panic!("expected a decoded command");
         };
         assert_eq!(layout, FileLayout { replication: 3, block_size: ByteSize::mib(128), spread: None, class: None });
         assert_eq!(destination.place.base, InodeId::ROOT);

@@ -91,7 +91,7 @@ fn numbered(path: &Path, number: u32) -> PathBuf {
 /// Returns up to `max_bytes` from the end of a file.
 fn tail(file: &File, max_bytes: u64) -> io::Result<Vec<u8>> {
     let length = file.metadata()?.len();
-    let mut bytes = vec![0; usize::try_from(length.min(max_bytes)).expect("a tail fits into memory")];
+    let mut bytes = vec![0; usize::try_from(length.min(max_bytes)).expect("the tail length fits in usize")];
     file.read_exact_at(&mut bytes, length.saturating_sub(max_bytes))?;
     Ok(bytes)
 }
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn rotation_deletes_oldest_file() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("audit.log");
         let target = AuditTarget { path: path.clone(), size: ByteSize::new(10), keep: 2 };
         let mut file = RotatingFile::open(target.clone()).expect("created");

@@ -46,16 +46,16 @@ impl PathCache {
 
 /// Converts an entry to its wire form, with inodes resolved to their current paths.
 pub(super) fn entry(entry: &AuditRecord, store: &StateStore, paths: &mut PathCache) -> v1::AuditEntry {
-    let AuditRecord { at, operation, principal, by, from, session, refused } = entry;
-    let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let AuditRecord { at, operation, principal, by, from, session, error_code } = entry;
+    let since_epoch = at.duration_since(UNIX_EPOCH).unwrap_or_default();
     let [subject, other] = operation
         .subjects
         .each_ref()
         .map(|subject| subject.as_ref().map(|subject| format_subject(subject, store, paths)));
     v1::AuditEntry {
-        time: u64::try_from(since.as_nanos()).unwrap_or(u64::MAX),
+        time: u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX),
         operation: operation.name.to_owned(),
-        code: refused.map_or(0, Code::number),
+        code: error_code.map_or(0, Code::number),
         principal: principal.as_ref().map(|principal| v1::Principal {
             uid: principal.uid,
             gid: principal.gid,
@@ -146,7 +146,7 @@ pub(super) fn write(entry: &v1::AuditEntry, text: &mut Vec<u8>) {
         to,
         to_hex: as_hex(&entry.other),
     };
-    let json = serde_json::to_string(&line).expect("a line is plain data");
+    let json = serde_json::to_string(&line).expect("audit lines are serializable");
     text.extend_from_slice(types::printable_json(&json).as_bytes());
     text.push(b'\n');
 }
@@ -216,7 +216,7 @@ mod tests {
         };
         let mut text = Vec::new();
         write(&entry, &mut text);
-        let line = str::from_utf8(&text).expect("JSON is text");
+        let line = str::from_utf8(&text).expect("JSON is valid UTF-8");
         assert_eq!(
             line,
             "{\"time\":\"2017-07-14T02:40:00.000001Z\",\"operation\":\"Rename\",\"result\":\"Denied\",\"uid\":7,\"gid\":8,\

@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn denials_and_changes_are_logged_by_default() {
-    let is_logged = |audit: Audit, class, refused| audit.should_log(class, refused);
+    let is_logged = |audit: Audit, class, error_code| audit.should_log(class, error_code);
     for class in [AuditClass::Change, AuditClass::Read, AuditClass::Internal] {
         for code in [Code::Denied, Code::NotPermitted] {
             for audit in [Audit::Denied, Audit::Changes, Audit::All] {

@@ -94,7 +94,7 @@ struct WaitTable {
 /// The part of the queue that the apply thread uses: the inodes with waiters, and those with unprocessed releases.
 #[derive(Default)]
 struct LockInterest {
-    waited_for: HashMap<InodeId, usize>,
+    waiter_counts: HashMap<InodeId, usize>,
     released: BTreeSet<InodeId>,
 }
 
@@ -150,7 +150,7 @@ impl LockQueue {
     }
 
     pub(crate) fn connect(&self, proposals: impl Propose + Sync) {
-        assert!(self.proposals.set(Box::new(proposals)).is_ok(), "connected once");
+        assert!(self.proposals.set(Box::new(proposals)).is_ok(), "the lock queue is already connected");
     }
 
     pub(crate) fn stop(&self) {
@@ -174,7 +174,7 @@ impl LockQueue {
     }
 
     /// Drops the waits of a closed stream without replying to them.
-    pub(crate) fn stream_ended(&self, stream: u64) {
+    pub(crate) fn stream_closed(&self, stream: u64) {
         let mut queue = self.queue();
         queue.streams.retain(|_, latest| *latest != stream);
         self.drop_waits(&mut queue, |wait| wait.stream == stream);
@@ -191,10 +191,10 @@ impl LockQueue {
     fn take(&self, queue: &mut WaitTable, key: WaitKey) -> Option<LockWait> {
         let (wait, _) = queue.waits.remove(&key)?;
         let mut interest = self.interest();
-        if let Some(count) = interest.waited_for.get_mut(&key.0) {
+        if let Some(count) = interest.waiter_counts.get_mut(&key.0) {
             *count -= 1;
             if *count == 0 {
-                interest.waited_for.remove(&key.0);
+                interest.waiter_counts.remove(&key.0);
                 interest.released.remove(&key.0);
             }
         }
@@ -215,7 +215,7 @@ impl LockQueue {
         }
         queue.next += 1;
         let key = (wait.inode, queue.next);
-        *self.interest().waited_for.entry(wait.inode).or_default() += 1;
+        *self.interest().waiter_counts.entry(wait.inode).or_default() += 1;
         self.waiting.fetch_add(1, Ordering::Relaxed);
         let attempting = WaitState::Attempting { retry: false, cancelled: false };
         let request = wait.request.clone();
@@ -252,12 +252,12 @@ impl LockQueue {
     }
 
     /// Records that locks on an inode were released or downgraded. Called by the apply thread.
-    pub(crate) fn released(&self, inode: InodeId) {
+    pub(crate) fn notify_released(&self, inode: InodeId) {
         if self.waiting.load(Ordering::Relaxed) == 0 {
             return;
         }
         let mut interest = self.interest();
-        if !interest.waited_for.contains_key(&inode) {
+        if !interest.waiter_counts.contains_key(&inode) {
             return;
         }
         let idle = interest.released.is_empty();
@@ -275,20 +275,20 @@ impl LockQueue {
         outcome: Result<ProposalResults, RaftRefusal>,
     ) -> Result<(), ViewError> {
         let mut queue = self.queue();
-        let Some((wait, waiting)) = queue.waits.get_mut(&key) else { return Ok(()) };
+        let Some((wait, wait_state)) = queue.waits.get_mut(&key) else { return Ok(()) };
         let has_conflict = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
             if matches!(&outcomes[..], [Err(namespace::Error::LockConflict { .. })]));
-        let ended = match *waiting {
+        let result = match *wait_state {
             _ if !has_conflict => LockWaitOutcome::Proposal(outcome),
             WaitState::Attempting { cancelled: true, .. } => interrupted(key.0),
             WaitState::Attempting { retry: true, .. } => {
-                *waiting = WaitState::Attempting { retry: false, cancelled: false };
+                *wait_state = WaitState::Attempting { retry: false, cancelled: false };
                 let request = wait.request.clone();
                 self.attempt(key, request);
                 return Ok(());
             }
             WaitState::Attempting { retry: false, .. } | WaitState::Waiting => {
-                *waiting = WaitState::Waiting;
+                *wait_state = WaitState::Waiting;
                 if !has_deadlock(state, &queue, key)? {
                     return Ok(());
                 }
@@ -297,7 +297,7 @@ impl LockQueue {
             }
         };
         if let Some(wait) = self.take(&mut queue, key) {
-            (wait.on_complete)(ended);
+            (wait.on_complete)(result);
         }
         Ok(())
     }
@@ -309,8 +309,8 @@ impl LockQueue {
         for inode in released {
             let mut tables = BTreeMap::new();
             let mut attempts = Vec::new();
-            for (key, (wait, waiting)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
-                if let WaitState::Attempting { retry, .. } = waiting {
+            for (key, (wait, wait_state)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
+                if let WaitState::Attempting { retry, .. } = wait_state {
                     *retry = true;
                     continue;
                 }
@@ -323,7 +323,7 @@ impl LockQueue {
                 if table.conflicts(wait.owner(), wait.lock.range, wait.kind).next().is_none() {
                     // Later waiters are checked as if this lock had been granted.
                     table.set(wait.owner(), &wait.lock);
-                    *waiting = WaitState::Attempting { retry: false, cancelled: false };
+                    *wait_state = WaitState::Attempting { retry: false, cancelled: false };
                     attempts.push((*key, wait.request.clone()));
                 }
             }
@@ -347,8 +347,8 @@ fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bo
         return Ok(false);
     }
     let mut by_owner: BTreeMap<LockOwner, Vec<&LockWait>> = BTreeMap::new();
-    for (wait, waiting) in queue.waits.values() {
-        if *waiting == WaitState::Waiting && wait.lock.family == LockFamily::Ranges {
+    for (wait, wait_state) in queue.waits.values() {
+        if *wait_state == WaitState::Waiting && wait.lock.family == LockFamily::Ranges {
             by_owner.entry(wait.owner()).or_default().push(wait);
         }
     }

@@ -1,4 +1,4 @@
-//! The periodic reports of other servers and of mounts on their certificates or their function, kept for `admin doctor`.
+//! Keeps the periodic health and certificate reports of other servers and mounts for `admin doctor`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -13,28 +13,28 @@ const MAX_SERVERS: usize = 1024;
 const MAX_TEXT: usize = 400;
 
 /// The latest report of each server, and when it arrived.
-type Warnings = BTreeMap<String, (v1::ServerReport, Instant)>;
+type ReportTable = BTreeMap<String, (v1::ServerReport, Instant)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct ServerReports(Mutex<Warnings>);
+pub(crate) struct ServerReports(Mutex<ReportTable>);
 
 impl ServerReports {
-    fn unexpired(&self, now: Instant) -> MutexGuard<'_, Warnings> {
-        let mut warnings = self.0.lock();
-        warnings.retain(|_, (_, reported)| now.duration_since(*reported) < LIFETIME);
-        warnings
+    fn unexpired(&self, now: Instant) -> MutexGuard<'_, ReportTable> {
+        let mut reports = self.0.lock();
+        reports.retain(|_, (_, reported)| now.duration_since(*reported) < LIFETIME);
+        reports
     }
 
-    pub(crate) fn record(&self, warning: &v1::ServerReport, now: Instant) {
+    pub(crate) fn record(&self, report: &v1::ServerReport, now: Instant) {
         // Control characters are removed because the text is printed on an operator's terminal.
         let printable =
-            |text: &str| text.chars().filter(|letter| !letter.is_control()).take(MAX_TEXT).collect::<String>();
-        let mut warnings = self.unexpired(now);
-        let server = printable(&warning.server);
-        if warnings.len() < MAX_SERVERS || warnings.contains_key(&server) {
-            let problem = printable(&warning.problem);
-            let remedy = warning.remedy.as_deref().map(printable);
-            warnings.insert(server.clone(), (v1::ServerReport { server, problem, remedy }, now));
+            |text: &str| text.chars().filter(|character| !character.is_control()).take(MAX_TEXT).collect::<String>();
+        let mut reports = self.unexpired(now);
+        let server = printable(&report.server);
+        if reports.len() < MAX_SERVERS || reports.contains_key(&server) {
+            let problem = printable(&report.problem);
+            let remedy = report.remedy.as_deref().map(printable);
+            reports.insert(server.clone(), (v1::ServerReport { server, problem, remedy }, now));
         }
     }
 
@@ -53,17 +53,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn warnings_are_bounded_printable_and_expire() {
-        let warnings = ServerReports::default();
+    fn reports_are_bounded_printable_and_expire() {
+        let reports = ServerReports::default();
         let now = Instant::now();
         for server in 0..2 * MAX_SERVERS {
             let problem = "\x1bü".repeat(999);
             let report = v1::ServerReport { server: server.to_string(), remedy: Some(problem.clone()), problem };
-            warnings.record(&report, now);
+            reports.record(&report, now);
         }
-        let current = warnings.current(now);
+        let current = reports.current(now);
         assert_eq!((current.len(), &current[0].problem), (MAX_SERVERS, &"ü".repeat(MAX_TEXT)));
         assert_eq!(current[0].remedy, Some("ü".repeat(MAX_TEXT)));
-        assert_eq!(warnings.current(now + LIFETIME), []);
+        assert_eq!(reports.current(now + LIFETIME), []);
     }
 }

@@ -31,21 +31,22 @@ impl SessionActivity {
     }
 
     /// Restarts the timeouts of all sessions. Called when this member becomes leader.
-    pub(crate) fn forget_all(&self) {
+    pub(crate) fn reset_timeouts(&self) {
         self.last_seen().clear();
     }
 
     /// Returns the sessions in `existing` that have been inactive for longer than `timeout`. An unknown session counts
     /// as active now.
-    pub(crate) fn silent(&self, existing: &[SessionId], timeout: Duration) -> Vec<SessionId> {
+    pub(crate) fn timed_out(&self, existing: &[SessionId], timeout: Duration) -> Vec<SessionId> {
         let now = self.clock.now();
         let mut last_seen = self.last_seen();
-        let silent = |session: &&SessionId| now.duration_since(*last_seen.entry(**session).or_insert(now)) > timeout;
-        existing.iter().filter(silent).copied().collect()
+        let is_timed_out =
+            |session: &&SessionId| now.duration_since(*last_seen.entry(**session).or_insert(now)) > timeout;
+        existing.iter().filter(is_timed_out).copied().collect()
     }
 
     /// Returns how long a session has been inactive. An unknown session counts as active now.
-    pub(crate) fn silence(&self, session: SessionId) -> Duration {
+    pub(crate) fn idle_time(&self, session: SessionId) -> Duration {
         let now = self.clock.now();
         now.duration_since(*self.last_seen().entry(session).or_insert(now))
     }
@@ -64,16 +65,16 @@ mod tests {
     fn new_leader_grants_full_session_timeout() {
         let sessions = SessionActivity::default();
         let existing = [SessionId::new(1), SessionId::new(2)];
-        assert!(sessions.silent(&existing, Duration::from_secs(60)).is_empty());
+        assert!(sessions.timed_out(&existing, Duration::from_secs(60)).is_empty());
         sessions.touch(SessionId::new(2));
         let touched = sessions.last_seen()[&SessionId::new(2)];
         while touched.elapsed() <= Duration::from_millis(1) {
             std::hint::spin_loop();
         }
-        assert_eq!(sessions.silent(&existing, Duration::from_millis(1)), existing);
+        assert_eq!(sessions.timed_out(&existing, Duration::from_millis(1)), existing);
         sessions.retain(&existing[..1]);
         assert_eq!(sessions.last_seen().len(), 1);
-        sessions.forget_all();
-        assert!(sessions.silent(&existing, Duration::ZERO).is_empty());
+        sessions.reset_timeouts();
+        assert!(sessions.timed_out(&existing, Duration::ZERO).is_empty());
     }
 }

@@ -31,7 +31,7 @@ pub(crate) enum WatchEvent {
     /// Delegations to return, and watches that keep a directory from being delegated.
     Requests {
         recalled: BTreeSet<InodeId>,
-        wanted: BTreeSet<InodeId>,
+        unwatch_requests: BTreeSet<InodeId>,
     },
 }
 
@@ -42,7 +42,7 @@ struct StreamWatches {
     pending: BTreeSet<InodeChange>,
     overflowed: bool,
     recalled: BTreeSet<InodeId>,
-    wanted: BTreeSet<InodeId>,
+    unwatch_requests: BTreeSet<InodeId>,
     wake: Arc<Notify>,
 }
 
@@ -64,15 +64,15 @@ impl Watches {
     }
 
     /// Returns whether any inode is watched.
-    pub(crate) fn any(&self) -> bool {
+    pub(crate) fn has_watches(&self) -> bool {
         self.count.load(Ordering::SeqCst) > 0
     }
 
-    pub(crate) fn has(&self, inode: InodeId) -> bool {
+    pub(crate) fn is_watched(&self, inode: InodeId) -> bool {
         self.registry().by_inode.contains_key(&inode)
     }
 
-    pub(crate) fn stream_began(&self, stream: u64, wake: Arc<Notify>) {
+    pub(crate) fn stream_opened(&self, stream: u64, wake: Arc<Notify>) {
         self.registry().streams.insert(stream, StreamWatches { wake, ..StreamWatches::default() });
     }
 
@@ -82,15 +82,15 @@ impl Watches {
         }
     }
 
-    pub(crate) fn stream_ended(&self, stream: u64) {
+    pub(crate) fn stream_closed(&self, stream: u64) {
         let mut registry = self.registry();
         let Some(ended) = registry.streams.remove(&stream) else { return };
         for inode in ended.inodes {
-            self.forget(&mut registry, stream, inode);
+            self.remove_from_index(&mut registry, stream, inode);
         }
     }
 
-    fn forget(&self, registry: &mut WatchRegistry, stream: u64, inode: InodeId) {
+    fn remove_from_index(&self, registry: &mut WatchRegistry, stream: u64, inode: InodeId) {
         if let Some(streams) = registry.by_inode.get_mut(&inode) {
             streams.remove(&stream);
             if streams.is_empty() {
@@ -119,7 +119,7 @@ impl Watches {
     pub(crate) fn unwatch(&self, stream: u64, inode: InodeId) {
         let mut registry = self.registry();
         if registry.streams.get_mut(&stream).is_some_and(|watches| watches.inodes.remove(&inode)) {
-            self.forget(&mut registry, stream, inode);
+            self.remove_from_index(&mut registry, stream, inode);
         }
     }
 
@@ -160,7 +160,7 @@ impl Watches {
             let stream = streams.get_mut(number).expect("a watch belongs to a stream");
             if stream.session != Some(except) {
                 is_watched = true;
-                stream.wanted.insert(directory);
+                stream.unwatch_requests.insert(directory);
                 stream.wake.notify_one();
             }
         }
@@ -171,10 +171,10 @@ impl Watches {
     pub(crate) fn take(&self, stream: u64) -> Option<WatchEvent> {
         let mut registry = self.registry();
         let stream = registry.streams.get_mut(&stream)?;
-        if !stream.recalled.is_empty() || !stream.wanted.is_empty() {
+        if !stream.recalled.is_empty() || !stream.unwatch_requests.is_empty() {
             let recalled = std::mem::take(&mut stream.recalled);
-            let wanted = std::mem::take(&mut stream.wanted);
-            return Some(WatchEvent::Requests { recalled, wanted });
+            let unwatch_requests = std::mem::take(&mut stream.unwatch_requests);
+            return Some(WatchEvent::Requests { recalled, unwatch_requests });
         }
         if std::mem::take(&mut stream.overflowed) {
             return Some(WatchEvent::Everything);

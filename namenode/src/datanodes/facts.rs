@@ -1,4 +1,4 @@
-//! The facts about the volumes from which the leader plans, and the outages that its background steps carry.
+//! Builds the volume facts that the leader plans from, and the outages that are attached to background commands.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,18 +22,18 @@ impl DatanodeRegistry {
         self.topology.get(|version| self.build_topology(version))
     }
 
-    /// Returns the facts for the repair planner, in which a datanode is dead after a silence of `repair_after`.
+    /// Returns the facts for the repair planner, which use `repair_after` as the datanode timeout.
     pub(crate) fn repair_facts(&self) -> Arc<ClusterFacts> {
         self.topology().repair.clone()
     }
 
-    /// Returns the facts for measuring redundancy, in which a datanode is dead after a silence of `dead_after`.
+    /// Returns the facts for measuring redundancy, which use `dead_after` as the datanode timeout.
     pub(crate) fn health_facts(&self) -> Arc<ClusterFacts> {
         self.topology().health.clone()
     }
 
-    /// Returns the facts for a plan of moves, given the bytes that blocks list on each volume. The last report of a volume may be older than
-    /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
+    /// Returns the facts for planning moves. `listed` holds the bytes that the metadata assigns to each volume. A
+    /// volume's last report may predate recent moves, so unreported bytes are subtracted from its free space.
     pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> ClusterFacts {
         self.topology.require_arrivals();
         let shared = self.repair_facts();
@@ -63,13 +63,13 @@ impl DatanodeRegistry {
         let classes = ClassTable::clone(&self.classes());
         let mut facts = ClusterFacts { policy: self.policy, classes, now: wall_clock(), ..ClusterFacts::default() };
         let mut volumes = VolumeLists::default();
-        let mut silences = BTreeMap::new();
+        let mut heartbeat_ages = BTreeMap::new();
         let table = self.table();
         for row in table.rows.values() {
             let entry = table.heartbeats.get(&row.id);
             let availability = row.service().standing(facts.now);
             facts.standings.extend((availability != Availability::InService).then_some((row.id, availability)));
-            silences.insert(row.id, self.silence(entry));
+            heartbeat_ages.insert(row.id, self.heartbeat_age(entry));
             volumes.add_node(row, entry, self.liveness(entry, Duration::MAX), availability);
         }
         facts.draining_volumes = table.draining_volumes.clone();
@@ -80,13 +80,15 @@ impl DatanodeRegistry {
         facts.reserves = volumes.reserves.into_iter().collect();
         facts.hung_volumes = volumes.hung.into_iter().collect();
         let [health, repair, delayed] =
-            views(facts, &silences, [self.dead_after, self.repair_after, self.rebuild_delay]);
+            views(facts, &heartbeat_ages, [self.dead_after, self.repair_after, self.rebuild_delay]);
         let mut outages = volumes.outages;
-        outages.nodes.extend(silences.iter().filter(|(_, silence)| **silence > self.dead_after).map(|(node, _)| node));
-        Topology { health, repair, delayed, outages, version, by_room: Default::default() }
+        outages.nodes.extend(
+            heartbeat_ages.iter().filter(|(_, heartbeat_age)| **heartbeat_age > self.dead_after).map(|(node, _)| node),
+        );
+        Topology { health, repair, delayed, outages, version, by_space: Default::default() }
     }
 
-    /// Returns the rack rule of blocks that have none of their own.
+    /// Returns the default rack rule.
     pub(crate) const fn spread_rule(&self) -> Policy {
         self.policy
     }
@@ -95,7 +97,7 @@ impl DatanodeRegistry {
     pub(crate) fn live_volume(&self, storage: StorageId) -> Option<BlockLocation> {
         let table = self.table();
         let node = *table.owners.get(&storage)?;
-        let entry = table.heartbeats.get(&node).filter(|entry| self.silence(Some(entry)) <= self.dead_after)?;
+        let entry = table.heartbeats.get(&node).filter(|entry| self.heartbeat_age(Some(entry)) <= self.dead_after)?;
         entry
             .storages
             .iter()
@@ -103,8 +105,8 @@ impl DatanodeRegistry {
             .then_some(BlockLocation { node, storage })
     }
 
-    /// Returns the last known path of a volume that its running datanode does not report, or `None` if the volume is not absent in that way.
-    /// The path is empty if this member has never received it.
+    /// Returns the last known path of a volume that its running datanode no longer reports, or `None` for any other
+    /// volume. The path is empty if this member has never received it.
     pub(crate) fn absent_volume(&self, BlockLocation { node, storage }: BlockLocation) -> Option<Vec<u8>> {
         let table = self.table();
         let entry = table
@@ -153,7 +155,7 @@ impl VolumeLists {
                 location: BlockLocation { node: row.id, storage },
                 host: row.host.clone(),
                 rack: row.rack.clone(),
-                medium: media::of_volume(details),
+                medium: media::volume_medium(details),
                 capacity: ByteSize::new(report.map_or(0, |report| report.capacity)),
                 free: ByteSize::new(report.map_or(0, |report| report.free)),
                 writers: entry.map_or(0, |entry| entry.writers),
@@ -176,14 +178,19 @@ impl VolumeLists {
     }
 }
 
-/// Returns the facts in which datanodes are dead after each of these silences. Equal views are shared.
-fn views(facts: ClusterFacts, silences: &BTreeMap<NodeId, Duration>, limits: [Duration; 3]) -> [Arc<ClusterFacts>; 3] {
+/// Returns one view of the facts for each datanode timeout in `limits`. Equal views are shared.
+fn views(
+    facts: ClusterFacts,
+    heartbeat_ages: &BTreeMap<NodeId, Duration>,
+    limits: [Duration; 3],
+) -> [Arc<ClusterFacts>; 3] {
     let with_dead = |mut facts: ClusterFacts, limit: Duration| {
-        let silent = facts.members.values_mut().filter(|member| silences[&member.candidate.location.node] > limit);
+        let silent =
+            facts.members.values_mut().filter(|member| heartbeat_ages[&member.candidate.location.node] > limit);
         silent.for_each(|member| member.liveness = Liveness::Dead);
         Arc::new(facts.frozen())
     };
-    let count_dead = |limit: Duration| silences.values().filter(|silence| **silence > limit).count();
+    let count_dead = |limit: Duration| heartbeat_ages.values().filter(|heartbeat_age| **heartbeat_age > limit).count();
     let longest = limits.into_iter().max().unwrap_or_default();
     let base = with_dead(facts, longest);
     let mut views = BTreeMap::from([(count_dead(longest), base.clone())]);

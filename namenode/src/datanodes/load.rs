@@ -58,12 +58,12 @@ mod tests {
             load.foreground.share()
         };
         assert_eq!(record(0, counters(1000, 90)), FULL_SHARE, "the first sample is only a baseline");
-        let usual = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000 };
-        assert_eq!(record(1000, usual), FULL_SHARE);
-        let slow = v1::Served { pieces: 1110, micros: usual.micros + 10 * 80_000 };
-        assert_eq!(record(1900, slow), FULL_SHARE, "too early");
+        let normal = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000 };
+        assert_eq!(record(1000, normal), FULL_SHARE);
+        let slow = v1::Served { pieces: 1110, micros: normal.micros + 10 * 80_000 };
+        assert_eq!(record(1900, slow), FULL_SHARE, "the sample interval has not elapsed");
         assert_eq!(record(2100, slow), FULL_SHARE / 2);
-        assert!(record(3100, ZERO) > FULL_SHARE / 2, "decreased counters are ignored");
+        assert!(record(3100, ZERO) > FULL_SHARE / 2, "decreased counters must be ignored");
         assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "no overflow");
     }
 }

@@ -24,7 +24,7 @@ impl DatanodeTable {
         self.heartbeats.get(&node).map_or_else(|| self.keys.get(&node).copied(), |entry| entry.key)
     }
 
-    fn wire(&self, location: &BlockLocation) -> Option<v1::Location> {
+    fn to_wire(&self, location: &BlockLocation) -> Option<v1::Location> {
         let row = self.rows.get(&location.node)?;
         Some(v1::Location {
             node: location.node.get(),
@@ -67,10 +67,11 @@ impl DatanodeRegistry {
     /// Converts locations to their wire form, in the given order. Omits those on unknown datanodes.
     pub(crate) fn locations(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
         let table = self.table();
-        locations.iter().filter_map(|location| table.wire(location)).collect()
+        locations.iter().filter_map(|location| table.to_wire(location)).collect()
     }
 
-    /// Returns the locations under which the holders of parity decode a block. Dead ones are left out, and blocks begin with different ones.
+    /// Returns the parity holders that can decode a block. Dead datanodes are omitted, and the order is rotated per
+    /// block to spread the load.
     pub(crate) fn decoders(&self, block: BlockId, parity: &[BlockLocation]) -> Vec<v1::Location> {
         if parity.is_empty() {
             return Vec::new();
@@ -84,18 +85,19 @@ impl DatanodeRegistry {
         let liveness = |node: &NodeId| self.liveness(table.heartbeats.get(node), self.dead_after);
         nodes.retain(|node| liveness(node) != Liveness::Dead);
         nodes.sort_by_key(liveness);
-        let wire =
-            nodes.into_iter().filter_map(|node| table.wire(&BlockLocation { node, storage: StorageId::decoder(node) }));
+        let wire = nodes
+            .into_iter()
+            .filter_map(|node| table.to_wire(&BlockLocation { node, storage: StorageId::decoder(node) }));
         // Readers of all versions rank this behind a replica that works, and ahead of one that has failed.
         wire.map(|location| v1::Location { decodes: true, silent: true, distance: ON_HOST, ..location }).collect()
     }
 
-    /// Returns the locations for a writer, whose data each of them sends to the next.
+    /// Returns the pipeline locations for a writer, with the tokens that let the datanodes connect to each other.
     pub(crate) fn for_writer(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
         let table = self.table();
         let now = wall_clock();
         let targets = locations.iter().filter_map(|location| {
-            let target = table.wire(location)?;
+            let target = table.to_wire(location)?;
             let peer = table.transfer_key(location.node).zip(target.transfer.parse::<SocketAddr>().ok());
             let peer_token = peer.and_then(|(key, address)| {
                 let others = locations.iter().map(|other| other.node).filter(|node| *node != location.node);
@@ -107,7 +109,7 @@ impl DatanodeRegistry {
     }
 
     /// Returns the datanodes that registered these storages.
-    pub(crate) fn located(&self, storages: &[StorageId]) -> Vec<BlockLocation> {
+    pub(crate) fn locate_storages(&self, storages: &[StorageId]) -> Vec<BlockLocation> {
         let table = self.table();
         let locate = |storage: &StorageId| Some(BlockLocation { node: *table.owners.get(storage)?, storage: *storage });
         storages.iter().filter_map(locate).collect()
@@ -135,7 +137,7 @@ impl DatanodeRegistry {
                     Some(_) | None => ELSEWHERE,
                 };
                 let silent = matches!(liveness, Liveness::Suspect | Liveness::Dead);
-                Some((liveness, v1::Location { distance, silent, local, ..table.wire(location)? }))
+                Some((liveness, v1::Location { distance, silent, local, ..table.to_wire(location)? }))
             })
             .collect();
         ranked.sort_by_key(|(liveness, wire)| (*liveness, wire.distance));

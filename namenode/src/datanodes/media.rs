@@ -1,4 +1,4 @@
-//! The media of volumes, and the placement of new blocks on a preferred one.
+//! Determines the medium of a volume, and places new blocks on a preferred medium.
 
 use std::collections::BTreeSet;
 
@@ -7,35 +7,36 @@ use namespace::row::BlockLocation;
 use proto::v1;
 use types::storage_class::Medium;
 
-/// Returns the medium that a datanode has reported for a volume. One that is not reported or not known counts as the default.
-pub(super) fn of_volume(volume: Option<&v1::VolumeDetails>) -> Medium {
+/// Returns the reported medium of a volume, or the default if it is missing or unknown.
+pub(super) fn volume_medium(volume: Option<&v1::VolumeDetails>) -> Medium {
     volume.and_then(|volume| proto::medium(volume.medium, "VolumeDetails.medium").ok()?).unwrap_or_default()
 }
 
-/// Chooses as many locations as [`placement::place`] does, in as many racks, and as many of them on `medium` as that allows.
+/// Like [`placement::place`], but prefers `medium` as long as that reduces neither the replica count nor the rack
+/// spread.
 pub(super) fn place(
     candidates: &[Candidate],
-    (want, medium): (usize, Option<Medium>),
+    (replicas, medium): (usize, Option<Medium>),
     writer_host: Option<&str>,
     policy: Policy,
     seed: u64,
 ) -> Vec<BlockLocation> {
-    let anywhere = placement::place(candidates, want, writer_host, policy, seed);
+    let unconstrained = placement::place(candidates, replicas, writer_host, policy, seed);
     if medium.is_none() {
-        return anywhere;
+        return unconstrained;
     }
     let racks = |targets: &[BlockLocation]| {
         neighbours(candidates, targets).iter().map(|neighbour| neighbour.rack).collect::<BTreeSet<_>>().len()
     };
-    let needed_racks = racks(&anywhere).min(policy.racks(want));
+    let needed_racks = racks(&unconstrained).min(policy.racks(replicas));
     let matching: Vec<_> = candidates.iter().filter(|candidate| Some(candidate.medium) == medium).cloned().collect();
-    let preferred = placement::place(&matching, want, writer_host, policy, seed);
+    let preferred = placement::place(&matching, replicas, writer_host, policy, seed);
     let mut completed = (1..=preferred.len()).rev().map(|count| {
         let existing = neighbours(candidates, &preferred[..count]);
-        let others = placement::extend(candidates, &existing, want - count, writer_host, policy, seed);
+        let others = placement::extend(candidates, &existing, replicas - count, writer_host, policy, seed);
         [&preferred[..count], &others].concat()
     });
-    completed.find(|targets| racks(targets) >= needed_racks).unwrap_or(anywhere)
+    completed.find(|targets| racks(targets) >= needed_racks).unwrap_or(unconstrained)
 }
 
 fn neighbours<'a>(candidates: &'a [Candidate], targets: &[BlockLocation]) -> Vec<Neighbour<'a>> {
@@ -93,7 +94,7 @@ mod tests {
     #[test]
     fn unreported_and_unknown_media_count_as_hdd() {
         let volume = |medium| v1::VolumeDetails { medium, ..Default::default() };
-        assert_eq!([0, 1, 3, 99].map(|medium| of_volume(Some(&volume(medium)))), [Hdd, Ssd, Archive, Hdd]);
-        assert_eq!(of_volume(None), Hdd);
+        assert_eq!([0, 1, 3, 99].map(|medium| volume_medium(Some(&volume(medium)))), [Hdd, Ssd, Archive, Hdd]);
+        assert_eq!(volume_medium(None), Hdd);
     }
 }

@@ -184,12 +184,12 @@ impl RackResolver {
     fn query_script(&self, hosts: &[String]) {
         let Some(script) = &self.script else { return };
         for hosts in hosts.chunks(SCRIPT_BATCH_SIZE) {
-            match run(script, hosts) {
+            match run_script(script, hosts) {
                 Ok(racks) => {
                     let mut table = self.table();
                     table.unresolved.retain(|host| !hosts.contains(host));
-                    let room = MAX_HOSTS.saturating_sub(table.scripted.len());
-                    table.scripted.extend(hosts.iter().cloned().zip(racks).take(room));
+                    let capacity = MAX_HOSTS.saturating_sub(table.scripted.len());
+                    table.scripted.extend(hosts.iter().cloned().zip(racks).take(capacity));
                 }
                 Err(problem) => warn!(script = %script.display(), problem, "rack script failed"),
             }
@@ -212,7 +212,12 @@ impl RackResolver {
 }
 
 /// Returns the rack of a registering datanode. Falls back to the `reported` one.
-pub(crate) async fn of_datanode(racks: &Arc<RackResolver>, host: &str, transfer: &str, reported: String) -> String {
+pub(crate) async fn resolve_datanode(
+    racks: &Arc<RackResolver>,
+    host: &str,
+    transfer: &str,
+    reported: String,
+) -> String {
     let racks = Arc::clone(racks);
     let host = host.to_owned();
     let ip = ip_of(transfer).map(str::to_owned);
@@ -255,12 +260,12 @@ pub(crate) fn read(path: &Path) -> Result<RackMap, String> {
 /// the reason.
 fn parse(text: &str) -> Result<RackMap, (usize, String)> {
     let mut map = RackMap::new();
-    for (at, line) in text.lines().enumerate() {
-        let line_error = |problem: String| (at + 1, problem);
+    for (index, line) in text.lines().enumerate() {
+        let line_error = |problem: String| (index + 1, problem);
         let line = line.split('#').next().unwrap_or_default();
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [host, rack] = words[..] else {
-            if words.is_empty() {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        let [host, rack] = fields[..] else {
+            if fields.is_empty() {
                 continue;
             }
             return Err(line_error(format!(
@@ -268,7 +273,7 @@ fn parse(text: &str) -> Result<RackMap, (usize, String)> {
                 line.trim()
             )));
         };
-        check(rack).map_err(line_error)?;
+        validate_rack(rack).map_err(line_error)?;
         if map.insert(host.to_lowercase(), rack.to_owned()).is_some_and(|previous| previous != rack) {
             return Err(line_error(format!("{host} is already listed with another rack")));
         }
@@ -279,7 +284,7 @@ fn parse(text: &str) -> Result<RackMap, (usize, String)> {
     Ok(map)
 }
 
-fn check(rack: &str) -> Result<(), String> {
+fn validate_rack(rack: &str) -> Result<(), String> {
     match rack.len() {
         2..=MAX_LABEL if rack.starts_with('/') && !rack.contains(char::is_whitespace) => Ok(()),
         _ => Err(format!("{rack:?} is not a rack such as /room1/rack7")),
@@ -297,7 +302,7 @@ pub(crate) fn check_script(path: &Path) -> Option<String> {
 }
 
 /// Runs the script and returns one rack per host.
-fn run(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
+fn run_script(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
     let mut command = Command::new(script);
     command.args(hosts).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|error| format!("it cannot be started: {error}"))?;
@@ -318,7 +323,7 @@ fn run(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
         return Err(format!("it ended with {status}"));
     }
     let mut output = String::new();
-    let stdout = child.stdout.take().expect("it was piped");
+    let stdout = child.stdout.take().expect("stdout is piped");
     stdout
         .take(MAX_OUTPUT_BYTES)
         .read_to_string(&mut output)
@@ -327,7 +332,7 @@ fn run(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
     if racks.len() != hosts.len() {
         return Err(format!("it returned {} racks for {} hosts", racks.len(), hosts.len()));
     }
-    racks.iter().try_for_each(|rack| check(rack))?;
+    racks.iter().try_for_each(|rack| validate_rack(rack))?;
     Ok(racks)
 }
 
@@ -338,13 +343,13 @@ mod tests {
     fn script(directory: &Path, body: &str) -> PathBuf {
         let path = directory.join("racks.sh");
         fs::write(&path, format!("#!/bin/sh\n{body}\n")).expect("written");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("made executable");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).expect("permissions set");
         path
     }
 
     #[test]
     fn map_errors_name_their_line() {
-        let map = parse("# racks\nDN1 /a\n127.0.0.2\t/b/c # the second\n\n").expect("legal");
+        let map = parse("# racks\nDN1 /a\n127.0.0.2\t/b/c # the second\n\n").expect("a valid map");
         assert_eq!(map, RackMap::from([("dn1".into(), "/a".into()), ("127.0.0.2".into(), "/b/c".into())]));
         for (text, line) in
             [("dn1", 1), ("\ndn1 a", 2), ("dn1 /", 1), ("dn1 /a /b", 1), ("dn1 /a\n\nDn1 /b", 3), ("x /\u{a0}y", 1)]
@@ -355,7 +360,7 @@ mod tests {
 
     #[test]
     fn map_overrides_script_and_matches_addresses() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let map = directory.path().join("map");
         fs::write(&map, "dn1 /mapped\n127.0.0.9 /by-address\n").expect("written");
         let rack_script = script(directory.path(), "for host in \"$@\"; do echo /script/$host; done");
@@ -368,7 +373,7 @@ mod tests {
         let racks = RackResolver::open(&settings).expect("opened");
         assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/mapped"));
         assert_eq!(racks.lookup("dn2", ip_of("127.0.0.9:9866")).as_deref(), Some("/by-address"));
-        assert_eq!(racks.lookup("dn3", None), None, "nothing waits for the script");
+        assert_eq!(racks.lookup("dn3", None), None, "a lookup must not wait for the script");
         assert_eq!(racks.resolve("dn2", None).as_deref(), Some("/script/dn2"));
         racks.reload();
         assert_eq!(racks.lookup("dn3", None).as_deref(), Some("/script/dn3"), "the miss queued the host");
@@ -377,14 +382,14 @@ mod tests {
     /// Checks invariant 2.
     #[test]
     fn invalid_map_or_script_keeps_known_racks() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let map = directory.path().join("map");
         let dir = directory.path().to_owned();
         let settings = NamenodeSettings::default().but(|settings| {
             settings.datanodes.rack_map = Some(map.clone());
             settings.member.dir = dir;
         });
-        assert!(RackResolver::open(&settings).expect_err("there is no map").contains("rack_map"));
+        assert!(RackResolver::open(&settings).expect_err("the map file is missing").contains("rack_map"));
         fs::write(&map, "dn1 /a\n").expect("written");
         let rack_script = Some(script(directory.path(), "exit 1"));
         let settings = settings.but(|settings| settings.datanodes.rack_script = rack_script);
@@ -394,7 +399,7 @@ mod tests {
             .append(true)
             .open(&map)
             .and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH))
-            .expect("set");
+            .expect("mtime set");
         racks.reload();
         assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/a"));
         assert!(racks.problem().expect("the map is invalid").contains("map:1: "));
@@ -405,12 +410,12 @@ mod tests {
 
     #[test]
     fn host_removed_from_map_must_register_again() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let map = directory.path().join("map");
-        let write = |text: &str, at: u64| {
+        let write = |text: &str, mtime_secs: u64| {
             fs::write(&map, text).expect("written");
-            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(at);
-            fs::File::options().append(true).open(&map).and_then(|file| file.set_modified(time)).expect("set");
+            let time = SystemTime::UNIX_EPOCH + Duration::from_secs(mtime_secs);
+            fs::File::options().append(true).open(&map).and_then(|file| file.set_modified(time)).expect("mtime set");
         };
         write("\u{feff}DN1 /a\ndn2 /b\n", 1);
         let dir = directory.path().to_owned();
@@ -437,11 +442,14 @@ mod tests {
 
     #[test]
     fn invalid_script_output_is_rejected() {
-        let directory = tempfile::tempdir().expect("a directory");
+        let directory = tempfile::tempdir().expect("a temporary directory");
         let hosts = ["dn1".to_owned(), "dn2".to_owned()];
         for body in ["echo /a", "echo /a; echo /b; echo /c", "echo a; echo b", "echo /a; echo /b; exit 3"] {
-            assert!(run(&script(directory.path(), body), &hosts).is_err(), "{body}");
+            assert!(run_script(&script(directory.path(), body), &hosts).is_err(), "{body}");
         }
-        assert_eq!(run(&script(directory.path(), "echo /a /b"), &hosts), Ok(vec!["/a".to_owned(), "/b".to_owned()]));
+        assert_eq!(
+            run_script(&script(directory.path(), "echo /a /b"), &hosts),
+            Ok(vec!["/a".to_owned(), "/b".to_owned()])
+        );
     }
 }

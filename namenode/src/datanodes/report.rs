@@ -27,12 +27,14 @@ impl DatanodeRegistry {
         counts
     }
 
-    /// Reports on all datanodes. `tally` returns the leader's counts. The drains of volumes have no progress yet.
+    /// Returns a report for each datanode. `tally` supplies the leader's drain counts; volume drain progress is left
+    /// empty.
     pub(crate) fn report(&self, tally: impl Fn(NodeId) -> Option<DrainTally>) -> Vec<v1::DatanodeReport> {
         self.report_page(NodeId::new(0), usize::MAX, tally).0
     }
 
-    /// Reports on the datanodes after an id, until the reports take `bytes` on the wire. Returns whether others follow.
+    /// Returns the reports of the datanodes after `after`, up to about `bytes` in encoded size, and whether more
+    /// remain.
     pub(crate) fn report_page(
         &self,
         after: NodeId,
@@ -47,8 +49,8 @@ impl DatanodeRegistry {
         };
         let report = |row: &NodeRow| {
             let entry = table.heartbeats.get(&row.id);
-            let silence = self.silence(entry);
-            let held = entry.and_then(|entry| self.held(entry));
+            let heartbeat_age = self.heartbeat_age(entry);
+            let hold_down = entry.and_then(|entry| self.active_hold_down(entry));
             let (service, until) = match row.service() {
                 ServiceState::InService => (v1::Service::InService, 0),
                 ServiceState::Decommissioning => (v1::Service::Decommissioning, 0),
@@ -65,20 +67,20 @@ impl DatanodeRegistry {
                     Liveness::Suspect => v1::Liveness::Suspect,
                     Liveness::Dead => v1::Liveness::Dead,
                 } as i32,
-                last_heartbeat_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
+                last_heartbeat_ms: u64::try_from(heartbeat_age.as_millis()).unwrap_or(u64::MAX),
                 storages: entry.map_or_else(Vec::new, |entry| entry.storages.iter().map(storage_state).collect()),
                 writers: entry.map_or(0, |entry| entry.writers),
                 service: service.into(),
                 maintenance_until: until,
                 tally: tally(row.id).map(wire_tally),
-                held_ms: held.map_or(0, |held| u64::try_from(held.left.as_millis()).unwrap_or(u64::MAX)),
-                returns: held.map_or(0, |held| u32::try_from(held.returns).unwrap_or(u32::MAX)),
+                held_ms: hold_down.map_or(0, |hold_down| u64::try_from(hold_down.left.as_millis()).unwrap_or(u64::MAX)),
+                returns: hold_down.map_or(0, |hold_down| u32::try_from(hold_down.returns).unwrap_or(u32::MAX)),
                 volumes: entry.map_or_else(Vec::new, |entry| entry.volumes.iter().map(volume).collect()),
                 duplicates: table.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
-                    let lately = duplicates.iter().filter(|(address, last_attempt)| {
+                    let recent = duplicates.iter().filter(|(address, last_attempt)| {
                         self.clock.since(**last_attempt) < DUPLICATE_TTL && **address != row.transfer
                     });
-                    lately.map(|(address, _)| address.clone()).collect()
+                    recent.map(|(address, _)| address.clone()).collect()
                 }),
                 stopped: entry.is_some_and(|entry| entry.stopped),
                 refusal: String::new(),

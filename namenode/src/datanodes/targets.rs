@@ -18,7 +18,7 @@ use super::{DatanodeRegistry, media};
 pub(crate) struct PlacementRequest<'a> {
     pub(crate) replicas: u8,
     /// The minimum number of targets for the placement to succeed.
-    pub(crate) least: u8,
+    pub(crate) min_replicas: u8,
     pub(crate) block_size: ByteSize,
     pub(crate) exclude: &'a [u64],
     /// Excludes all other datanodes.
@@ -38,19 +38,19 @@ impl PlacementRequest<'_> {
     }
 }
 
-/// The longest pipeline that clients and datanodes accept. Repair adds the other replicas of a block that wants more.
+/// The maximum pipeline length that clients and datanodes accept. Repair adds any further replicas.
 const MAX_PIPELINE: u8 = 16;
 
 /// The error of a placement that found fewer targets than the minimum.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{} can take a block of {block_size} and {least} are needed ({want} wanted); start more datanodes, or free space",
-    types::count(*have as u64, "datanode", "datanodes")
+    "{} can take a block of {block_size} and {min_replicas} are needed ({requested} wanted); start more datanodes, or free space",
+    types::count(*available as u64, "datanode", "datanodes")
 )]
 pub(crate) struct NotEnoughDatanodes {
-    pub(crate) have: usize,
-    pub(crate) least: u8,
-    pub(crate) want: u8,
+    pub(crate) available: usize,
+    pub(crate) min_replicas: u8,
+    pub(crate) requested: u8,
     pub(crate) block_size: ByteSize,
 }
 
@@ -61,7 +61,7 @@ impl DatanodeRegistry {
         self.targets_for(Purpose::Protection, request)
     }
 
-    /// Returns the same as [`Self::targets`], with the space that background work with a purpose may use.
+    /// Like [`Self::targets`], but counts only the space that is available for `purpose`.
     pub(crate) fn targets_for(
         &self,
         purpose: Purpose,
@@ -72,36 +72,38 @@ impl DatanodeRegistry {
             .or_else(|_| self.place_for(purpose, request, Liveness::Suspect))
     }
 
-    /// Returns why a block cannot be placed on datanodes that respond, if so.
+    /// Returns why a block cannot be placed on the responsive datanodes, or `None` if it can.
     pub(crate) fn write_refusal(&self, request: &PlacementRequest<'_>) -> Option<v1::WriteRefusal> {
-        let NotEnoughDatanodes { have, least, block_size, .. } = self.place(request, Liveness::Held).err()?;
+        let NotEnoughDatanodes { available, min_replicas, block_size, .. } =
+            self.place(request, Liveness::Held).err()?;
         let has_hosts =
             self.place(&PlacementRequest { block_size: ByteSize::ZERO, ..*request }, Liveness::Held).is_ok();
         // A datanode that restarts will bring its free space back.
         let full = has_hosts && self.place(request, Liveness::Suspect).is_err();
-        let have = have as u64;
+        let available = available as u64;
         let block_size = block_size.human();
         let hosts = match full {
-            true => format!("{} space for a block of {block_size}", types::count(have, "host has", "hosts have")),
-            false => format!("{} take a block", types::count(have, "host can", "hosts can")),
+            true => format!("{} space for a block of {block_size}", types::count(available, "host has", "hosts have")),
+            false => format!("{} take a block", types::count(available, "host can", "hosts can")),
         };
-        Some(v1::WriteRefusal { full, reason: format!("{hosts}, and a write needs {least}") })
+        Some(v1::WriteRefusal { full, reason: format!("{hosts}, and a write needs {min_replicas}") })
     }
 
-    /// Returns the length of the files that the volumes in service would hold if they were empty, and of those that still fit.
+    /// Returns the total and the remaining logical capacity of the volumes in service.
     pub(crate) fn writable(&self, request: &PlacementRequest<'_>) -> [ByteSize; 2] {
         let facts = self.health_facts();
         let total = |bytes: &dyn Fn(&Candidate) -> u64| {
             let volumes = serving_volumes(&facts, Liveness::Held).filter(|volume| request.allows(volume));
             let spaces = volumes.map(|volume| space_of(&facts, volume, ByteSize::new(bytes(volume))));
-            space::writable(&spaces.collect::<Vec<_>>(), request.replicas, request.least)
+            space::writable(&spaces.collect::<Vec<_>>(), request.replicas, request.min_replicas)
         };
         // A volume is chosen only while a whole block fits.
         let usable = |candidate: &Candidate| candidate.free.get().saturating_sub(request.block_size.get());
         [total(&|candidate| candidate.capacity.get()), total(&usable)]
     }
 
-    /// Returns the length of the files that still fit in the last stage of the default class, if its blocks can be coded.
+    /// Returns the remaining logical capacity in the last stage of the default class, or `None` if its blocks cannot be
+    /// coded.
     pub(crate) fn writable_when_coded(&self) -> Option<ByteSize> {
         let goal = self.classes().goal_at(None, Duration::MAX);
         let facts = self.health_facts();
@@ -111,7 +113,8 @@ impl DatanodeRegistry {
         Some(space::coded(&spaces.collect::<Vec<_>>(), code))
     }
 
-    /// Places a block on the most reliable datanodes that are enough, and on none that is worse than `worst`.
+    /// Places a block on healthy datanodes. If there are too few, falls back to those whose liveness is no worse than
+    /// `worst`.
     fn place(&self, request: &PlacementRequest<'_>, worst: Liveness) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
         self.place_for(Purpose::Protection, request, worst)
     }
@@ -122,36 +125,36 @@ impl DatanodeRegistry {
         request: &PlacementRequest<'_>,
         worst: Liveness,
     ) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
-        let PlacementRequest { replicas, least, block_size, writer_host, spread, medium, seed, .. } = *request;
+        let PlacementRequest { replicas, min_replicas, block_size, writer_host, spread, medium, seed, .. } = *request;
         let topology = self.topology();
         let facts = &topology.health;
         let rule = spread.unwrap_or(self.policy);
-        let wanted = (replicas.into(), medium);
+        let goal = (replicas.into(), medium);
         let only_host = request.only_node.and_then(|node| Some(self.table().rows.get(&node)?.host.clone()));
         let writer_host = only_host.as_deref().or(writer_host);
         let fits = |volume: &Candidate| request.allows(volume) && facts.room(volume, purpose) >= block_size;
         if let Some(targets) =
-            placement::sample(facts, wanted, writer_host, rule, seed, fits).filter(|_| replicas >= least)
+            placement::sample(facts, goal, writer_host, rule, seed, fits).filter(|_| replicas >= min_replicas)
         {
             return Ok(targets);
         }
         self.searches.inc();
-        let with_room = |volume: &Candidate| Candidate { free: facts.room(volume, purpose), ..volume.clone() };
-        let mut have = 0;
+        let with_usable_space = |volume: &Candidate| Candidate { free: facts.room(volume, purpose), ..volume.clone() };
+        let mut available = 0;
         for liveness in [Liveness::Alive, worst] {
-            let serving = topology.with_room(purpose, block_size).filter(|member| is_serving(member, facts, liveness));
+            let serving = topology.with_space(purpose, block_size).filter(|member| is_serving(member, facts, liveness));
             let candidates: Vec<_> = serving
                 .map(|member| &member.candidate)
                 .filter(|volume| request.allows(volume))
-                .map(with_room)
+                .map(with_usable_space)
                 .collect();
-            let targets = media::place(&candidates, wanted, writer_host, rule, seed);
-            have = targets.len();
-            if have >= usize::from(least) {
+            let targets = media::place(&candidates, goal, writer_host, rule, seed);
+            available = targets.len();
+            if available >= usize::from(min_replicas) {
                 return Ok(targets);
             }
         }
-        Err(NotEnoughDatanodes { have, least, want: replicas, block_size })
+        Err(NotEnoughDatanodes { available, min_replicas, requested: replicas, block_size })
     }
 }
 

@@ -7,11 +7,11 @@ use super::*;
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 
 fn datanodes(settings: &NamenodeSettings) -> DatanodeRegistry {
-    DatanodeRegistry::open(CLUSTER, settings, Arc::default()).expect("there is no map, or a good one")
+    DatanodeRegistry::open(CLUSTER, settings, Arc::default()).expect("the rack map is valid or absent")
 }
 
 fn storage(node: u64) -> StorageId {
-    StorageId::from_bytes([u8::try_from(node).expect("small"); 16])
+    StorageId::from_bytes([u8::try_from(node).expect("the node id fits in u8"); 16])
 }
 
 fn row(node: u64) -> NodeRow {
@@ -58,7 +58,7 @@ fn heartbeat(node: u64, free: u64) -> Heartbeat {
 fn request(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
     PlacementRequest {
         replicas,
-        least: 2,
+        min_replicas: 2,
         block_size: ByteSize::new(100),
         exclude,
         only_node: None,
@@ -70,16 +70,16 @@ fn request(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
 }
 
 #[test]
-fn targets_are_alive_have_room_and_are_not_excluded() {
+fn targets_are_alive_have_space_and_are_not_excluded() {
     let datanodes = datanodes(&NamenodeSettings::default());
-    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "an unknown node is not kept");
+    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "an unknown node must register");
     datanodes.load((1..=4).map(row).collect());
     for (node, free) in [(1, 500), (2, 500), (3, 50)] {
         assert!(datanodes.handle_heartbeat(heartbeat(node, free)));
     }
     let chosen = |request| datanodes.targets(&request).map(|targets| targets.len());
     assert_eq!(chosen(request(3, &[])), Ok(2), "one is full and one has sent no heartbeat");
-    let too_few = NotEnoughDatanodes { have: 1, least: 2, want: 3, block_size: ByteSize::new(100) };
+    let too_few = NotEnoughDatanodes { available: 1, min_replicas: 2, requested: 3, block_size: ByteSize::new(100) };
     assert_eq!(chosen(request(3, &[2])), Err(too_few));
 }
 
@@ -99,7 +99,7 @@ fn leaving_and_maintenance_nodes_are_not_targets() {
     for node in 1..=5 {
         assert!(datanodes.handle_heartbeat(heartbeat(node, 500)));
     }
-    let chosen = datanodes.targets(&request(5, &[])).expect("two are in service");
+    let chosen = datanodes.targets(&request(5, &[])).expect("two datanodes are in service");
     assert_eq!(chosen.iter().map(|target| target.node.get()).collect::<BTreeSet<_>>(), BTreeSet::from([1, 5]));
     let expired = (NodeId::new(5), ServiceState::Maintenance { until: past });
     assert_eq!(datanodes.services(), (BTreeSet::from([NodeId::new(2)]), vec![expired]));
@@ -129,10 +129,10 @@ fn clone_is_refused_while_original_is_running() {
     let first = Some((NodeId::new(1), "127.0.0.1:1".to_owned()));
     assert_eq!(datanodes.detect_duplicate(&moved(row(1))), first, "the same node");
     assert_eq!(datanodes.detect_duplicate(&moved(NodeRow { id: NodeId::new(0), ..row(1) })), first, "the same disk");
-    assert_eq!(datanodes.detect_duplicate(&row(1)), None, "it was started again");
+    assert_eq!(datanodes.detect_duplicate(&row(1)), None, "a restart is not a duplicate");
     assert_eq!(datanodes.detect_duplicate(&moved(row(2))), None, "no heartbeat yet");
     datanodes.suspect_after = Duration::ZERO;
-    assert_eq!(datanodes.detect_duplicate(&moved(row(1))), None, "the first is silent");
+    assert_eq!(datanodes.detect_duplicate(&moved(row(1))), None, "the original has timed out");
 }
 
 #[test]
@@ -142,7 +142,7 @@ fn reader_gets_local_replica_first_and_suspect_last() {
     let mut datanodes = datanodes(&settings);
     datanodes.load((1..=3).map(row).collect());
     // Node 3 has sent no heartbeat, and the namenode started a minute ago.
-    datanodes.started = Instant::now().checked_sub(Duration::from_secs(60)).expect("a clock that ran before");
+    datanodes.started = Instant::now().checked_sub(Duration::from_secs(60)).expect("uptime exceeds one minute");
     datanodes.handle_heartbeat(heartbeat(1, 1));
     datanodes.handle_heartbeat(heartbeat(2, 1));
     let all: Vec<BlockLocation> =
@@ -150,17 +150,21 @@ fn reader_gets_local_replica_first_and_suspect_last() {
     let reader = |host: &str, boot: &[u8]| v1::Reader { host: host.to_owned(), boot: boot.to_vec() };
     let order = datanodes.for_reader(&all, &reader("host2", &[]));
     assert_eq!((order[0].node, order[0].silent), (2, false));
-    assert_eq!((order[2].node, order[2].silent), (3, true), "silent since the start");
-    assert!(order.iter().all(|wire| wire.local.is_none()), "it may be another machine of that name");
+    assert_eq!((order[2].node, order[2].silent), (3, true), "node 3 has sent no heartbeat");
+    assert!(order.iter().all(|wire| wire.local.is_none()), "a matching host name must not imply locality");
     assert_eq!(datanodes.for_reader(&all, &reader("", &[])).len(), 3);
     let order = datanodes.for_reader(&all, &reader("another name", &socket().boot));
     let sockets: Vec<_> = order.iter().map(|wire| (wire.local.clone(), wire.distance)).collect();
-    assert_eq!(sockets, [(Some(socket()), ON_HOST), (Some(socket()), ON_HOST), (None, ELSEWHERE)], "on its machine");
+    assert_eq!(
+        sockets,
+        [(Some(socket()), ON_HOST), (Some(socket()), ON_HOST), (None, ELSEWHERE)],
+        "a matching boot id is local"
+    );
 }
 
 #[test]
 fn reader_gets_distance_of_each_replica() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let map = directory.path().join("map");
     std::fs::write(&map, "gateway /b\n").expect("written");
     let dir = directory.path().to_owned();
@@ -181,13 +185,13 @@ fn reader_gets_distance_of_each_replica() {
         distances.collect::<Vec<_>>()
     };
     assert_eq!(distances("host3"), [(3, 0), (1, 2), (2, 4)]);
-    assert_eq!(distances("gateway"), [(2, 2), (1, 4), (3, 4)], "a client that the map lists");
+    assert_eq!(distances("gateway"), [(2, 2), (1, 4), (3, 4)], "the client's rack comes from the map");
     assert_eq!(distances("stranger"), [(1, 4), (2, 4), (3, 4)]);
 }
 
 #[test]
 fn rack_change_requires_registration() {
-    let directory = tempfile::tempdir().expect("a directory");
+    let directory = tempfile::tempdir().expect("a temporary directory");
     let map = directory.path().join("map");
     std::fs::write(&map, "host1 /a\n127.0.0.1 /b\n").expect("written");
     let dir = directory.path().to_owned();
@@ -196,8 +200,8 @@ fn rack_change_requires_registration() {
         settings.member.dir = dir;
     }));
     datanodes.load(vec![row(1), NodeRow { rack: "/b".to_owned(), ..row(2) }]);
-    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "its row has another rack");
-    assert!(datanodes.handle_heartbeat(heartbeat(2, 500)), "by its address");
+    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "the registered rack is outdated");
+    assert!(datanodes.handle_heartbeat(heartbeat(2, 500)), "the rack is matched by address");
     datanodes.load(vec![NodeRow { rack: "/a".to_owned(), ..row(1) }]);
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
 }
@@ -212,14 +216,14 @@ fn flapping_node_is_target_of_last_resort() {
     let handle_heartbeat = |node, instance| datanodes.handle_heartbeat(Heartbeat { instance, ..heartbeat(node, 500) });
     assert!((1..=4).all(|node| handle_heartbeat(node, 1)));
     let chosen = |request| {
-        let targets = datanodes.targets(&request).expect("there are enough");
+        let targets = datanodes.targets(&request).expect("enough datanodes");
         targets.into_iter().map(|target| target.node.get()).collect::<BTreeSet<_>>()
     };
-    assert!(!handle_heartbeat(1, 2) && handle_heartbeat(1, 2), "another process registers once");
-    assert_eq!(chosen(request(4, &[])), BTreeSet::from([1, 2, 3, 4]), "once is a restart");
+    assert!(!handle_heartbeat(1, 2) && handle_heartbeat(1, 2), "a new process must register once");
+    assert_eq!(chosen(request(4, &[])), BTreeSet::from([1, 2, 3, 4]), "a single restart is not flapping");
     assert!(!handle_heartbeat(1, 3));
     assert_eq!(chosen(request(4, &[])), BTreeSet::from([2, 3, 4]));
-    assert_eq!(chosen(request(4, &[2, 3])), BTreeSet::from([1, 4]), "without it there are too few");
+    assert_eq!(chosen(request(4, &[2, 3])), BTreeSet::from([1, 4]), "the flapping node is needed to reach the minimum");
     assert_eq!(datanodes.repair_facts().members[&storage(1)].liveness, Liveness::Held);
     let report = datanodes.report(|_| None);
     assert_eq!((report[0].returns, report[1].returns), (2, 0));
@@ -278,12 +282,13 @@ fn only_volumes_in_service_count_as_writable() {
 }
 
 #[test]
-fn restarting_datanode_with_space_keeps_the_cluster_from_being_full() {
+fn restarting_datanode_counts_as_free_space() {
     let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=2).map(row).collect());
     datanodes.handle_heartbeat(heartbeat(1, 50));
-    let is_full =
-        || datanodes.write_refusal(&PlacementRequest { least: 1, ..request(1, &[]) }).map(|refusal| refusal.full);
+    let is_full = || {
+        datanodes.write_refusal(&PlacementRequest { min_replicas: 1, ..request(1, &[]) }).map(|refusal| refusal.full)
+    };
     datanodes.handle_heartbeat(Heartbeat { stopping: true, ..heartbeat(2, 500) });
     assert_eq!(is_full(), Some(false));
     datanodes.handle_heartbeat(Heartbeat { stopping: true, ..heartbeat(2, 50) });
@@ -311,7 +316,7 @@ fn pipeline_has_at_most_16_targets() {
 }
 
 #[test]
-fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
+fn large_topology_refreshes_on_stop_and_before_balance() {
     let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=100).map(row).collect());
     assert!((1..=100).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
@@ -323,10 +328,10 @@ fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
 }
 
 #[test]
-fn nearly_full_cluster_ranks_only_the_volumes_with_room() {
+fn nearly_full_cluster_ranks_only_volumes_with_space() {
     let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=200).map(row).collect());
     assert!((1..=200).all(|node| datanodes.handle_heartbeat(heartbeat(node, if node % 100 == 0 { 100 } else { 99 }))));
-    assert_eq!(datanodes.topology().with_room(namespace::repair::Purpose::Protection, ByteSize::new(100)).count(), 2);
+    assert_eq!(datanodes.topology().with_space(namespace::repair::Purpose::Protection, ByteSize::new(100)).count(), 2);
     assert_eq!(datanodes.targets(&request(3, &[])).map(|targets| targets.len()), Ok(2));
 }

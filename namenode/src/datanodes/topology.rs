@@ -1,7 +1,8 @@
-//! One immutable picture of all volumes, which every decision shares.
+//! An immutable snapshot of all volumes, shared by all placement decisions.
 //!
-//! It is rebuilt at once when a datanode stops or loses a volume. Free space, growing silence, and datanodes that join or return appear
-//! when it expires. Its lifetime grows with the number of volumes, so that rebuilding takes a small, constant share of the time.
+//! It is rebuilt immediately when a datanode stops or loses a volume. Changes in free space, timeouts and new or
+//! returning datanodes become visible when it expires. Its lifetime grows with the number of volumes, so that
+//! rebuilding takes a small, constant share of the time.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,7 +18,7 @@ const LIFETIME_PER_VOLUME: Duration = Duration::from_micros(80);
 const MIN_LIFETIME: Duration = Duration::from_millis(20);
 const MAX_LIFETIME: Duration = Duration::from_secs(3);
 
-/// The facts about all volumes. The three views differ only in the silence after which a datanode is dead.
+/// The facts about all volumes. The three views differ only in the timeout after which a datanode is dead.
 #[derive(Debug)]
 pub(crate) struct Topology {
     /// The facts with the timeout `dead_after`, for the counts of redundancy and for new blocks.
@@ -30,23 +31,24 @@ pub(crate) struct Topology {
     pub(crate) outages: Outages,
     /// Changes whenever the set of volumes does.
     pub(crate) version: u64,
-    /// For each [`Purpose`], the volumes by decreasing room.
-    pub(super) by_room: [OnceLock<Vec<(ByteSize, StorageId)>>; 2],
+    /// For each [`Purpose`], the volumes by decreasing usable space.
+    pub(super) by_space: [OnceLock<Vec<(ByteSize, StorageId)>>; 2],
 }
 
 impl Topology {
-    /// Returns the volumes that have room for a block. It does not read the others, so a full cluster refuses a write quickly.
-    pub(super) fn with_room(&self, purpose: Purpose, length: ByteSize) -> impl Iterator<Item = &VolumeFacts> {
+    /// Returns the volumes that have space for a block. The others are not visited, so a full cluster rejects a write
+    /// quickly.
+    pub(super) fn with_space(&self, purpose: Purpose, length: ByteSize) -> impl Iterator<Item = &VolumeFacts> {
         let members = &self.health.members;
-        let volumes = self.by_room[purpose as usize].get_or_init(|| {
+        let volumes = self.by_space[purpose as usize].get_or_init(|| {
             let mut volumes: Vec<_> = members
                 .iter()
                 .map(|(storage, member)| (self.health.room(&member.candidate, purpose), *storage))
                 .collect();
-            volumes.sort_by_key(|(room, _)| Reverse(*room));
+            volumes.sort_by_key(|(space, _)| Reverse(*space));
             volumes
         });
-        volumes.iter().take_while(move |(room, _)| *room >= length).map(|(_, storage)| &members[storage])
+        volumes.iter().take_while(move |(space, _)| *space >= length).map(|(_, storage)| &members[storage])
     }
 }
 

@@ -12,7 +12,7 @@ use types::NodeId;
 
 const MIN_DATANODES: usize = 10;
 /// A datanode that is silent for longer is not expected back.
-const MAX_SILENCE: Duration = Duration::from_secs(3600);
+const MAX_OUTAGE: Duration = Duration::from_secs(3600);
 
 #[derive(Debug, Default)]
 pub(crate) struct RepairBrake(Mutex<BrakeState>);
@@ -30,20 +30,21 @@ impl RepairBrake {
         *self.0.lock() = BrakeState::default();
     }
 
-    /// Records the rack and the silence of each datanode in service, and returns whether the brake is engaged.
+    /// Records the rack and the heartbeat age of each datanode in service, and returns whether the brake is engaged.
     pub(super) fn update(&self, nodes: &[(NodeId, String, Option<Duration>)], share_percent: u8) -> bool {
         let mut racks: BTreeMap<&str, usize> = BTreeMap::new();
         let mut silent = BTreeSet::new();
-        for (node, rack, silence) in nodes {
+        for (node, rack, heartbeat_age) in nodes {
             *racks.entry(rack).or_default() += 1;
-            silent.extend(silence.filter(|silence| *silence < MAX_SILENCE).map(|_| *node));
+            silent.extend(heartbeat_age.filter(|heartbeat_age| *heartbeat_age < MAX_OUTAGE).map(|_| *node));
         }
         // A single rack usually means that no racks are configured.
         let largest_rack = racks.values().max().filter(|_| racks.len() > 1).unwrap_or(&0);
-        let least = MIN_DATANODES.max(largest_rack + 1).max((nodes.len() * usize::from(share_percent)).div_ceil(100));
+        let threshold =
+            MIN_DATANODES.max(largest_rack + 1).max((nodes.len() * usize::from(share_percent)).div_ceil(100));
         let mut state = self.0.lock();
         state.approved.retain(|node| silent.remove(node));
-        let is_engaged = share_percent > 0 && silent.len() >= least;
+        let is_engaged = share_percent > 0 && silent.len() >= threshold;
         match (state.silent.is_empty(), is_engaged) {
             (true, true) => warn!(datanodes = silent.len(), "mass failure; repair copies only last replicas"),
             (false, false) => info!("the mass failure has ended; repair resumes"),
@@ -69,24 +70,26 @@ mod tests {
     use super::*;
 
     fn site(nodes: u64, per_rack: u64, silent: u64, minutes: u64) -> Vec<(NodeId, String, Option<Duration>)> {
-        let silence = Duration::from_secs(60 * minutes);
-        (0..nodes).map(|id| (NodeId::new(id), (id / per_rack).to_string(), (id < silent).then_some(silence))).collect()
+        let heartbeat_age = Duration::from_secs(60 * minutes);
+        (0..nodes)
+            .map(|id| (NodeId::new(id), (id / per_rack).to_string(), (id < silent).then_some(heartbeat_age)))
+            .collect()
     }
 
     #[test]
-    fn engages_above_a_rack_ten_datanodes_and_the_share() {
-        for (nodes, per_rack, least) in [(40, 4, 10), (100, 20, 21), (1000, 20, 100), (200, 200, 20)] {
+    fn brake_engages_only_above_all_thresholds() {
+        for (nodes, per_rack, threshold) in [(40, 4, 10), (100, 20, 21), (1000, 20, 100), (200, 200, 20)] {
             let engages =
                 |silent, minutes, share| RepairBrake::default().update(&site(nodes, per_rack, silent, minutes), share);
-            assert!(engages(least, 59, 10));
-            assert!(!engages(least - 1, 1, 10));
-            assert!(!engages(least, 60, 10));
+            assert!(engages(threshold, 59, 10));
+            assert!(!engages(threshold - 1, 1, 10));
+            assert!(!engages(threshold, 60, 10));
             assert!(!engages(nodes, 1, 0));
         }
     }
 
     #[test]
-    fn approval_covers_only_the_present_failure() {
+    fn approval_covers_only_current_outage() {
         let brake = RepairBrake::default();
         let engages = |silent| brake.update(&site(40, 4, silent, 1), 10);
         assert!(engages(10));

@@ -77,7 +77,7 @@ impl LeaderContext {
 
     pub(super) fn begin_term(&self) {
         self.status.begin(Instant::now() + self.settings.removal.delete_holdoff);
-        self.sessions.forget_all();
+        self.sessions.reset_timeouts();
     }
 
     pub(super) fn begin_round(&mut self) -> Result<(), ViewError> {
@@ -89,7 +89,7 @@ impl LeaderContext {
     }
 
     /// Returns whether a task must make no changes, because of safe mode or because it is paused.
-    pub(super) fn is_held(&self, task: Option<BackgroundTask>) -> bool {
+    pub(super) fn is_suspended(&self, task: Option<BackgroundTask>) -> bool {
         self.safe_mode || task.is_some_and(|task| self.is_paused(task))
     }
 
@@ -108,7 +108,7 @@ impl LeaderContext {
 
     /// Returns whether another copy of this urgency may be ordered.
     pub(super) fn may_copy(&self, urgency: Urgency) -> bool {
-        !self.safe_mode && self.status.orders.room(urgency) > 0
+        !self.safe_mode && self.status.orders.copy_capacity(urgency) > 0
     }
 
     pub(super) fn stripe_facts(&self) -> StripeFacts {
@@ -146,13 +146,13 @@ impl LeaderContext {
         let (sender, receiver) = bounded(1);
         let time = wall_clock();
         let topology = LazyCell::new(|| self.datanodes.topology());
-        let checked = |command: Command| match self.level >= margin::SINCE {
+        let with_margin_check = |command: Command| match self.level >= margin::SINCE {
             true => command.keeping_margin(self.datanodes.spread_rule(), || topology.outages.clone()),
             false => command,
         };
         let requests = commands
             .into_iter()
-            .map(checked)
+            .map(with_margin_check)
             .map(|command| Request { time, origin, command, principal: None, relay: None })
             .collect();
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
@@ -167,12 +167,12 @@ impl LeaderContext {
                 results.outcomes
             }
             Ok(Err(refusal)) => {
-                self.metrics.losses.refused_duties.inc();
+                self.metrics.losses.refused_proposals.inc();
                 debug!(?refusal, "background task proposal refused");
                 Vec::new()
             }
             Err(error) => {
-                self.metrics.losses.refused_duties.inc();
+                self.metrics.losses.refused_proposals.inc();
                 warn!(%error, "background task proposal got no reply");
                 Vec::new()
             }

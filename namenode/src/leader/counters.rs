@@ -28,7 +28,7 @@ pub(crate) struct TaskCount {
     /// The number of failed attempts, which are retried later.
     pub(crate) failed: u64,
     /// The number of items known to remain.
-    pub(crate) left: u64,
+    pub(crate) remaining: u64,
 }
 
 #[derive(Debug, Default)]
@@ -57,16 +57,16 @@ impl TaskCounters {
         *self.0.lock() = TermCounts::default();
     }
 
-    pub(super) fn done(&self, task: BackgroundTask, count: usize) {
+    pub(super) fn record_done(&self, task: BackgroundTask, count: usize) {
         self.update(task, |counts| counts.done += count as u64);
     }
 
-    pub(super) fn failed(&self, task: BackgroundTask) {
+    pub(super) fn record_failure(&self, task: BackgroundTask) {
         self.update(task, |counts| counts.failed += 1);
     }
 
-    pub(super) fn left(&self, task: BackgroundTask, count: usize) {
-        self.update(task, |counts| counts.left = count as u64);
+    pub(super) fn set_remaining(&self, task: BackgroundTask, count: usize) {
+        self.update(task, |counts| counts.remaining = count as u64);
     }
 
     /// Records the names of some items that a task cannot process.
@@ -95,17 +95,17 @@ mod tests {
         let counters = TaskCounters::default();
         assert_eq!(counters.read(), None);
         counters.begin();
-        counters.done(BackgroundTask::Repair, 2);
-        counters.failed(BackgroundTask::Repair);
-        counters.left(BackgroundTask::Uploads, 5);
-        let count_of = |task: BackgroundTask| counters.read().expect("it leads").1[task as usize];
+        counters.record_done(BackgroundTask::Repair, 2);
+        counters.record_failure(BackgroundTask::Repair);
+        counters.set_remaining(BackgroundTask::Uploads, 5);
+        let count_of = |task: BackgroundTask| counters.read().expect("a term has started").1[task as usize];
         assert_eq!(
             count_of(BackgroundTask::Repair),
-            (BackgroundTask::Repair, TaskCount { done: 2, failed: 1, left: 0 })
+            (BackgroundTask::Repair, TaskCount { done: 2, failed: 1, remaining: 0 })
         );
         assert_eq!(
             count_of(BackgroundTask::Uploads),
-            (BackgroundTask::Uploads, TaskCount { done: 0, failed: 0, left: 5 })
+            (BackgroundTask::Uploads, TaskCount { done: 0, failed: 0, remaining: 5 })
         );
         counters.begin();
         assert_eq!(count_of(BackgroundTask::Repair).1, TaskCount::default());

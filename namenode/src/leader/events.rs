@@ -46,7 +46,7 @@ pub(crate) enum LeaderEvent {
     /// A removal has left data for garbage collection.
     Garbage,
     /// A block has fewer replicas than it should.
-    Short(BlockId),
+    UnderReplicated(BlockId),
     /// The term or the leader has changed.
     LeadershipChanged,
     Stop,
@@ -79,7 +79,7 @@ pub(crate) async fn forward_leadership(mut leadership: watch::Receiver<Leadershi
 #[derive(Debug, Default)]
 pub(super) struct RoundEvents {
     pub(super) garbage: bool,
-    pub(super) short: BTreeSet<BlockId>,
+    pub(super) under_replicated: BTreeSet<BlockId>,
     pub(super) bad: Vec<ReportedReplica>,
     pub(super) suspected: Vec<ReportedReplica>,
     pub(super) outcomes: Vec<(NodeId, TaskOutcome)>,
@@ -116,7 +116,7 @@ impl RoundEvents {
                 LeaderEvent::Stop => return None,
                 LeaderEvent::LeadershipChanged => {}
                 LeaderEvent::Garbage => events.garbage = true,
-                LeaderEvent::Short(block) => drop(events.short.insert(block)),
+                LeaderEvent::UnderReplicated(block) => drop(events.under_replicated.insert(block)),
                 LeaderEvent::Bad(replica) => events.bad.push(replica),
                 LeaderEvent::Suspected(replica) => events.suspected.push(replica),
                 LeaderEvent::Changed { location, delta } => {

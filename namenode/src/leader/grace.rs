@@ -45,7 +45,7 @@ struct GraceState {
     /// The end of the holdoff during which a new leader deletes nothing.
     holdoff_end: Option<Instant>,
     /// The cached count of pending deletions, and its expiry.
-    waiting: Option<(PendingDeletions, Instant)>,
+    pending: Option<(PendingDeletions, Instant)>,
 }
 
 /// A summary of the replicas that await deletion.
@@ -57,7 +57,7 @@ pub(crate) struct PendingDeletions {
     pub(crate) retained: u64,
     /// When the last of the replicas will be deleted.
     pub(crate) until: Option<Timestamp>,
-    /// The bytes of the parts of incomplete uploads, which are counted with them.
+    /// The bytes in parts of incomplete uploads.
     pub(crate) uploads: u64,
     /// The difference between the space of the coded files in the trash and that of their replicas.
     pub(crate) trash_correction: i64,
@@ -105,7 +105,7 @@ impl GracePeriod {
         let mut state = self.state();
         state.set_period(period);
         state.reclaimed = state.reclaimed.max(Some(time));
-        state.waiting = None;
+        state.pending = None;
     }
 
     /// Returns the time up to which an operator has requested removed data to be freed.
@@ -136,18 +136,18 @@ impl GracePeriod {
     }
 
     /// Returns the cached count of pending deletions, unless it has expired.
-    pub(crate) fn waiting(&self, now: Instant) -> Option<PendingDeletions> {
-        self.state().waiting.filter(|(_, expires)| now < *expires).map(|(waiting, _)| waiting)
+    pub(crate) fn cached_count(&self, now: Instant) -> Option<PendingDeletions> {
+        self.state().pending.filter(|(_, expires)| now < *expires).map(|(pending, _)| pending)
     }
 
     /// Returns the last count, whatever its age.
     pub(crate) fn last_count(&self) -> Option<PendingDeletions> {
-        self.state().waiting.map(|(waiting, _)| waiting)
+        self.state().pending.map(|(pending, _)| pending)
     }
 
     /// Caches the count of pending deletions until `expires`.
-    pub(crate) fn cache_count(&self, waiting: PendingDeletions, expires: Instant) {
-        self.state().waiting = Some((waiting, expires));
+    pub(crate) fn cache_count(&self, pending: PendingDeletions, expires: Instant) {
+        self.state().pending = Some((pending, expires));
     }
 
     /// Returns which replicas are due at `time`, the [time of the state](time), under the current `period`.
@@ -157,20 +157,20 @@ impl GracePeriod {
         let since = *state.since.get_or_insert(now);
         let reclaimed = state.reclaimed.map(|removed| removed.saturating_add(period));
         // Once the period has been in effect for its own length, it has elapsed for all earlier removals.
-        let settled = now.duration_since(since) >= period || reclaimed.is_some();
-        let superseded = backups.completed.max(earlier(time, MAX_RETENTION)).min(earlier(time, period));
+        let period_elapsed = now.duration_since(since) >= period || reclaimed.is_some();
+        let superseded = backups.completed.max(saturating_sub(time, MAX_RETENTION)).min(saturating_sub(time, period));
         state.released = superseded.max(state.reclaimed.unwrap_or_default());
         DueRanges {
             retained_from: time.saturating_add(RETAINED / 2),
             released: state.released,
             until: reclaimed.map_or(time, |reclaimed| reclaimed.max(time)),
-            beyond: settled.then(|| time.saturating_add(period)),
+            beyond: period_elapsed.then(|| time.saturating_add(period)),
         }
     }
 }
 
-fn earlier(time: Timestamp, by: Duration) -> Timestamp {
-    Timestamp::EPOCH.saturating_add(time.since(Timestamp::EPOCH).saturating_sub(by))
+fn saturating_sub(time: Timestamp, duration: Duration) -> Timestamp {
+    Timestamp::EPOCH.saturating_add(time.since(Timestamp::EPOCH).saturating_sub(duration))
 }
 
 impl DueRanges {
@@ -178,7 +178,7 @@ impl DueRanges {
     /// within seconds.
     fn deletion_time(self, due_time: Timestamp) -> Timestamp {
         if due_time > self.retained_from {
-            let removed = earlier(due_time, RETAINED);
+            let removed = saturating_sub(due_time, RETAINED);
             return if removed <= self.released { self.until } else { removed.saturating_add(MAX_RETENTION) };
         }
         if self.beyond.is_some_and(|beyond| due_time > beyond) { self.until } else { due_time.max(self.until) }
@@ -206,8 +206,8 @@ impl DueRanges {
         Ok(found)
     }
 
-    /// Returns the oldest replicas of a storage that together free `bytes`, out of the first `limit`. It leaves those that a backup needs,
-    /// and orphans, whose length is unknown.
+    /// Returns the oldest replicas of a storage that together free `bytes`, out of the first `limit`. Skips replicas
+    /// that a backup needs, and orphans, whose length is unknown.
     pub(crate) fn oldest(
         self,
         state: &impl View,
@@ -258,7 +258,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn at(seconds: u64) -> Timestamp {
-        Timestamp::EPOCH.saturating_add(SECOND * u32::try_from(seconds).expect("short"))
+        Timestamp::EPOCH.saturating_add(SECOND * u32::try_from(seconds).expect("seconds fit in u32"))
     }
 
     /// Returns whether `due` covers a replica that was removed at `removed` with a grace period of `period`.
@@ -279,12 +279,12 @@ mod tests {
         assert!(!is_due(due(10, 1000), 1000, 600));
         assert!(!is_due(due(10, 1009), 1000, 600));
         assert!(is_due(due(10, 1010), 1000, 600) && !is_due(due(10, 1010), 1001, 10));
-        assert!(is_due(due(0, 1011), 1011, 600), "without a period there is nothing to wait for");
-        assert!(!is_due(due(600, 1012), 1011, 600), "a longer one holds for what is removed from then on");
+        assert!(is_due(due(0, 1011), 1011, 600), "a zero period makes removals due immediately");
+        assert!(!is_due(due(600, 1012), 1011, 600), "a longer period applies to later removals");
     }
 
     #[test]
-    fn retained_replicas_wait_for_a_newer_backup_a_week_or_a_reclaim() {
+    fn retention_ends_with_backup_timeout_or_reclaim() {
         let grace = GracePeriod::default();
         let start = Instant::now();
         let period = SECOND * 10;

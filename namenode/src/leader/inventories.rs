@@ -45,11 +45,11 @@ struct PendingPage {
 #[derive(Debug, Default)]
 struct InventoryReports {
     storages: HashMap<StorageId, StorageInventory>,
-    volumes_of_nodes: HashMap<NodeId, BTreeSet<StorageId>>,
+    volumes_by_node: HashMap<NodeId, BTreeSet<StorageId>>,
     /// The digests of volumes that are due.
     ready: BTreeMap<StorageId, Vec<Digest>>,
     pages: HashMap<StorageId, BTreeMap<Bucket, PendingPage>>,
-    /// Set while the task has storages that it has taken and not compared to the end.
+    /// Whether a comparison is in progress.
     is_comparing: bool,
 }
 
@@ -66,9 +66,9 @@ impl Inventories {
         *self.state() = InventoryReports::default();
     }
 
-    /// Passes the new changes of one storage to `enqueue`, which returns `false` if it has no room. Returns the
+    /// Passes the new changes of one storage to `enqueue`, which returns `false` if the queue is full. Returns the
     /// sequence number of the first change that was not accepted (invariant 1).
-    pub(crate) fn changed(
+    pub(crate) fn record_changes(
         &self,
         node: NodeId,
         changes: &ReplicaChangeBatch,
@@ -77,7 +77,7 @@ impl Inventories {
         let ReplicaChangeBatch { storage, instance, first, deltas } = changes;
         let state = &mut *self.state();
         let mut fresh = || {
-            state.volumes_of_nodes.entry(node).or_default().insert(*storage);
+            state.volumes_by_node.entry(node).or_default().insert(*storage);
             state.ready.remove(storage);
             StorageInventory { instance: *instance, node, next: *first, due: true }
         };
@@ -109,7 +109,7 @@ impl Inventories {
         let now = Instant::now();
         let mut digests = Vec::new();
         let mut pages = Vec::new();
-        for storage in state.volumes_of_nodes.get(&node).into_iter().flatten() {
+        for storage in state.volumes_by_node.get(&node).into_iter().flatten() {
             let Some(volume) = state.storages.get(storage).filter(|volume| volume.node == node) else { continue };
             if volume.due && state.ready.len() < MAX_READY && !state.ready.contains_key(storage) {
                 digests.push(storage.as_bytes().to_vec());
@@ -136,12 +136,12 @@ impl Inventories {
         state.ready.clear();
     }
 
-    /// Records that the task has compared all storages that it has taken, and has ordered everything that follows from that.
+    /// Marks the current comparison as complete. All resulting orders must have been issued.
     pub(super) fn end_comparison(&self) {
         self.state().is_comparing = false;
     }
 
-    /// Returns whether these storages have reported, and no comparison of them or of others is unfinished.
+    /// Returns whether these storages have reported and been compared, and no comparison is in progress.
     pub(super) fn are_compared(&self, storages: &BTreeSet<StorageId>) -> bool {
         let state = self.state();
         !state.is_comparing
@@ -209,12 +209,16 @@ mod tests {
         ReplicaChangeBatch { storage: STORAGE, instance, first, deltas }
     }
 
-    /// Reports changes to a queue of capacity `room`. Returns the accepted ones, the next sequence number, and whether
-    /// the storage is due.
-    fn report(inventories: &Inventories, room: usize, changes: &ReplicaChangeBatch) -> (Vec<ReplicaChange>, u64, bool) {
+    /// Reports changes to a queue of the given capacity. Returns the accepted ones, the next sequence number, and
+    /// whether the storage is due.
+    fn report(
+        inventories: &Inventories,
+        capacity: usize,
+        changes: &ReplicaChangeBatch,
+    ) -> (Vec<ReplicaChange>, u64, bool) {
         let mut accepted = Vec::new();
-        let next = inventories.changed(NODE, changes, |delta| {
-            let fits = accepted.len() < room;
+        let next = inventories.record_changes(NODE, changes, |delta| {
+            let fits = accepted.len() < capacity;
             if fits {
                 accepted.push(delta);
             }
@@ -228,19 +232,19 @@ mod tests {
 
     /// Checks invariant 1.
     #[test]
-    fn changes_are_taken_once_and_a_gap_makes_the_storage_due() {
+    fn changes_are_deduplicated_and_gap_forces_comparison() {
         let inventories = Inventories::default();
         assert_eq!(
             report(&inventories, 9, &changes(7, 5, &[1, 2])),
             (vec![deleted(1), deleted(2)], 7, true),
-            "new to the leader"
+            "the first report makes the storage due"
         );
         assert_eq!(
             report(&inventories, 9, &changes(7, 5, &[1, 2, 3])),
             (vec![deleted(3)], 8, false),
             "two duplicates and one new change"
         );
-        assert_eq!(report(&inventories, 0, &changes(7, 8, &[4])), (vec![], 8, false), "no room");
+        assert_eq!(report(&inventories, 0, &changes(7, 8, &[4])), (vec![], 8, false), "the queue is full");
         assert_eq!(report(&inventories, 9, &changes(7, 8, &[4])), (vec![deleted(4)], 9, false));
         assert_eq!(
             report(&inventories, 9, &changes(7, 11, &[6])),
@@ -250,18 +254,18 @@ mod tests {
         assert_eq!(
             report(&inventories, 9, &changes(7, 12, &[0, 7])),
             (vec![deleted(7)], 14, false),
-            "one of a later version"
+            "an unknown change kind is skipped"
         );
-        assert_eq!(report(&inventories, 9, &changes(8, 0, &[])), (vec![], 0, true), "the datanode was started again");
+        assert_eq!(report(&inventories, 9, &changes(8, 0, &[])), (vec![], 0, true), "the datanode restarted");
         assert_eq!(report(&inventories, 9, &changes(8, 0, &[])), (vec![], 0, false));
     }
 
     #[test]
-    fn volume_beyond_the_limit_stays_due_for_the_next_comparison() {
+    fn volume_over_limit_stays_due() {
         let inventories = Inventories::default();
         for number in 0..=MAX_READY as u8 {
             let storage = StorageId::from_bytes([number; 16]);
-            inventories.changed(NODE, &ReplicaChangeBatch { storage, ..changes(7, 0, &[]) }, |_| true);
+            inventories.record_changes(NODE, &ReplicaChangeBatch { storage, ..changes(7, 0, &[]) }, |_| true);
             inventories.record_digests(storage, Vec::new());
         }
         assert!(inventories.requests_for(NODE).0.is_empty());
@@ -278,10 +282,10 @@ mod tests {
         inventories.request_page(key, block(1));
         let request = v1::PageRequest { storage: vec![1; 16], bucket: 3, after: block(1).map(Into::into) };
         assert_eq!(inventories.requests_for(NODE), (vec![], vec![request]));
-        assert_eq!(inventories.requests_for(NODE), (vec![], vec![]), "it was just requested");
+        assert_eq!(inventories.requests_for(NODE), (vec![], vec![]), "a pending request must not be repeated");
         let page = |after| InventorySlice { after, stored: vec![], until: None };
         assert!(!inventories.accept_page(&key, &page(None)));
         assert!(inventories.accept_page(&key, &page(block(1))));
-        assert!(!inventories.accept_page(&key, &page(block(1))), "it came twice");
+        assert!(!inventories.accept_page(&key, &page(block(1))), "a duplicate page must be rejected");
     }
 }

@@ -36,6 +36,6 @@ impl RunningJobs {
 
 /// The state of a job after it was polled.
 pub(crate) enum JobOutcome {
-    Runs(JobProgress),
+    Running(JobProgress),
     Ended { failed: bool, result: String, progress: JobProgress },
 }

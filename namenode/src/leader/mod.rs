@@ -82,7 +82,7 @@ impl Leader {
         let shared = self.tenure.clone();
         let mut current = Tenure::default();
         let mut tasks = Vec::new();
-        // A member that does not lead sleeps until `Event::LeadershipChanged`.
+        // A follower sleeps until `LeaderEvent::LeadershipChanged`.
         let mut timeout = None;
         while let Some(mut events) = RoundEvents::gather(&self.events, timeout) {
             self.follow_leadership();
@@ -129,7 +129,7 @@ impl Leader {
         let metrics = &self.context.metrics.leader;
         let mut is_busy = false;
         for (name, task) in tasks {
-            if !self.context.is_held(task.kind()) || task.runs_while_held() {
+            if !self.context.is_suspended(task.kind()) || task.runs_while_suspended() {
                 let step_started = Instant::now();
                 is_busy |= task.step(&self.context, events)? == NextStep::Now;
                 let took = step_started.elapsed();

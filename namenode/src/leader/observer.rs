@@ -66,11 +66,11 @@ impl StateObserver for ApplyObserver {
     }
 
     fn is_watched(&self) -> bool {
-        self.watches.any()
+        self.watches.has_watches()
     }
 
     fn watches(&self, inode: InodeId) -> bool {
-        self.watches.has(inode)
+        self.watches.is_watched(inode)
     }
 
     fn changed(&mut self, origin: Option<SessionId>, changes: Vec<InodeChange>) {
@@ -78,7 +78,7 @@ impl StateObserver for ApplyObserver {
     }
 
     fn locks_released(&mut self, inode: InodeId) {
-        self.locks.released(inode);
+        self.locks.notify_released(inode);
     }
 
     fn garbage_added(&mut self) {
@@ -86,14 +86,14 @@ impl StateObserver for ApplyObserver {
     }
 
     fn membership_changed(&mut self, group: &Group) {
-        self.roster.changed(group.clone());
+        self.roster.set_group(group.clone());
         let own = self.roster.local().node;
         if group.removed.contains(&own) {
             self.quarantine.enter(&format!("node {own} was removed from the cluster"));
         }
     }
 
-    fn replication_short(&mut self, block: BlockId) {
-        self.hint(LeaderEvent::Short(block));
+    fn under_replicated(&mut self, block: BlockId) {
+        self.hint(LeaderEvent::UnderReplicated(block));
     }
 }

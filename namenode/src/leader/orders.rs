@@ -1,4 +1,4 @@
-//! Orders for datanodes: planned by the leader's tasks, handed out in the replies to heartbeats.
+//! Orders for datanodes, which the leader's tasks plan and heartbeat replies deliver.
 //!
 //! A heartbeat touches only the orders of its own datanode, and the limits grow with the number of volumes.
 
@@ -102,8 +102,9 @@ impl DatanodeOrders {
         self.tasks().volumes = volumes;
     }
 
-    /// Returns the number of copies of an urgency that may be added. Moves leave room for repairs, and those for last replicas.
-    pub(super) fn room(&self, urgency: Urgency) -> usize {
+    /// Returns how many more copies of this urgency may be queued. Moves have the lowest limit, and copies of last
+    /// replicas the highest.
+    pub(super) fn copy_capacity(&self, urgency: Urgency) -> usize {
         let tasks = self.tasks();
         let limit = match urgency {
             Urgency { tidying: true, .. } => tasks.limit() / 2,
@@ -120,7 +121,7 @@ impl DatanodeOrders {
     /// Returns the number of queued and running orders of each kind.
     pub(crate) fn counts(&self) -> [(&'static str, usize); 8] {
         let tasks = self.tasks();
-        let count = |is: fn(&v1::task::Kind) -> bool| tasks.steps.tasks().filter(|task| is(task)).count();
+        let count = |predicate: fn(&v1::task::Kind) -> bool| tasks.steps.tasks().filter(|task| predicate(task)).count();
         let gathers = count(|task| matches!(task, v1::task::Kind::Gather(_)));
         let stripes = count(|task| matches!(task, v1::task::Kind::EncodeStripe(_) | v1::task::Kind::CheckStripe(_)));
         let descriptions =
@@ -155,7 +156,7 @@ impl DatanodeOrders {
         self.tasks().copies.remove(block);
     }
 
-    /// Orders the verification of a replica. Returns `false` if there is no room for the order.
+    /// Orders the verification of a replica. Returns `false` if the queue is full.
     pub(crate) fn check(
         &self,
         location: BlockLocation,
@@ -164,11 +165,11 @@ impl DatanodeOrders {
         length: ByteSize,
     ) -> bool {
         let mut tasks = self.tasks();
-        let has_room = tasks.checks.len() < tasks.limit();
-        if has_room {
+        let has_capacity = tasks.checks.len() < tasks.limit();
+        if has_capacity {
             tasks.checks.entry(location.node, (location.storage, block, generation), || length);
         }
-        has_room
+        has_capacity
     }
 
     /// Returns whether a verification that [`Self::check`] has ordered on one of these volumes has no result yet.
@@ -177,7 +178,7 @@ impl DatanodeOrders {
     }
 
     /// Records the result of a verification.
-    pub(super) fn checked(&self, storage: StorageId, block: BlockId, generation: GenStamp, error: Option<Code>) {
+    pub(super) fn finish_check(&self, storage: StorageId, block: BlockId, generation: GenStamp, error: Option<Code>) {
         let mut tasks = self.tasks();
         let key = (storage, block, generation);
         tasks.checks.remove(&key);
@@ -225,11 +226,12 @@ impl DatanodeOrders {
         tasks.copies.abandon(now, is_alive)
     }
 
-    /// Orders a description beside a parity block, unless it has an order or too many others wait.
-    pub(super) fn describe(&self, parity: BlockId, home: BlockLocation, task: impl FnOnce() -> v1::task::Kind) {
+    /// Orders a stripe description to be stored next to a parity block, unless one is already ordered or the queue is
+    /// full.
+    pub(super) fn describe(&self, parity: BlockId, location: BlockLocation, task: impl FnOnce() -> v1::task::Kind) {
         let mut tasks = self.tasks();
         if tasks.steps.len() < DESCRIPTION_LIMIT.max(tasks.volumes) {
-            tasks.steps.entry(home.node, (parity, home.storage), task);
+            tasks.steps.entry(location.node, (parity, location.storage), task);
         }
     }
 
@@ -272,7 +274,7 @@ impl DatanodeOrders {
     }
 
     /// Removes the scrub order of a datanode that has started the pass.
-    pub(super) fn scrub_began(&self, node: NodeId, pass: u64) {
+    pub(super) fn scrub_started(&self, node: NodeId, pass: u64) {
         let mut tasks = self.tasks();
         if tasks.scrubs.get(&node).is_some_and(|scrub| scrub.pass == pass) {
             tasks.scrubs.remove(&node);
@@ -284,15 +286,15 @@ impl DatanodeOrders {
     }
 
     /// Returns how many more deletions a volume may be given.
-    pub(super) fn deletion_room(&self, storage: StorageId, limit: usize) -> usize {
+    pub(super) fn deletion_capacity(&self, storage: StorageId, limit: usize) -> usize {
         let first = (storage, BlockId::new(InodeId::new(0), 0), GenStamp::new(0));
         limit.saturating_sub(self.tasks().deletions.keys(first..).take_while(|key| key.0 == storage).count())
     }
 
-    /// Orders up to `room` of these deletions that are not ordered yet.
-    pub(super) fn offer_deletions(&self, location: BlockLocation, due: &[DeletedReplica], room: usize) {
+    /// Orders up to `capacity` of these deletions, skipping those that are already ordered.
+    pub(super) fn offer_deletions(&self, location: BlockLocation, due: &[DeletedReplica], capacity: usize) {
         let deletions = &mut self.tasks().deletions;
-        let limit = deletions.len() + room;
+        let limit = deletions.len() + capacity;
         for replica in due {
             if deletions.len() < limit {
                 deletions.entry(location.node, (location.storage, replica.block, replica.generation), || replica.due);
@@ -301,7 +303,7 @@ impl DatanodeOrders {
     }
 
     /// Removes the orders of deletions that the state has recorded.
-    pub(super) fn deleted(&self, storage: StorageId, replicas: &[DeletedReplica]) {
+    pub(super) fn finish_deletions(&self, storage: StorageId, replicas: &[DeletedReplica]) {
         let mut tasks = self.tasks();
         for replica in replicas {
             tasks.deletions.remove(&(storage, replica.block, replica.generation));
@@ -310,7 +312,7 @@ impl DatanodeOrders {
 
     /// Returns the orders for a heartbeat reply: all steps and deletions of the datanode, some verifications, and
     /// copies within its budget.
-    pub(crate) fn hand_out(&self, node: NodeId, budget: CopyBudget) -> Vec<v1::Task> {
+    pub(crate) fn dispatch(&self, node: NodeId, budget: CopyBudget) -> Vec<v1::Task> {
         let tasks = &mut *self.tasks();
         let now = Instant::now();
         let mut orders: Vec<_> =
@@ -330,7 +332,7 @@ impl DatanodeOrders {
         orders.extend(checks.map(|(key, length)| check_task(key, *length)));
         let checks = tasks.awaited_checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
         orders.extend(checks.map(|(key, check)| check_task(key, check.length)));
-        orders.extend(tasks.copies.hand_out(node, budget, now));
+        orders.extend(tasks.copies.dispatch(node, budget, now));
         orders
     }
 }

@@ -94,7 +94,11 @@ mod tests {
         let later = start + SESSION_PAUSE;
         assert!(!recalls.is_contended(other, session, later));
         recalls.recall(&[delegation], later);
-        assert_eq!(recalls.open(later), [(delegation, SESSION_PAUSE)], "a repeated recall gives no more time");
+        assert_eq!(
+            recalls.open(later),
+            [(delegation, SESSION_PAUSE)],
+            "a repeated recall must not extend the deadline"
+        );
         recalls.ended(delegation);
         assert!(recalls.open(later).is_empty() && recalls.is_contended(directory, another, later));
         let end = later + DIRECTORY_PAUSE;

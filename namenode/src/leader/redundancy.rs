@@ -1,7 +1,7 @@
 //! The redundancy of all blocks, as measured by the latest scans.
 //!
-//! In a large cluster the counts are the sum of two scans: the survey counts the data of the volumes that are in trouble, and the audit
-//! all other data.
+//! In a large cluster the counts are the sum of two scans: the survey covers the data on affected volumes, and the
+//! audit covers the rest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -35,7 +35,7 @@ pub(super) struct BlockCounts {
     /// The bytes of replicas that no file refers to, in blocks that are in use.
     overwritten: u64,
     has_sparse_blocks: bool,
-    /// The replicas that blocks still miss, on each volume that is failed or unknown.
+    /// The number of unrepaired replicas on each failed or unknown volume.
     unavailable: BTreeMap<StorageId, (NodeId, u64)>,
     absent: Vec<v1::AbsentVolume>,
 }
@@ -44,7 +44,7 @@ impl BlockCounts {
     pub(super) fn add(&mut self, row: &BlockRow, facts: &ClusterFacts) {
         let health = repair::health(row, facts);
         self.add_row(row);
-        // A block being written has the replicas that its writer keeps.
+        // The writer is responsible for the replicas of an open block.
         if row.state != BlockState::Committed {
             return;
         }
@@ -58,7 +58,7 @@ impl BlockCounts {
         }
     }
 
-    /// Counts the blocks of a stripe. Its margin takes the place of the count of replicas.
+    /// Counts the blocks of a stripe, using its margin instead of replica counts.
     pub(super) fn add_stripe(&mut self, stripe: &Stripe, facts: &ClusterFacts) {
         let erasures = Erasures::of(stripe, facts);
         for (block, row) in stripe.blocks() {
@@ -75,7 +75,7 @@ impl BlockCounts {
         stripe.live_members().for_each(|(_, row)| self.add_margin(availability::margin(row, facts).most(coded)));
     }
 
-    /// Counts data as if it had its full protection, because the survey counts what it lacks.
+    /// Counts data as fully protected, because the survey reports its missing redundancy.
     pub(super) fn add_as_intact(&mut self, data: &ProtectedData, facts: &ClusterFacts) {
         data.blocks().for_each(|(_, row)| self.add_space(row));
         match data {
@@ -110,7 +110,7 @@ impl BlockCounts {
     }
 
     fn add_margin(&mut self, margin: Margin) {
-        self.margin = Some(self.margin.map_or(margin, |least| least.least(margin)));
+        self.margin = Some(self.margin.map_or(margin, |lowest| lowest.least(margin)));
     }
 
     fn add_unavailable(&mut self, row: &BlockRow, facts: &ClusterFacts) {
@@ -119,8 +119,8 @@ impl BlockCounts {
         }
     }
 
-    /// Ends a scan. One that began with an unreconciled state has counted replicas that may not exist. `absent_path` returns the
-    /// path of a volume that its running datanode does not report.
+    /// Finishes a scan. The margin is discarded if the scan began during reconciliation, because it counted replicas
+    /// that may not exist. `absent_path` returns the path of a volume that its running datanode does not report.
     pub(super) fn finish(&mut self, absent_path: impl Fn(BlockLocation) -> Option<Vec<u8>>, was_reconciling: bool) {
         self.margin = self.margin.filter(|_| !was_reconciling);
         let absent = std::mem::take(&mut self.unavailable).into_iter().filter_map(|(storage, (node, replicas))| {
@@ -143,8 +143,8 @@ struct ScanResults {
     is_counting: bool,
     copies: usize,
     drains: DrainCounts,
-    /// The datanodes and the volumes that were drained during the whole last scan, each with the number of scans in a row that no block
-    /// has needed it.
+    /// The datanodes and volumes that were draining throughout the last scan, each with the number of consecutive scans
+    /// in which no block needed it.
     leaving: BTreeMap<NodeId, u32>,
     volumes: BTreeMap<StorageId, u32>,
 }
@@ -179,18 +179,18 @@ impl RedundancyStatus {
         *self.0.lock() = ScanResults::default();
     }
 
-    /// Records an audit. One that `is_whole` has left nothing to the survey.
+    /// Records an audit. If `is_full` is set, it covered all blocks and supersedes the survey.
     pub(super) fn set_audit(
         &self,
         counts: BlockCounts,
         tallies: BTreeMap<NodeId, DrainTally>,
-        is_whole: bool,
+        is_full: bool,
         copies: usize,
     ) {
         let mut results = self.0.lock();
         results.audit = Some((counts, Instant::now()));
         results.tallies = tallies;
-        results.survey.take_if(|_| is_whole);
+        results.survey.take_if(|_| is_full);
         results.copies = copies;
     }
 
@@ -244,7 +244,7 @@ impl RedundancyStatus {
     }
 
     /// Returns a sample of the blocks that delay the drain of a datanode, the stuck ones first.
-    pub(crate) fn held(&self, node: NodeId) -> Vec<BlockId> {
+    pub(crate) fn blocking_blocks(&self, node: NodeId) -> Vec<BlockId> {
         self.0.lock().drains.held.get(&node).into_iter().flatten().map(|held| held.block).collect()
     }
 
@@ -263,7 +263,7 @@ impl RedundancyStatus {
         self.0.lock().audit.as_ref().is_some_and(|(counts, _)| counts.has_sparse_blocks)
     }
 
-    pub(crate) fn wire(&self) -> Option<v1::Redundancy> {
+    pub(crate) fn to_wire(&self) -> Option<v1::Redundancy> {
         let results = self.0.lock();
         let (counts, at) = results.counts()?;
         Some(v1::Redundancy {
@@ -295,55 +295,55 @@ mod tests {
 
     #[test]
     fn scan_before_decommission_does_not_count_for_drain() {
-        let scanned = RedundancyStatus::default();
+        let status = RedundancyStatus::default();
         let node = NodeId::new(7);
-        assert_eq!((scanned.tally(node), scanned.drain_tally(node)), (None, None));
+        assert_eq!((status.tally(node), status.drain_tally(node)), (None, None));
         let counts = || DrainCounts {
             tallies: [(node, DrainTally { replicas: 59, ..DrainTally::default() })].into(),
             ..DrainCounts::default()
         };
-        scanned.set_audit(BlockCounts::default(), counts().tallies, true, 0);
-        scanned.set_drains(counts(), &BTreeSet::new(), &BTreeSet::new());
-        assert_eq!(scanned.tally(node).map(|tally| tally.replicas), Some(59));
-        assert_eq!(scanned.drain_tally(node), None);
-        scanned.set_drains(counts(), &[node].into(), &BTreeSet::new());
-        assert_eq!(scanned.drain_tally(node).map(|tally| tally.left()), Some(0));
+        status.set_audit(BlockCounts::default(), counts().tallies, true, 0);
+        status.set_drains(counts(), &BTreeSet::new(), &BTreeSet::new());
+        assert_eq!(status.tally(node).map(|tally| tally.replicas), Some(59));
+        assert_eq!(status.drain_tally(node), None);
+        status.set_drains(counts(), &[node].into(), &BTreeSet::new());
+        assert_eq!(status.drain_tally(node).map(|tally| tally.left()), Some(0));
     }
 
     #[test]
-    fn survey_adds_to_an_audit_until_a_whole_one_replaces_both() {
-        let scanned = RedundancyStatus::default();
+    fn survey_adds_to_audit_until_full_audit() {
+        let status = RedundancyStatus::default();
         let counts = |under_replicated, hosts| BlockCounts {
             blocks: 9,
             under_replicated,
             margin: Some(Margin { hosts, racks: 0 }),
             ..BlockCounts::default()
         };
-        let reported = || scanned.wire().map(|wire| (wire.under_replicated, wire.margin.map(|margin| margin.hosts)));
-        scanned.set_survey(counts(5, 0), 0);
+        let reported = || status.to_wire().map(|wire| (wire.under_replicated, wire.margin.map(|margin| margin.hosts)));
+        status.set_survey(counts(5, 0), 0);
         assert_eq!(reported(), Some((5, None)));
-        scanned.set_audit(counts(2, 1), BTreeMap::new(), false, 0);
+        status.set_audit(counts(2, 1), BTreeMap::new(), false, 0);
         assert_eq!(reported(), Some((7, Some(0))));
-        scanned.set_audit(counts(0, 2), BTreeMap::new(), true, 0);
+        status.set_audit(counts(0, 2), BTreeMap::new(), true, 0);
         assert_eq!(reported(), Some((0, Some(2))));
-        scanned.set_counting(true);
+        status.set_counting(true);
         assert_eq!(reported(), Some((0, None)));
     }
 
     #[test]
-    fn drain_of_a_volume_is_complete_after_two_clear_scans_in_a_row() {
-        let scanned = RedundancyStatus::default();
+    fn volume_drain_needs_two_consecutive_clear_scans() {
+        let status = RedundancyStatus::default();
         let volume = StorageId::from_bytes([1; 16]);
         let complete_after_scan = |waiting| {
             let counts = DrainCounts {
                 volumes: [(volume, DrainTally { waiting, ..DrainTally::default() })].into(),
                 ..DrainCounts::default()
             };
-            scanned.set_drains(counts, &BTreeSet::new(), &[volume].into());
-            scanned.drain(volume).expect("it was scanned").complete
+            status.set_drains(counts, &BTreeSet::new(), &[volume].into());
+            status.drain(volume).expect("the volume was scanned").complete
         };
         assert_eq!([0, 1, 0, 0].map(complete_after_scan), [false, false, false, true]);
-        scanned.forget_drain(volume);
-        assert_eq!(scanned.drain(volume), None);
+        status.forget_drain(volume);
+        assert_eq!(status.drain(volume), None);
     }
 }

@@ -12,7 +12,7 @@ pub(crate) struct RestoreStatus(Mutex<RestoreState>);
 struct RestoreState {
     /// The volumes that the state records as reconciled; absent if it was never restored.
     reconciled: Option<BTreeSet<StorageId>>,
-    /// The number of live volumes that are not.
+    /// The number of live volumes that are not reconciled yet.
     pending: usize,
 }
 

@@ -26,7 +26,7 @@ impl LeaderSession {
     pub(super) fn allocate(
         &mut self,
         ctx: &LeaderContext,
-        wanted: u8,
+        replication: u8,
         targets: Vec<Vec<BlockLocation>>,
     ) -> Option<Vec<NewBlock>> {
         if self.last.is_none() {
@@ -38,7 +38,7 @@ impl LeaderSession {
                 other => debug!(?other, client = self.client, "cannot open a session"),
             }
         }
-        match self.propose(ctx, AllocateBlocks { wanted, targets }.into()) {
+        match self.propose(ctx, AllocateBlocks { wanted: replication, targets }.into()) {
             Ok(Reply::Blocks { blocks }) => Some(blocks),
             other => {
                 debug!(?other, client = self.client, "cannot allocate blocks");
@@ -54,7 +54,7 @@ impl LeaderSession {
         }
     }
 
-    /// Proposes an operation. One without a reply may have been applied, so the session is then abandoned.
+    /// Proposes a command. If no reply arrives, it may still have been applied, so the session is abandoned.
     pub(super) fn propose(&mut self, ctx: &LeaderContext, command: Command) -> Result<Reply, String> {
         let last = self.last.as_mut().ok_or("the session has ended")?;
         last.sequence = last.sequence.next();

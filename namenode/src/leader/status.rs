@@ -51,7 +51,7 @@ impl LeaderStatus {
 
     /// Returns the counts of the last complete scans of this term.
     pub(crate) fn redundancy(&self) -> Option<v1::Redundancy> {
-        let counts = self.redundancy.wire()?;
+        let counts = self.redundancy.to_wire()?;
         let unreconciled_volumes = self.restore.pending() as u64;
         let margin = counts.margin.filter(|_| unreconciled_volumes == 0);
         Some(v1::Redundancy {

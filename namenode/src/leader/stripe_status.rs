@@ -1,4 +1,4 @@
-//! The leader's knowledge of erasure coding beyond the state: counts for operators, and the stripes with wrong parity.
+//! The leader's unreplicated erasure coding state: counts for operators, and the stripes with a parity mismatch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use proto::v1::coding_backlog::Reason;
 use types::StripeId;
 use types::storage_class::{ClassId, ErasureCode};
 
-/// Stripes with wrong parity that are remembered. They are retired, which makes room for more.
+/// The maximum number of stripes recorded as having wrong parity. An entry is removed when its stripe is retired.
 const MAX_DISTRUSTED: usize = 10_000;
 
 /// A number of blocks and the sum of their lengths.
@@ -37,7 +37,7 @@ impl BlockTotal {
     }
 }
 
-/// The blocks that one pass of the coding task has left with their replicas.
+/// The blocks that a coding pass could not convert, by class and reason.
 pub(super) type Obstacles = BTreeMap<(ClassId, CodingObstacle), BlockTotal>;
 
 /// The counts of one scan.
@@ -81,7 +81,7 @@ impl StripeCounts {
         }
     }
 
-    /// Counts a stripe as if it had its full margin, because the survey counts what it lacks.
+    /// Counts a stripe at its full margin, because the survey reports its missing redundancy.
     pub(super) fn add_as_intact(&mut self, stripe: &Stripe, work: &StripeWork, facts: &ClusterFacts) {
         self.add_space(stripe, work, facts);
         if stripe.live_members().next().is_some() {
@@ -165,7 +165,7 @@ impl StripeStatus {
         self.state().has_queue = has_queue;
     }
 
-    /// Returns whether planned stripes wait for their turn to be coded.
+    /// Returns whether planned stripes are queued for coding.
     pub(super) fn has_queue(&self) -> bool {
         self.state().has_queue
     }
@@ -175,7 +175,7 @@ impl StripeStatus {
         self.state().counts.freeing > 0
     }
 
-    /// Counts wrong parity. If it belongs to a committed stripe, repair retires that.
+    /// Counts a parity mismatch. A committed stripe is also marked for retirement by repair.
     pub(super) fn record_mismatch(&self, committed: Option<StripeId>) {
         let mut state = self.state();
         state.mismatches += 1;
@@ -214,7 +214,7 @@ impl StripeStatus {
 impl StripeStatusState {
     /// Divides the due blocks of a class by the reasons that the last pass has found. The rest is queued.
     fn backlog(&self, class: ClassId, mut due: BlockTotal) -> impl Iterator<Item = v1::CodingBacklog> {
-        let obstacles = self.obstacles.iter().filter(|((of, _), _)| *of == class);
+        let obstacles = self.obstacles.iter().filter(|((class_id, _), _)| *class_id == class);
         let mut parts: Vec<_> = obstacles.map(|((_, obstacle), total)| (reason(*obstacle), due.take(*total))).collect();
         parts.push((Reason::Queued, due));
         let name = self.classes.get(class).map(|class| class.name.clone()).unwrap_or_default();

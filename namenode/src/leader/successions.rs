@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use nonpoison::{Mutex, MutexGuard};
 use types::{BlockId, StripeId};
 
-/// Stripes that wait for the coding task. More are found again by the next scan.
+/// The maximum number of stripes offered to the coding task. The next scan finds the rest.
 const MAX_OFFERED: usize = 1024;
 
 /// The progress of the replacement of one stripe.
@@ -15,9 +15,9 @@ const MAX_OFFERED: usize = 1024;
 pub(super) enum Succession {
     /// The coding task has not examined the stripe yet.
     Offered,
-    /// New stripes are being coded for these members. Repair gives the others their replicas.
+    /// New stripes are being coded for these members. Repair re-replicates the others.
     Running(Arc<BTreeSet<BlockId>>),
-    /// The stripe is to be retired by way of replicas.
+    /// Repair must retire the stripe by re-replicating its members.
     Declined,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct Successions(Mutex<SuccessionTable>);
 
 #[derive(Debug, Default)]
 struct SuccessionTable {
-    known: BTreeMap<StripeId, Succession>,
+    progress: BTreeMap<StripeId, Succession>,
     offered: VecDeque<(StripeId, Instant)>,
 }
 
@@ -42,14 +42,15 @@ impl Successions {
     /// Returns the progress of a replaceable stripe, and offers it to the coding task if it is new.
     pub(super) fn offer(&self, stripe: StripeId) -> Succession {
         let mut state = self.state();
-        if !state.known.contains_key(&stripe) && state.known.len() < MAX_OFFERED {
-            state.known.insert(stripe, Succession::Offered);
+        if !state.progress.contains_key(&stripe) && state.progress.len() < MAX_OFFERED {
+            state.progress.insert(stripe, Succession::Offered);
             state.offered.push_back((stripe, Instant::now()));
         }
-        state.known.get(&stripe).cloned().unwrap_or(Succession::Offered)
+        state.progress.get(&stripe).cloned().unwrap_or(Succession::Offered)
     }
 
-    /// Takes `count` offers, or fewer if the oldest has waited for `delay`. Several stripes together leave fewer members over.
+    /// Takes `count` offers, or fewer if the oldest has waited for `delay`. Batching leaves fewer members without a new
+    /// stripe.
     pub(super) fn take(&self, count: usize, delay: Duration) -> Vec<StripeId> {
         let offered = &mut self.state().offered;
         let is_due = offered.len() >= count || offered.front().is_some_and(|(_, since)| since.elapsed() >= delay);
@@ -59,12 +60,12 @@ impl Successions {
 
     /// Records the progress of a stripe, unless it was forgotten in the meantime.
     pub(super) fn set(&self, stripe: StripeId, succession: Succession) {
-        self.state().known.entry(stripe).and_modify(|known| *known = succession);
+        self.state().progress.entry(stripe).and_modify(|progress| *progress = succession);
     }
 
     pub(super) fn forget(&self, stripe: StripeId) {
         let mut state = self.state();
-        if state.known.remove(&stripe) == Some(Succession::Offered) {
+        if state.progress.remove(&stripe) == Some(Succession::Offered) {
             state.offered.retain(|(offered, _)| *offered != stripe);
         }
     }

@@ -87,7 +87,7 @@ impl FailureReporter {
     pub(crate) async fn stop_reason(&self) -> String {
         let mut reasons = self.stop_reason.subscribe();
         let reason = reasons.wait_for(Option::is_some).await.expect("the sender is a field of `self`");
-        reason.clone().expect("just checked")
+        reason.clone().expect("the stop reason is set")
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

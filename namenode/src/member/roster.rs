@@ -18,7 +18,7 @@ use tls::NodeAddress;
 use tokio::sync::watch;
 use types::{ClusterId, ClusterLevel, DiskId};
 
-/// The silence after which a process may be replaced by another with the same node id.
+/// The idle time after which a process may be replaced by another with the same node id.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum stored length of a member's reason for stopping, in bytes.
 const MAX_REASON: usize = 512;
@@ -71,25 +71,25 @@ pub(crate) enum PeerRefusal {
     #[error("this is node {0}")]
     Misdirected(u64),
     #[error("node {0} is the id of the member being called")]
-    SameNumber(u64),
+    SameNodeId(u64),
     #[error("another process of node {0} is running; two have the same directory, or copies of it")]
     SecondProcess(u64),
     #[error("node {0} was removed from the cluster")]
     Removed(u64),
     #[error("node {node} has another directory: its disk id is {recorded}, and not {reported}")]
-    OtherDisk { node: u64, recorded: DiskId, reported: String },
+    DiskMismatch { node: u64, recorded: DiskId, reported: String },
     #[error(
         "node {node} had its state on disk up to log index {recorded} and has it up to {reported} now: it was restored from an old copy"
     )]
-    WentBack { node: u64, recorded: u64, reported: u64 },
+    PersistedIndexRegressed { node: u64, recorded: u64, reported: u64 },
 }
 
 impl PeerRefusal {
     /// Returns whether the refused member must never rejoin (invariants 1 and 4).
     pub(crate) const fn is_final(&self) -> bool {
         match self {
-            Self::Removed(_) | Self::OtherDisk { .. } | Self::WentBack { .. } => true,
-            Self::Cluster(_) | Self::Misdirected(_) | Self::SameNumber(_) | Self::SecondProcess(_) => false,
+            Self::Removed(_) | Self::DiskMismatch { .. } | Self::PersistedIndexRegressed { .. } => true,
+            Self::Cluster(_) | Self::Misdirected(_) | Self::SameNodeId(_) | Self::SecondProcess(_) => false,
         }
     }
 }
@@ -142,7 +142,7 @@ impl Roster {
     }
 
     /// Replaces the current group after a membership change.
-    pub(crate) fn changed(&self, group: Group) {
+    pub(crate) fn set_group(&self, group: Group) {
         let settled = group.outgoing.is_empty();
         self.table().group = group;
         self.settled.send_replace(settled);
@@ -162,7 +162,7 @@ impl Roster {
             return Err(PeerRefusal::Cluster(local.cluster));
         }
         if node == local.node {
-            return Err(PeerRefusal::SameNumber(node));
+            return Err(PeerRefusal::SameNodeId(node));
         }
         if hello.to != local.node {
             return Err(PeerRefusal::Misdirected(local.node));
@@ -175,14 +175,18 @@ impl Roster {
         let disk = table.group.member(node).and_then(|member| member.disk);
         if let Some(disk) = disk.filter(|disk| Some(*disk) != hello.disk) {
             let reported = hello.disk.map_or_else(|| "missing".to_owned(), |disk| disk.to_string());
-            return Err(PeerRefusal::OtherDisk { node, recorded: disk, reported });
+            return Err(PeerRefusal::DiskMismatch { node, recorded: disk, reported });
         }
         let contact = table.contacts.entry(node).or_default();
         if contact.instance != hello.instance && contact.last.is_some_and(|last| now - last < CONTACT_TIMEOUT) {
             return Err(PeerRefusal::SecondProcess(node));
         }
         if hello.persisted < contact.persisted {
-            return Err(PeerRefusal::WentBack { node, recorded: contact.persisted, reported: hello.persisted });
+            return Err(PeerRefusal::PersistedIndexRegressed {
+                node,
+                recorded: contact.persisted,
+                reported: hello.persisted,
+            });
         }
         if hello.address.is_some() && contact.address != hello.address {
             contact.address.clone_from(&hello.address);
@@ -234,7 +238,7 @@ impl Roster {
     }
 
     /// Returns the other members that have sent nothing recently. The result is only meaningful on the leader.
-    pub(crate) fn silent(&self, now: Instant) -> Vec<u64> {
+    pub(crate) fn unresponsive(&self, now: Instant) -> Vec<u64> {
         let members = self.group().members.into_iter().map(|member| member.node);
         members.filter(|node| self.program(*node, now).is_none()).collect()
     }
@@ -245,7 +249,7 @@ impl Roster {
     }
 
     /// Returns whether messages to a node should be sent: it is a member, or it has connected and was not removed.
-    pub(crate) fn knows(&self, node: u64) -> bool {
+    pub(crate) fn is_known(&self, node: u64) -> bool {
         let table = self.table();
         table.group.member(node).is_some()
             || (table.contacts.contains_key(&node) && !table.group.removed.contains(&node))
@@ -268,7 +272,7 @@ impl Roster {
     }
 
     /// Returns the most likely address of every member.
-    pub(crate) fn all(&self) -> Vec<NodeAddress> {
+    pub(crate) fn member_addresses(&self) -> Vec<NodeAddress> {
         let members: Vec<u64> = self.table().group.members.iter().map(|member| member.node).collect();
         members.into_iter().filter_map(|node| self.address(node)).collect()
     }

@@ -12,9 +12,9 @@ pub(crate) struct JournalGauges {
 }
 
 impl JournalGauges {
-    pub(super) fn register(&self, to: &mut Registry) {
-        to.register("write_journals", "Write journals that clients hold", self.open.clone());
-        to.register(
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register("write_journals", "Write journals that clients hold", self.open.clone());
+        registry.register(
             "write_journals_recovering",
             "Write journals whose files wait for recovery",
             self.recovering.clone(),

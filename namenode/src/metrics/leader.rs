@@ -1,4 +1,4 @@
-//! The cost of the leader's work.
+//! The metrics of the leader's background tasks.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -32,28 +32,32 @@ impl Default for LeaderMetrics {
 }
 
 impl LeaderMetrics {
-    pub(super) fn register(&self, to: &mut Registry) {
-        to.register(
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
             "round_duration_seconds",
             "Time for one step of all tasks of a thread (leader)",
             self.rounds.clone(),
         );
-        to.register("task_seconds", "Time spent in each background task (leader)", self.task_seconds.clone());
-        to.register("scanned_items", "Blocks and stripes that scans have examined (leader)", self.scanned.clone());
-        to.register("placement_searches", "Placements that ranked all volumes", self.placement_searches.clone());
-        to.register(
+        registry.register("task_seconds", "Time spent in each background task (leader)", self.task_seconds.clone());
+        registry.register(
+            "scanned_items",
+            "Blocks and stripes that scans have examined (leader)",
+            self.scanned.clone(),
+        );
+        registry.register("placement_searches", "Placements that ranked all volumes", self.placement_searches.clone());
+        registry.register(
             "replica_index_complete",
             "1 if the replica index contains all blocks",
             self.index_complete.clone(),
         );
     }
 
-    pub(crate) fn add_round(&self, kind: &'static str, took: Duration) {
-        self.rounds.get_or_create(&KindLabel { kind }).observe(took.as_secs_f64());
+    pub(crate) fn add_round(&self, kind: &'static str, elapsed: Duration) {
+        self.rounds.get_or_create(&KindLabel { kind }).observe(elapsed.as_secs_f64());
     }
 
-    pub(crate) fn add_step(&self, kind: &'static str, took: Duration) {
-        self.task_seconds.get_or_create(&KindLabel { kind }).inc_by(took.as_secs_f64());
+    pub(crate) fn add_step(&self, kind: &'static str, elapsed: Duration) {
+        self.task_seconds.get_or_create(&KindLabel { kind }).inc_by(elapsed.as_secs_f64());
     }
 
     pub(crate) fn add_scanned(&self, kind: &'static str, items: usize) {

@@ -28,14 +28,22 @@ pub(crate) struct SnapshotGauges {
 }
 
 impl SnapshotGauges {
-    pub(super) fn register(&self, to: &mut Registry) {
-        to.register("tree_snapshots", "Snapshots of directories, including those being deleted", self.count.clone());
-        to.register("tree_snapshot_bytes", "Bytes of the replicas that only snapshots hold", self.bytes.clone());
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
+            "tree_snapshots",
+            "Snapshots of directories, including those being deleted",
+            self.count.clone(),
+        );
+        registry.register("tree_snapshot_bytes", "Bytes of the replicas that only snapshots hold", self.bytes.clone());
         let help = "Time for which a scheduled snapshot of a directory has been due";
-        to.register("tree_snapshot_delay_seconds", help, self.schedule_delay.clone());
+        registry.register("tree_snapshot_delay_seconds", help, self.schedule_delay.clone());
         let help = "Age of the newest state that a mirror has copied into a directory";
-        to.register("mirror_lag_seconds", help, self.mirror_lag.clone());
-        to.register("mirror_interval_seconds", "Interval of the mirror of a directory", self.mirror_interval.clone());
+        registry.register("mirror_lag_seconds", help, self.mirror_lag.clone());
+        registry.register(
+            "mirror_interval_seconds",
+            "Interval of the mirror of a directory",
+            self.mirror_interval.clone(),
+        );
     }
 
     /// Gives each family a member, because an empty family is not encoded.

@@ -46,30 +46,38 @@ pub(super) struct StripeGauges {
 }
 
 impl StripeGauges {
-    pub(super) fn register(&self, to: &mut Registry) {
-        to.register(
+    pub(super) fn register(&self, registry: &mut Registry) {
+        registry.register(
             "stripes",
             "Stripes by the number of further hosts that they may lose (leader)",
             self.stripes.clone(),
         );
-        to.register("stripes_degraded", "Stripes that have lost a column (leader)", self.degraded.clone());
+        registry.register("stripes_degraded", "Stripes that have lost a column (leader)", self.degraded.clone());
         let help = "Complete stripes that survive the loss of too few racks (leader)";
-        to.register("stripes_crowded", help, self.crowded.clone());
+        registry.register("stripes_crowded", help, self.crowded.clone());
         let help = "Stripes whose parity does not describe them for a restore (leader)";
-        to.register("stripes_undescribed", help, self.undescribed.clone());
-        to.register("stripes_retiring", "Stripes that are to be dissolved (leader)", self.retiring.clone());
-        to.register("stripes_stuck", "Stripes that can be neither repaired nor retired (leader)", self.stuck.clone());
-        to.register("stripe_bytes", "Bytes of the blocks of stripes (leader)", self.bytes.clone());
-        to.register("coding_waiting_bytes", "Bytes that are due to be erasure-coded (leader)", self.waiting.clone());
-        to.register("parity_mismatches", "Wrong parity found in this term (leader)", self.mismatches.clone());
+        registry.register("stripes_undescribed", help, self.undescribed.clone());
+        registry.register("stripes_retiring", "Stripes that are to be dissolved (leader)", self.retiring.clone());
+        registry.register(
+            "stripes_stuck",
+            "Stripes that can be neither repaired nor retired (leader)",
+            self.stuck.clone(),
+        );
+        registry.register("stripe_bytes", "Bytes of the blocks of stripes (leader)", self.bytes.clone());
+        registry.register(
+            "coding_waiting_bytes",
+            "Bytes that are due to be erasure-coded (leader)",
+            self.waiting.clone(),
+        );
+        registry.register("parity_mismatches", "Wrong parity found in this term (leader)", self.mismatches.clone());
         let help = "Bytes of replicas on another medium than their class requests (leader)";
-        to.register("misplaced_bytes", help, self.misplaced.clone());
+        registry.register("misplaced_bytes", help, self.misplaced.clone());
     }
 
     pub(super) fn set(&self, summary: &v1::StripeSummary) {
         let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
-        let count = |has: &dyn Fn(&v1::StripeCount) -> bool| {
-            gauge(summary.stripes.iter().filter(|stripes| has(stripes)).map(|stripes| stripes.count).sum())
+        let count = |predicate: &dyn Fn(&v1::StripeCount) -> bool| {
+            gauge(summary.stripes.iter().filter(|stripes| predicate(stripes)).map(|stripes| stripes.count).sum())
         };
         for margin in -1..=ErasureCode::MAX_PARITY as i32 {
             self.stripes.get_or_create(&MarginLabel { margin }).set(count(&|stripes| stripes.margin == margin));
@@ -88,9 +96,9 @@ impl StripeGauges {
         ] {
             self.bytes.get_or_create(&KindLabel { kind }).set(gauge(bytes));
         }
-        for (of, reason) in REASONS {
+        for (variant, reason) in REASONS {
             let bytes =
-                summary.waiting.iter().filter(|backlog| backlog.reason() == of).map(|backlog| backlog.bytes).sum();
+                summary.waiting.iter().filter(|backlog| backlog.reason() == variant).map(|backlog| backlog.bytes).sum();
             self.waiting.get_or_create(&BacklogLabel { reason }).set(gauge(bytes));
         }
         self.mismatches.set(gauge(summary.mismatches));

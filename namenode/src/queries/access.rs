@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{invalid_field, place};
 
@@ -31,7 +31,7 @@ impl QueryHandler for Access {
         AuditedOperation::read("Access").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
-        query::access(ctx.state, ctx.caller, &self.place, self.mask).map(|()| wire::done())
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+        query::access(ctx.state, ctx.caller, &self.place, self.mask).map(|()| wire::empty_reply())
     }
 }

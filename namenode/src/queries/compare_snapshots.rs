@@ -4,11 +4,11 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire::fields::key;
 use crate::wire::snapshots;
 
-/// A page of the changes between two snapshots, or between one and the present.
+/// Returns a page of the changes between two snapshots, or between a snapshot and the live tree.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CompareSnapshots {
     directory: InodeId,
@@ -38,10 +38,10 @@ impl QueryHandler for CompareSnapshots {
         AuditedOperation::read("CompareSnapshots").on(self.directory)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
         let compare = if self.with_versions { query::difference_with_versions } else { query::difference };
         let page = compare(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
-        Ok(Answer::Difference(snapshots::difference(page, ctx.classes)))
+        Ok(ReplyResult::Difference(snapshots::difference(page, ctx.classes)))
     }
 }

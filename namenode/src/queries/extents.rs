@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{page_limit, place};
 
@@ -30,7 +30,7 @@ impl QueryHandler for Extents {
         AuditedOperation::read("Extents").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         query::extents(ctx.state, ctx.caller, &self.place, self.offset, self.limit)
             .map(|map| wire::extents(&map, ctx.classes))
     }

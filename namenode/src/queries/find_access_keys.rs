@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::v1::find_access_keys::Kind;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{invalid_field, label};
 
@@ -38,7 +38,7 @@ impl QueryHandler for FindAccessKeys {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let found = match self {
             Self::Id(id) => vec![(id.clone(), query::access_key(ctx.state, ctx.caller, id)?)],
             Self::After(after) => query::access_keys(ctx.state, ctx.caller, after, PAGE)?,

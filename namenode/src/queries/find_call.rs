@@ -5,7 +5,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{Code, Timestamp};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 
 /// Checks that a relayed call of the caller has been applied or recorded.
@@ -28,14 +28,14 @@ impl QueryHandler for FindCall {
         AuditedOperation::internal("FindCall")
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         if query::level(ctx.state)? < Relay::SINCE {
-            return Ok(Answer::Error(proto::error(Code::NotSupported, "the cluster is below level 3")));
+            return Ok(ReplyResult::Error(proto::error(Code::NotSupported, "the cluster is below level 3")));
         }
         let time = query::time(ctx.state)?.max(self.until.unwrap_or(Timestamp::EPOCH));
         Ok(match relay::result_of(ctx.state, ctx.caller.uid(), self.call, time)? {
-            Some(_) => wire::done(),
-            None => Answer::Error(proto::error(Code::NotFound, "the call has not been applied")),
+            Some(_) => wire::empty_reply(),
+            None => ReplyResult::Error(proto::error(Code::NotFound, "the call has not been applied")),
         })
     }
 }

@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::class_usage;
 use crate::wire::fields::place;
 
@@ -28,8 +28,8 @@ impl QueryHandler for FindClassProgress {
         AuditedOperation::read("FindClassProgress").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let page = query::file_blocks(ctx.state, ctx.caller, &self.place, self.offset)?;
-        Ok(Answer::ClassProgress(class_usage::of_file(&page, &ctx.datanodes.repair_facts())))
+        Ok(ReplyResult::ClassProgress(class_usage::file_progress(&page, &ctx.datanodes.repair_facts())))
     }
 }

@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, directory_policy};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::place;
 
@@ -27,7 +27,8 @@ impl QueryHandler for FindDirectoryPolicy {
         AuditedOperation::read("FindDirectoryPolicy").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
-        directory_policy::in_force(ctx.state, ctx.caller, &self.place).map(|found| wire::in_force(found, ctx.classes))
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+        directory_policy::in_force(ctx.state, ctx.caller, &self.place)
+            .map(|found| wire::effective_policy(found, ctx.classes))
     }
 }

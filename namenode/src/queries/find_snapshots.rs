@@ -5,12 +5,12 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::clock::wall_clock;
 use crate::wire::fields::place;
 use crate::wire::snapshots;
 
-/// The snapshots of one directory, or a page of all directories that allow snapshots.
+/// Returns the snapshots of one directory, or a page of all directories that allow snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FindSnapshots {
     Directory { place: PathRef, name: Option<String> },
@@ -23,7 +23,9 @@ impl TryFrom<v1::FindSnapshots> for FindSnapshots {
     fn try_from(message: v1::FindSnapshots) -> Result<Self, WireError> {
         Ok(match message.place {
             None => Self::After(InodeId::new(message.after)),
-            at => Self::Directory { place: place(at, "FindSnapshots.place")?, name: message.name.map(snapshots::name) },
+            path => {
+                Self::Directory { place: place(path, "FindSnapshots.place")?, name: message.name.map(snapshots::name) }
+            }
         })
     }
 }
@@ -37,16 +39,16 @@ impl QueryHandler for FindSnapshots {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let (found, resume) = match self {
             Self::Directory { place, name } => {
                 (query::snapshot_directory(ctx.state, ctx.caller, place, name.as_deref())?.into_iter().collect(), None)
             }
-            // Monitoring asks this, and must not recall delegations.
+            // Read the committed state, because monitoring polls this and must not recall delegations.
             Self::After(after) => query::snapshot_directories(&ctx.committed, ctx.caller, *after)?,
         };
         let totals = query::snapshot_totals(ctx.state)?;
-        Ok(Answer::SnapshotDirectories(v1::SnapshotDirectories {
+        Ok(ReplyResult::SnapshotDirectories(v1::SnapshotDirectories {
             directories: found.into_iter().map(|found| snapshots::directory(found, ctx.classes)).collect(),
             resume: resume.map(InodeId::get),
             count: totals.count,

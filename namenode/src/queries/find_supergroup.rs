@@ -3,7 +3,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 
 /// Returns the group whose members have the rights of the superuser.
@@ -23,7 +23,7 @@ impl QueryHandler for FindSupergroup {
         AuditedOperation::read("FindSupergroup")
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         Ok(wire::supergroup(query::supergroup(ctx.state)?))
     }
 }

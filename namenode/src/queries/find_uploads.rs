@@ -7,7 +7,7 @@ use proto::v1::find_uploads::Kind;
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{invalid_field, key, label, part_number, upload_name};
 
@@ -59,7 +59,7 @@ impl QueryHandler for FindUploads {
         })
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         match self {
             Self::Uploads { bucket, prefix, delimiter, after, after_id, max } => {
                 let request = UploadQuery { prefix, delimiter, after, after_id: *after_id, max: *max };

@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::v1::find_users::Kind;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{invalid_field, label};
 
@@ -38,7 +38,7 @@ impl QueryHandler for FindUsers {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let found = match self {
             Self::Name(name) => vec![(name.clone(), query::user(ctx.state, name)?)],
             Self::After(after) => query::users(ctx.state, after, PAGE)?,

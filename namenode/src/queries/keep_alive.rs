@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{Code, SessionId};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 
 /// Checks that the stream's session still exists. Like any request, it restarts the session's timeout.
@@ -20,7 +20,7 @@ impl TryFrom<v1::KeepAlive> for KeepAlive {
 }
 
 impl QueryHandler for KeepAlive {
-    fn is_for_leader(&self) -> bool {
+    fn requires_leader(&self) -> bool {
         true
     }
 
@@ -28,13 +28,13 @@ impl QueryHandler for KeepAlive {
         AuditedOperation::internal("KeepAlive")
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let session = ctx.session.unwrap_or_default();
         let before = session.get().checked_sub(1).map(SessionId::new);
         if query::sessions(ctx.state, before, 1)?.first() == Some(&session) {
-            return Ok(wire::done());
+            return Ok(wire::empty_reply());
         }
         let message = format!("{session} has ended; open a new session and reopen the files");
-        Ok(Answer::Error(proto::error(Code::SessionExpired, message)))
+        Ok(ReplyResult::Error(proto::error(Code::SessionExpired, message)))
     }
 }

@@ -5,7 +5,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::MAX_PATH;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{invalid_field, page_limit, place};
 
@@ -22,11 +22,11 @@ impl TryFrom<v1::List> for List {
     type Error = WireError;
 
     fn try_from(message: v1::List) -> Result<Self, WireError> {
-        let v1::List { place: at, after, limit, searches_itself } = message;
+        let v1::List { place: path, after, limit, searches_itself } = message;
         if after.len() > MAX_PATH {
             return Err(invalid_field("List.after", "is too long"));
         }
-        Ok(Self { place: place(at, "List.place")?, after, limit: page_limit(limit), searches_itself })
+        Ok(Self { place: place(path, "List.place")?, after, limit: page_limit(limit), searches_itself })
     }
 }
 
@@ -35,7 +35,7 @@ impl QueryHandler for List {
         AuditedOperation::read("List").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let Self { place, after, limit, searches_itself } = self;
         query::list_for(ctx.state, ctx.caller, place, after, *limit, *searches_itself)
             .map(|page| wire::listing(page, ctx.classes))

@@ -4,7 +4,7 @@ use namespace::key_listing::{self, KeyQuery, MAX_KEYS};
 use namespace::view::View;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{key, label};
 
@@ -43,7 +43,7 @@ impl QueryHandler for ListKeys {
         AuditedOperation::read("ListKeys").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query())
             .map(|page| wire::key_page(page, ctx.classes))
     }

@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire::fit_page;
 
 const PAGE: usize = 500;
@@ -28,13 +28,13 @@ impl QueryHandler for ListLeases {
         AuditedOperation::read("ListLeases")
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         // An operator's listing does not recall delegations.
         let files = query::leased_files(&ctx.committed, ctx.caller, self.after, PAGE)?;
         let wire =
             |file: query::LeasedFile| v1::LeasedFile { inode: file.inode.get(), path: file.path, holder: file.holder };
         // Clients continue until a page is empty.
         let (files, _) = fit_page(files.into_iter().map(wire));
-        Ok(Answer::Leases(v1::Leases { files }))
+        Ok(ReplyResult::Leases(v1::Leases { files }))
     }
 }

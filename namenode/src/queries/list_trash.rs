@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::TrashId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::trash_item;
 
@@ -32,7 +32,7 @@ impl QueryHandler for ListTrash {
         AuditedOperation::read("ListTrash")
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(|page| wire::trash_page(page, ctx.classes))
     }
 }

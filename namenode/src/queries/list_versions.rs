@@ -6,11 +6,11 @@ use proto::{WireError, v1};
 use types::VersionId;
 
 use super::list_keys::ListKeys;
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire::fields::invalid_field;
 use crate::wire::versions;
 
-/// A page of the versions and delete markers of a bucket.
+/// Returns a page of the versions and delete markers of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListVersions {
     keys: ListKeys,
@@ -31,8 +31,8 @@ impl QueryHandler for ListVersions {
         AuditedOperation { name: "ListVersions", ..self.keys.audit() }
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let page = version::list(ctx.state, ctx.caller, &self.keys.bucket, &self.keys.query(), self.after_version)?;
-        Ok(Answer::VersionPage(versions::page(page, ctx.classes)))
+        Ok(ReplyResult::VersionPage(versions::page(page, ctx.classes)))
     }
 }

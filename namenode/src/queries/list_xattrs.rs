@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::place;
 
@@ -27,7 +27,7 @@ impl QueryHandler for ListXattrs {
         AuditedOperation::read("ListXattrs").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         query::xattr_names(ctx.state, ctx.caller, &self.place).map(wire::xattr_names)
     }
 }

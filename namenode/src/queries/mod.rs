@@ -6,7 +6,7 @@
 mod operation;
 
 pub(crate) use operation::QueryInputs;
-use operation::{Answer, queries};
+use operation::{ReplyResult, queries};
 
 queries! {
     Access in access,

@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{place, reader};
 
@@ -39,7 +39,7 @@ impl QueryHandler for Open {
         AuditedOperation::read("Open").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let open = if self.even_if_removed { query::open_even_if_removed } else { query::open };
         let opened = open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
         Ok(wire::opened(opened, &self.reader, ctx.datanodes))

@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::VersionId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{key, label, reader};
 
@@ -26,7 +26,8 @@ impl TryFrom<v1::OpenKey> for OpenKey {
     type Error = WireError;
 
     fn try_from(message: v1::OpenKey) -> Result<Self, WireError> {
-        let v1::OpenKey { bucket, key: name, offset, length, with_parts, reader: at, with_version, version } = message;
+        let v1::OpenKey { bucket, key: name, offset, length, with_parts, reader: reader_info, with_version, version } =
+            message;
         let bucket = label(bucket, "OpenKey.bucket")?;
         let key = key(name, "OpenKey.key")?;
         Ok(Self {
@@ -35,7 +36,7 @@ impl TryFrom<v1::OpenKey> for OpenKey {
             offset,
             length,
             with_parts,
-            reader: reader(at)?,
+            reader: reader(reader_info)?,
             with_version,
             version: version.map(VersionId::new),
         })
@@ -47,7 +48,7 @@ impl QueryHandler for OpenKey {
         AuditedOperation::read("OpenKey").on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let Self { bucket, key, offset, length, with_parts, reader, with_version, version } = self;
         let found = if *with_version {
             query::open_version(ctx.state, ctx.caller, (bucket, key), *version, (*offset, *length), *with_parts)?

@@ -10,7 +10,7 @@ use types::SessionId;
 use crate::clients::watches::Watches;
 use crate::datanodes::DatanodeRegistry;
 
-pub(crate) type Answer = v1::reply::Result;
+pub(crate) type ReplyResult = v1::reply::Result;
 
 /// The state and the caller against which a query runs.
 pub(crate) struct QueryInputs<'a, V> {
@@ -31,14 +31,14 @@ pub(crate) struct QueryInputs<'a, V> {
 /// A client query. It is decoded from its message by `TryFrom`, which validates every field.
 pub(crate) trait QueryHandler {
     /// Returns whether only the leader may serve the query.
-    fn is_for_leader(&self) -> bool {
+    fn requires_leader(&self) -> bool {
         false
     }
 
     /// Describes the query for the audit log and the metrics.
     fn audit(&self) -> AuditedOperation;
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError>;
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError>;
 }
 
 /// Generates the enum `ClientQuery` from lines `Name in module`. A line also declares the module.
@@ -53,7 +53,7 @@ macro_rules! queries {
         }
 
         impl ClientQuery {
-            /// Returns whether a message is that of a query.
+            /// Returns whether a message is a query.
             pub(crate) fn accepts(kind: &proto::v1::op::Kind) -> bool {
                 matches!(kind, $(proto::v1::op::Kind::$name(_))|+)
             }
@@ -67,9 +67,9 @@ macro_rules! queries {
             }
 
             /// Returns whether only the leader may serve the query.
-            pub(crate) fn is_for_leader(&self) -> bool {
+            pub(crate) fn requires_leader(&self) -> bool {
                 match self {
-                    $(Self::$name(query) => operation::QueryHandler::is_for_leader(query),)+
+                    $(Self::$name(query) => operation::QueryHandler::requires_leader(query),)+
                 }
             }
 
@@ -80,12 +80,12 @@ macro_rules! queries {
                 }
             }
 
-            pub(crate) fn answer<V: namespace::view::View>(
+            pub(crate) fn execute<V: namespace::view::View>(
                 &self,
                 ctx: &QueryInputs<'_, V>,
-            ) -> Result<Answer, namespace::QueryError> {
+            ) -> Result<ReplyResult, namespace::QueryError> {
                 match self {
-                    $(Self::$name(query) => operation::QueryHandler::answer(query, ctx),)+
+                    $(Self::$name(query) => operation::QueryHandler::execute(query, ctx),)+
                 }
             }
         }

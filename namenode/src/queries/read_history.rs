@@ -6,11 +6,11 @@ use proto::v1::read_history::Selection;
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, VersionId};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire::fields::{inode, key};
 use crate::wire::{snapshots, transfers};
 
-/// A page of the noncurrent versions and delete markers that a bucket had in a snapshot.
+/// Returns a page of the noncurrent versions and delete markers that a bucket had in a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReadHistory {
     snapshot: (InodeId, SnapshotId),
@@ -45,9 +45,9 @@ impl QueryHandler for ReadHistory {
     }
 
     /// Directories in a bucket with versioning are not delegated, so this recalls nothing.
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let page =
             query::history(&ctx.committed, ctx.caller, self.snapshot, self.bucket, &self.selection, &self.after)?;
-        Ok(Answer::HistoryPage(transfers::history(page, ctx.classes)))
+        Ok(ReplyResult::HistoryPage(transfers::history(page, ctx.classes)))
     }
 }

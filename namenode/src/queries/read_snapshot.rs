@@ -8,11 +8,11 @@ use proto::{WireError, v1};
 use types::{InodeId, SnapshotId};
 
 use super::ClientQuery;
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire::fields::{inode, invalid_field, key};
 use crate::wire::snapshots;
 
-/// A query that is answered from a snapshot.
+/// Runs a query against a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReadSnapshot {
     directory: InodeId,
@@ -65,11 +65,11 @@ impl QueryHandler for ReadSnapshot {
     }
 
     /// No deferred change can affect a snapshot, so this recalls no delegation.
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let QueryInputs { committed, caller, stream, session, datanodes, classes, watches, .. } = *ctx;
         let view = SnapshotView::open(&committed, caller, self.directory, self.snapshot)?;
         match &self.query {
-            SnapshotQuery::Ordinary(query) => query.answer(&QueryInputs {
+            SnapshotQuery::Ordinary(query) => query.execute(&QueryInputs {
                 state: &view,
                 committed: &view,
                 caller,
@@ -80,20 +80,20 @@ impl QueryHandler for ReadSnapshot {
                 watches,
             }),
             SnapshotQuery::PathOf(inode) => {
-                Ok(Answer::Path(v1::Where { base: 0, path: query::path_in_snapshot(&view, caller, *inode)? }))
+                Ok(ReplyResult::Path(v1::Where { base: 0, path: query::path_in_snapshot(&view, caller, *inode)? }))
             }
             SnapshotQuery::NamesOf(inode, skip) => {
                 let found = query::names_in_snapshot(&view, caller, *inode, *skip)?;
                 let entry =
                     |(directory, name): (InodeId, _)| v1::inode_names::Entry { directory: directory.get(), name };
-                Ok(Answer::InodeNames(v1::InodeNames {
+                Ok(ReplyResult::InodeNames(v1::InodeNames {
                     names: found.names.into_iter().map(entry).collect(),
                     total: found.total,
                 }))
             }
             SnapshotQuery::SpaceAfter(after) => {
                 let space = query::snapshot_space(&committed, caller, (self.directory, self.snapshot), after)?;
-                Ok(Answer::SnapshotSpace(v1::SnapshotSpace {
+                Ok(ReplyResult::SnapshotSpace(v1::SnapshotSpace {
                     held: space.held,
                     exclusive: space.exclusive,
                     resume: space.resume,

@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 
 /// Renews the leases of a named writer, and checks its lease on one file if that is given.
@@ -25,7 +25,7 @@ impl TryFrom<v1::RenewLeases> for RenewLeases {
 }
 
 impl QueryHandler for RenewLeases {
-    fn is_for_leader(&self) -> bool {
+    fn requires_leader(&self) -> bool {
         true
     }
 
@@ -33,8 +33,8 @@ impl QueryHandler for RenewLeases {
         AuditedOperation::internal("RenewLeases")
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
-        let Some(inode) = self.inode else { return Ok(wire::done()) };
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+        let Some(inode) = self.inode else { return Ok(wire::empty_reply()) };
         let file = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
         Ok(match file.grant.filter(|_| self.with_grant) {
             Some(grant) => wire::relay::granted_file(&file, grant, ctx.classes),

@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::place;
 
@@ -28,7 +28,7 @@ impl QueryHandler for Stat {
         AuditedOperation::read("Stat").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let stat = if self.with_writers { query::stat_with_writers } else { query::stat };
         stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stat_reply(&row, ctx.classes))
     }

@@ -5,7 +5,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::inode;
 
@@ -25,7 +25,7 @@ impl TryFrom<v1::TestLock> for TestLock {
 }
 
 impl QueryHandler for TestLock {
-    fn is_for_leader(&self) -> bool {
+    fn requires_leader(&self) -> bool {
         true
     }
 
@@ -33,7 +33,7 @@ impl QueryHandler for TestLock {
         AuditedOperation::internal("TestLock").on(self.inode)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let session = ctx.session.unwrap_or_default();
         query::lock_holder(ctx.state, ctx.caller, session, self.inode, &self.lock).map(wire::lock_holder)
     }

@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, QueryHandler, QueryInputs};
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::inode;
 
@@ -24,7 +24,7 @@ impl TryFrom<v1::Watch> for Watch {
 }
 
 impl QueryHandler for Watch {
-    fn is_for_leader(&self) -> bool {
+    fn requires_leader(&self) -> bool {
         true
     }
 
@@ -32,11 +32,11 @@ impl QueryHandler for Watch {
         AuditedOperation::internal("Watch").on(self.inode)
     }
 
-    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let allowed = query::may_watch(ctx.state, ctx.caller, self.inode);
         if allowed.is_err() {
             ctx.watches.unwatch(ctx.stream, self.inode);
         }
-        allowed.map(|()| wire::done())
+        allowed.map(|()| wire::empty_reply())
     }
 }

@@ -48,7 +48,7 @@ use crate::settings::{LocalAccess, NamenodeConfig, NamenodeSettings};
 use crate::state::raft::RaftHandle;
 use crate::state::store::StateStore;
 
-fn unidentified(error: &OwnerError) -> Arc<str> {
+fn unidentified_message(error: &OwnerError) -> Arc<str> {
     let text = format!(
         "the namenode cannot identify the user: {error}; \
          local_access = \"trusted\" in [namenode] of every namenode turns the check off"
@@ -57,7 +57,7 @@ fn unidentified(error: &OwnerError) -> Arc<str> {
 }
 
 /// The error for a local client that connects without TLS when keys are required.
-const KEY_NEEDED: &str = "the namenodes require a key, and this client has none; use a configuration file with cluster_key \
+const KEY_REQUIRED: &str = "the namenodes require a key, and this client has none; use a configuration file with cluster_key \
                           and [credentials], such as the client.toml that ashlar init wrote";
 
 const NO_LEADER: &str = "this namenode has no leader and cannot check whether the key is still valid; \
@@ -107,7 +107,7 @@ impl AccessControl {
         match socket_owner::find(stream) {
             Ok(uid) => Ok(PeerIdentity::Process(uid)),
             Err(OwnerError::Io(error)) => Err(error),
-            Err(error) => Ok(PeerIdentity::Unknown(unidentified(&error))),
+            Err(error) => Ok(PeerIdentity::Unknown(unidentified_message(&error))),
         }
     }
 
@@ -116,7 +116,7 @@ impl AccessControl {
         match stream.client_key() {
             Some(key) => PeerIdentity::Key(key),
             None if self.mode == LocalAccess::Trusted => PeerIdentity::Unchecked,
-            None => PeerIdentity::Unknown(KEY_NEEDED.into()),
+            None => PeerIdentity::Unknown(KEY_REQUIRED.into()),
         }
     }
 
@@ -142,16 +142,16 @@ impl AccessControl {
     async fn admit(&self, method: &str, peer: Option<&RpcPeer>, has_leader: bool) -> Result<Requester, Status> {
         let requester = self.requester(peer).await?;
         // Unknown methods are refused (invariant 3).
-        let Some(needed) = permission(method) else {
+        let Some(required) = permission(method) else {
             return Err(Status::unimplemented(format!("unknown method {method}")));
         };
-        let supergroup = if needed == Permission::Superuser { self.supergroup()? } else { None };
-        requester.check(needed, supergroup).map_err(|reason| {
+        let supergroup = if required == Permission::Superuser { self.supergroup()? } else { None };
+        requester.check(required, supergroup).map_err(|reason| {
             debug!(method, reason, "request refused");
             Status::permission_denied(reason)
         })?;
         // A member without a leader may have missed a revocation (invariant 5).
-        if needed == Permission::Superuser && requester.has_key() && !has_leader {
+        if required == Permission::Superuser && requester.has_key() && !has_leader {
             return Err(Status::unavailable(NO_LEADER));
         }
         Ok(requester)

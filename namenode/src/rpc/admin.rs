@@ -33,7 +33,7 @@ impl v1::admin_server::Admin for AdminService {
     type FsckStream = ReceiverStream<Result<v1::FsckBatch, Status>>;
 
     async fn fsck(&self, request: Request<v1::FsckRequest>) -> Result<Response<Self::FsckStream>, Status> {
-        if let Requester::User(user) = Requester::of(&request) {
+        if let Requester::User(user) = Requester::from_request(&request) {
             self.0.clients.access.check_owner(&user, &request.get_ref().path)?;
         }
         super::fsck::start(&self.0, request.into_inner()).map(Response::new)
@@ -53,7 +53,7 @@ impl v1::admin_server::Admin for AdminService {
         reply.level = self.0.state.progress.level.get().get();
         if is_leader {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
-            reply.silent_members = self.0.member.roster.silent(Instant::now());
+            reply.silent_members = self.0.member.roster.unresponsive(Instant::now());
         }
         Ok(Response::new(reply))
     }
@@ -278,7 +278,7 @@ impl v1::admin_server::Admin for AdminService {
 
     async fn jobs(&self, request: Request<v1::JobsRequest>) -> Result<Response<v1::JobsReply>, Status> {
         let mut reply = super::jobs::list(&self.0).await?;
-        if let Requester::User(user) = Requester::of(&request)
+        if let Requester::User(user) = Requester::from_request(&request)
             && !self.0.clients.access.is_superuser(&user)?
         {
             // The paths may belong to other users.
@@ -312,11 +312,11 @@ impl v1::admin_server::Admin for AdminService {
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         let is_leader = self.0.state.raft.leadership().serving;
         let (leaving, _) = self.0.datanodes.services();
-        let scanned = &self.0.leader.redundancy;
+        let redundancy = &self.0.leader.redundancy;
         let tally = |node| match leaving.contains(&node) {
             _ if !is_leader => None,
-            true => scanned.drain_tally(node),
-            false => scanned.tally(node),
+            true => redundancy.drain_tally(node),
+            false => redundancy.tally(node),
         };
         let (after, bytes) = request.into_inner().after.map_or((0, usize::MAX), |after| (after, REPORT_PAGE));
         let removed = if after == 0 { super::space::removed(&self.0).await? } else { None };
@@ -324,8 +324,7 @@ impl v1::admin_server::Admin for AdminService {
         for datanode in datanodes.iter_mut().filter(|datanode| datanode.liveness() != v1::Liveness::Alive) {
             let node = NodeId::new(datanode.node);
             let host = datanode.transfer.parse::<SocketAddr>().ok().map(|address| address.ip());
-            datanode.refusal =
-                self.0.clients.access.refused.of_datanode(node, host, Instant::now()).unwrap_or_default();
+            datanode.refusal = self.0.clients.access.refused.reason_for(node, host, Instant::now()).unwrap_or_default();
         }
         if is_leader {
             super::volumes::add_progress(&self.0, &mut datanodes);
@@ -413,17 +412,17 @@ impl ServiceContext {
         subject: String,
         result: Result<T, Status>,
     ) -> Result<T, Status> {
-        let refused = result.as_ref().err().map(|status| match status.code() {
+        let error_code = result.as_ref().err().map(|status| match status.code() {
             tonic::Code::InvalidArgument => Code::InvalidArgument,
             tonic::Code::NotFound => Code::NotFound,
             tonic::Code::FailedPrecondition => Code::PreconditionFailed,
             tonic::Code::Aborted | tonic::Code::Unavailable => Code::Busy,
             _ => Code::Io,
         });
-        if self.clients.audit.should_log(AuditClass::Change, refused) {
+        if self.clients.audit.should_log(AuditClass::Change, error_code) {
             let operation = AuditedOperation::change(operation).on(subject);
             let entry =
-                AuditRecord { at: SystemTime::now(), operation, principal: None, by, from, session: None, refused };
+                AuditRecord { at: SystemTime::now(), operation, principal: None, by, from, session: None, error_code };
             self.clients.audit.write(vec![entry]).await;
         }
         result

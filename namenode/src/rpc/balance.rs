@@ -35,7 +35,7 @@ pub(super) async fn start(service: &ServiceContext, request: v1::BalanceRequest)
         let store = service.state.store.clone();
         let datanodes = service.datanodes.clone();
         let planned = tokio::task::spawn_blocking(move || {
-            let planned = outline(&store, &datanodes, threshold_permille, bandwidth);
+            let planned = estimate(&store, &datanodes, threshold_permille, bandwidth);
             drop(permit);
             planned
         });
@@ -54,8 +54,8 @@ pub(super) async fn start(service: &ServiceContext, request: v1::BalanceRequest)
     }
 }
 
-/// Returns what a balance would do now. Beyond its first batch, that is an estimate from the bytes of the volumes.
-fn outline(
+/// Returns the estimate for a dry run. Moves beyond the first batch are extrapolated from the usage of the volumes.
+fn estimate(
     store: &StateStore,
     datanodes: &DatanodeRegistry,
     threshold_permille: u32,

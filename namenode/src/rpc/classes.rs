@@ -1,4 +1,4 @@
-//! Operators define and list storage classes.
+//! Lists and defines storage classes.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(super) async fn list(
     let count = move |service: &ServiceContext| {
         let page = query::blocks(&service.state.store.state().snapshot(), after, PAGE)?;
         let resume = page.last().filter(|_| page.len() == PAGE).map(|(block, _)| (*block).into());
-        let classes = class_usage::of_blocks(&page, &service.datanodes.repair_facts());
+        let classes = class_usage::usage_by_class(&page, &service.datanodes.repair_facts());
         Ok(v1::ClassesReply { classes, default_class, resume })
     };
     service.read(count).await

@@ -36,7 +36,7 @@ pub(super) struct DatanodeService(pub(super) Arc<ServiceContext>);
 impl v1::datanodes_server::Datanodes for DatanodeService {
     async fn join(&self, request: Request<v1::JoinNodeRequest>) -> Result<Response<v1::JoinNodeReply>, Status> {
         let from = RpcPeer::source_of(&request);
-        let requester = Requester::of(&request);
+        let requester = Requester::from_request(&request);
         let subject =
             if let Requester::Invited { name, .. } = &requester { format!("node {name}") } else { String::new() };
         let joined = super::identities::join(&self.0, &requester, request.get_ref()).await;
@@ -45,7 +45,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
 
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
         // A datanode without its own key is identified by its volumes.
-        let keyed = match Requester::of(&request) {
+        let keyed = match Requester::from_request(&request) {
             Requester::Datanode { node, .. } => RpcPeer::key_of(&request).map(|key| (key, node)),
             _ => None,
         };
@@ -62,7 +62,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         let leadership = self.0.state.raft.leadership();
         let mut reply = v1::HeartbeatReply { term: leadership.term, leader: leadership.serving, ..Default::default() };
         let key = RpcPeer::key_of(&request);
-        let requester = Requester::of(&request);
+        let requester = Requester::from_request(&request);
         let peer = request.extensions().get::<RpcPeer>().cloned();
         let request = request.into_inner();
         let node = NodeId::new(request.node);
@@ -77,7 +77,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
             Ok(true) if leadership.serving && !stopping => {
                 (reply.want_digests, reply.want_pages) = self.0.leader.inventories.requests_for(node);
                 let settings = &self.0.member.config.settings;
-                reply.tasks = self.0.leader.orders.hand_out(
+                reply.tasks = self.0.leader.orders.dispatch(
                     node,
                     CopyBudget {
                         copies: settings.repair.copies_per_node,
@@ -85,7 +85,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
                         timeout: settings.repair.copy_timeout,
                     },
                 );
-                self.0.metrics.hand_out(&reply.tasks);
+                self.0.metrics.record_dispatch(&reply.tasks);
                 reply.tasks.iter_mut().for_each(|task| self.sign_order(task));
                 reply.neighbor = self.0.datanodes.neighbor(node).unwrap_or_default();
                 reply.now = wall_clock().nanos();
@@ -109,7 +109,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         &self,
         request: Request<v1::LocateStripeRequest>,
     ) -> Result<Response<v1::LocateStripeReply>, Status> {
-        let requester = Requester::of(&request);
+        let requester = Requester::from_request(&request);
         let v1::LocateStripeRequest { cluster, node, block } = request.into_inner();
         let node = NodeId::new(node);
         let block = self
@@ -152,13 +152,13 @@ fn invalid(error: WireError) -> v1::Error {
 impl DatanodeService {
     /// Returns the addresses of all namenodes. Followers send them too, so that a datanode can discover the leader.
     fn members(&self) -> Vec<String> {
-        self.0.member.roster.all().iter().map(ToString::to_string).collect()
+        self.0.member.roster.member_addresses().iter().map(ToString::to_string).collect()
     }
 
     /// Records a lasting refusal for operators, and returns it.
     fn refuse(&self, peer: Option<RpcPeer>, node: NodeId, error: v1::Error) -> v1::Error {
         if let Some(peer) = peer.filter(|_| error.typed_code().kind() != ErrorKind::Retry) {
-            let node = Some(node).filter(|node| self.0.datanodes.is_at(*node, ""));
+            let node = Some(node).filter(|node| self.0.datanodes.is_registered_at(*node, ""));
             self.0.clients.access.refused.record(peer.address.ip(), node, &error.message, Instant::now());
         }
         error
@@ -217,7 +217,7 @@ impl DatanodeService {
             // The key determines the id, not the request: another process may have a copy of the key.
             node.id = registered;
         }
-        node.rack = racks::of_datanode(&self.0.datanodes.racks, &node.host, &node.transfer, node.rack).await;
+        node.rack = racks::resolve_datanode(&self.0.datanodes.racks, &node.host, &node.transfer, node.rack).await;
         let host = node.host.clone();
         let transfer = node.transfer.clone();
         if let Some((id, address)) = self.0.datanodes.detect_duplicate(&node) {
@@ -229,7 +229,7 @@ impl DatanodeService {
         }
         let key = keyed.map(|(key, _)| identity::PublicKey::from_bytes(*key.as_bytes()));
         match self.0.propose(vec![Command::RegisterDatanode(RegisterDatanode { node, key })]).await {
-            Ok(answers) => match answers.outcomes.into_iter().next() {
+            Ok(results) => match results.outcomes.into_iter().next() {
                 Some(Ok(Reply::Node { node })) => {
                     info!(%node, host, transfer, "datanode registered");
                     Ok(node)
@@ -270,13 +270,13 @@ impl DatanodeService {
         let interval = Duration::from_millis(request.interval_ms);
         let stopping = request.stopping;
         let report = HeartbeatReport { instance, clock, version, level, unreachable, interval, stopping };
-        if self.0.datanodes.is_at(node, &heartbeat.transfer) {
+        if self.0.datanodes.is_registered_at(node, &heartbeat.transfer) {
             self.0.datanodes.diagnostics.record(node, report, Instant::now(), wall_clock());
         }
-        let needed = self.0.state.progress.level.get();
-        if level < needed {
+        let required = self.0.state.progress.level.get();
+        if level < required {
             let reason =
-                format!("its program supports cluster level {level}, but the cluster has {needed}: upgrade it");
+                format!("its program supports cluster level {level}, but the cluster has {required}: upgrade it");
             return Err(proto::error(Code::Incompatible, reason));
         }
         let (results, unknown): (Vec<_>, Vec<_>) = request
@@ -314,7 +314,7 @@ impl DatanodeService {
             for batch in batches.iter().filter(|batch| is_own(&batch.storage)) {
                 let location = BlockLocation { node, storage: batch.storage };
                 let enqueue = |delta| self.0.events.try_send(LeaderEvent::Changed { location, delta }).is_ok();
-                let next = self.0.leader.inventories.changed(node, batch, enqueue);
+                let next = self.0.leader.inventories.record_changes(node, batch, enqueue);
                 acks.push(v1::StorageHeard { storage: batch.storage.as_bytes().to_vec(), next });
             }
             for (storage, digests) in digests.into_iter().filter(|(storage, _)| is_own(storage)) {

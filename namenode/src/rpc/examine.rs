@@ -16,7 +16,7 @@ use crate::clock::wall_clock;
 
 /// A writer is reported as silent after the session timeout divided by this number, by which time it has missed a
 /// keep-alive.
-const SILENCE_DIVISOR: u32 = 2;
+const IDLE_DIVISOR: u32 = 2;
 /// The limits on the sessions examined and on the files reported.
 const MAX_SESSIONS: usize = 100_000;
 const MAX_FILES: usize = 100;
@@ -56,8 +56,11 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
 
 pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::ExamineNetworkReply {
     let roster = &service.member.roster;
-    let others =
-        roster.all().into_iter().filter(|address| !passive && *address != roster.local().address).map(String::from);
+    let others = roster
+        .member_addresses()
+        .into_iter()
+        .filter(|address| !passive && *address != roster.local().address)
+        .map(String::from);
     let attempts = others.map(|address| async { tls::reachability::check(&address).await.is_err().then_some(address) });
     let unreachable_members = join_all(attempts).await.into_iter().flatten().collect();
     let [heard_datanodes, silent_datanodes] =
@@ -86,18 +89,18 @@ fn find_stuck(service: &ServiceContext) -> Result<Vec<v1::StuckFile>, ViewError>
         file.path = query::path(&state, *inode)?.unwrap_or_default();
     }
     let sessions = query::sessions(&state, None, MAX_SESSIONS)?;
-    let silent: Vec<SessionId> = service
+    let idle: Vec<SessionId> = service
         .clients
         .sessions
-        .silent(&sessions, service.member.config.settings.sessions.session_timeout / SILENCE_DIVISOR);
-    for session in silent {
-        let room = MAX_FILES.saturating_sub(stuck.len());
-        for inode in query::open_files(&state, session, None, room)? {
+        .timed_out(&sessions, service.member.config.settings.sessions.session_timeout / IDLE_DIVISOR);
+    for session in idle {
+        let limit = MAX_FILES.saturating_sub(stuck.len());
+        for inode in query::open_files(&state, session, None, limit)? {
             let file = v1::StuckFile {
                 inode: inode.get(),
                 path: query::path(&state, inode)?.unwrap_or_default(),
                 writer: query::client_of(&state, session)?.unwrap_or_default(),
-                silent_ms: millis(service.clients.sessions.silence(session)),
+                silent_ms: millis(service.clients.sessions.idle_time(session)),
                 recovering: false,
                 nodes: Vec::new(),
                 journal: false,

@@ -77,14 +77,14 @@ fn walk(
     batches: &BatchSender,
     _permit: OwnedSemaphorePermit,
 ) -> Result<(), Status> {
-    let damaged = |error: namespace::view::ViewError| Status::data_loss(error.to_string());
+    let data_loss = |error: namespace::view::ViewError| Status::data_loss(error.to_string());
     let guard = service.state.store.state();
     let state = guard.snapshot();
     let facts = service.datanodes.health_facts();
     let place = PathRef { base: InodeId::ROOT, path: request.path.clone() };
     let mut fsck = Fsck::new(&state, AccessContext::SYSTEM, &place).map_err(|error| match error {
         QueryError::Refused(error) => Status::invalid_argument(error.to_string()),
-        QueryError::View(error) => damaged(error),
+        QueryError::View(error) => data_loss(error),
     })?;
     let mut pending = Vec::new();
     let mut last_sent = Instant::now();
@@ -94,24 +94,24 @@ fn walk(
     let mut is_tree_done = false;
     let mut protections = ProtectionCache::new(&state, &facts);
     loop {
-        let mut found = Vec::new();
+        let mut findings = Vec::new();
         let done = match &mut outside {
             Some(outside) if is_tree_done => {
-                index.step(&state, ROWS_PER_STEP, &mut |finding| found.push(finding)).map_err(damaged)?
-                    && outside.step(&state, &facts, ROWS_PER_STEP, &mut found).map_err(damaged)?
+                index.step(&state, ROWS_PER_STEP, &mut |finding| findings.push(finding)).map_err(data_loss)?
+                    && outside.step(&state, &facts, ROWS_PER_STEP, &mut findings).map_err(data_loss)?
             }
             outside => {
                 is_tree_done = fsck
-                    .step(&state, &facts, ROWS_PER_STEP, &mut |finding: PathFinding| found.push(finding))
-                    .map_err(damaged)?;
-                outside.iter_mut().for_each(|outside| outside.note(&found));
+                    .step(&state, &facts, ROWS_PER_STEP, &mut |finding: PathFinding| findings.push(finding))
+                    .map_err(data_loss)?;
+                outside.iter_mut().for_each(|outside| outside.record_findings(&findings));
                 is_tree_done && outside.is_none()
             }
         };
-        for index in 0..if request.verify { found.len() } else { 0 } {
-            found.extend(protections.unreferenced(&found[index]).map_err(damaged)?);
+        for index in 0..if request.verify { findings.len() } else { 0 } {
+            findings.extend(protections.unreferenced(&findings[index]).map_err(data_loss)?);
         }
-        for finding in found {
+        for finding in findings {
             match finding {
                 PathFinding { kind: FindingKind::Block { block, ref row, .. }, .. }
                     if request.verify && row.state == BlockState::Committed =>
@@ -119,8 +119,13 @@ fn walk(
                     verifier.begin(service, &facts, block, row.clone(), finding);
                 }
                 finding => {
-                    let protection = protections.of(&finding).map_err(damaged)?;
-                    pending.extend(wire(service, request.blocks, (finding, protection), &BlockVerdict::default()));
+                    let protection = protections.lookup(&finding).map_err(data_loss)?;
+                    pending.extend(finding_to_wire(
+                        service,
+                        request.blocks,
+                        (finding, protection),
+                        &BlockVerdict::default(),
+                    ));
                 }
             }
             while verifier.is_full() {
@@ -131,8 +136,8 @@ fn walk(
             verifier.wait(service, batches, fsck.progress(), &mut last_sent)?;
         }
         for (finding, verification) in verifier.take_finished() {
-            let protection = protections.of(&finding).map_err(damaged)?;
-            pending.extend(wire(service, request.blocks, (finding, protection), &verification));
+            let protection = protections.lookup(&finding).map_err(data_loss)?;
+            pending.extend(finding_to_wire(service, request.blocks, (finding, protection), &verification));
         }
         while pending.len() > MAX_FINDINGS {
             let rest = pending.split_off(MAX_FINDINGS);
@@ -171,13 +176,13 @@ fn send(service: &ServiceContext, batches: &BatchSender, batch: v1::FsckBatch) -
 }
 
 /// Converts a finding to its wire form. Returns `None` for a healthy block, unless `all` is set.
-fn wire(
+fn finding_to_wire(
     service: &ServiceContext,
     all: bool,
     (finding, protection): (PathFinding, Option<BlockProtection>),
     verification: &BlockVerdict,
 ) -> Option<v1::FsckTold> {
-    let what = match finding.kind {
+    let detail = match finding.kind {
         FindingKind::Broken(broken) => v1::fsck_told::What::Broken(broken.to_string()),
         FindingKind::Block { offset, length, block, row, health } => {
             let writing = row.state != BlockState::Committed;
@@ -214,5 +219,5 @@ fn wire(
             })
         }
     };
-    Some(v1::FsckTold { path: finding.path, inode: finding.inode.get(), what: Some(what) })
+    Some(v1::FsckTold { path: finding.path, inode: finding.inode.get(), what: Some(detail) })
 }

@@ -1,4 +1,4 @@
-//! Whether writes are possible, and whether they stay possible without some datanodes.
+//! Checks whether the cluster is writable, and whether datanodes can be stopped safely.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,15 +18,15 @@ use crate::datanodes::PlacementRequest;
 const PAGE: usize = 10_000;
 const MAX_STOPPING: usize = 4096;
 
-/// Returns the request that a writer would make for a file with this replication, or that of the cluster.
+/// Returns the placement request of a writer with this replication, or with the cluster's default.
 fn placement<'a>(service: &ServiceContext, replication: Option<u8>, exclude: &'a [u64]) -> PlacementRequest<'a> {
     let settings = service.member.settings.current();
     let replicas = replication.unwrap_or(settings.files.replication);
-    let least = settings.min_replicas_of(replicas);
+    let min_replicas = settings.min_replicas_of(replicas);
     let block_size = settings.files.block_size;
     PlacementRequest {
         replicas,
-        least,
+        min_replicas,
         block_size,
         exclude,
         only_node: None,
@@ -66,7 +66,8 @@ pub(super) async fn check_stop(
     Ok(v1::CheckStopReply { unreadable_blocks, refusal })
 }
 
-/// Reads their blocks: the scan in the background may be older than the last write or the last stop.
+/// Counts the blocks that become unreadable if these datanodes stop. Reads the state, because the background scan may
+/// be outdated.
 fn count_unreadable(service: &ServiceContext, stopping: &BTreeSet<NodeId>) -> Result<u64, ViewError> {
     let facts = service.datanodes.health_facts();
     sum_over_data(service, stopping, |data| match data {
@@ -75,7 +76,8 @@ fn count_unreadable(service: &ServiceContext, stopping: &BTreeSet<NodeId>) -> Re
     })
 }
 
-/// Adds up a number for each replicated block and each stripe of some datanodes. `count` may also be called for other data.
+/// Sums `count` over the replicated blocks and the stripes of some datanodes. `count` may also be called for other
+/// data.
 pub(super) fn sum_over_data(
     service: &ServiceContext,
     nodes: &BTreeSet<NodeId>,

@@ -33,7 +33,7 @@ pub(super) async fn invite(
     request: v1::InviteNodeRequest,
 ) -> Result<v1::InviteNodeReply, Status> {
     let v1::InviteNodeRequest { name, key, replace, by: _ } = request;
-    let valid_nanos = u64::try_from(INVITATION_TTL.as_nanos()).expect("a day");
+    let valid_nanos = u64::try_from(INVITATION_TTL.as_nanos()).expect("the invitation TTL fits in u64");
     let expires = wall_clock().saturating_add(INVITATION_TTL);
     let invite = InviteNode { name, key: public_key(&key)?, valid_nanos, replace };
     super::jobs::submit(service, invite.into()).await?;
@@ -103,7 +103,7 @@ pub(super) async fn join(
     let node = v1::JoinedNode {
         name: name.to_string(),
         cluster: service.member.config.cluster.as_bytes().to_vec(),
-        namenodes: service.member.roster.all().iter().map(ToString::to_string).collect(),
+        namenodes: service.member.roster.member_addresses().iter().map(ToString::to_string).collect(),
     };
     Ok(v1::JoinNodeReply { node: Some(node), leader: String::new() })
 }

@@ -1,4 +1,4 @@
-//! Incidents: clients report them, and operators read and acknowledge them.
+//! Records, lists and acknowledges incidents.
 
 use std::sync::Arc;
 

@@ -28,7 +28,7 @@ const MAX_OPERATOR_NAME: usize = 255;
 /// `Aborted`.
 pub(super) async fn submit(service: &ServiceContext, command: Command) -> Result<Reply, Status> {
     service.require_leader()?;
-    match service.propose(vec![command]).await.map(|answers| answers.outcomes.into_iter().next()) {
+    match service.propose(vec![command]).await.map(|results| results.outcomes.into_iter().next()) {
         Ok(Some(Ok(reply))) => Ok(reply),
         Ok(Some(Err(error))) => Err(Status::failed_precondition(error.to_string())),
         Ok(None) => Err(Status::internal("the proposal got no reply")),
@@ -71,14 +71,14 @@ pub(super) async fn list(service: &Arc<ServiceContext>) -> Result<v1::JobsReply,
     let (since, tasks) = service.leader.counters.read().filter(|_| is_leader).unwrap_or_default();
     let paused = background_task::paused(&service.state.store.state().snapshot());
     let paused = paused.map_err(|error| Status::internal(error.to_string()))?;
-    let tasks = tasks.into_iter().map(|(task, TaskCount { done, failed, left })| {
+    let tasks = tasks.into_iter().map(|(task, TaskCount { done, failed, remaining })| {
         let pause = paused.iter().find(|paused| paused.task == task);
         v1::StandingJob {
             name: task.name().to_owned(),
             unit: unit(task).to_owned(),
             done,
             failed,
-            left,
+            left: remaining,
             paused: pause.is_some(),
             paused_by: pause.map_or_else(String::new, |pause| pause.by.clone()),
             paused_since: pause.map_or(0, |pause| pause.since.nanos()),
@@ -88,7 +88,7 @@ pub(super) async fn list(service: &Arc<ServiceContext>) -> Result<v1::JobsReply,
     let is_repair_paused = paused.iter().any(|paused| paused.task == BackgroundTask::Repair);
     let job = |(job, held): (JobEntry, _)| {
         let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| is_leader);
-        let job = wire(service, is_leader, job);
+        let job = job_to_wire(service, is_leader, job);
         v1::Job { held, blocked: Some(blocker.is_some()), note: blocker.unwrap_or(job.note.clone()), ..job }
     };
     Ok(v1::JobsReply {
@@ -127,7 +127,8 @@ fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<
     );
     let with_held = |job: JobEntry| match job.1.plan {
         JobPlan::Decommission { node } if is_leader && !job.1.state.has_ended() => {
-            let blocks = explain_held(&state, service.leader.redundancy.held(node), &facts, node)?;
+            let blocks =
+                explain_blocking_blocks(&state, service.leader.redundancy.blocking_blocks(node), &facts, node)?;
             Ok((job, blocks))
         }
         _ => Ok((job, Vec::new())),
@@ -136,7 +137,7 @@ fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<
 }
 
 /// Returns the reason why each block delays the drain of `node`. Omits blocks that no longer do.
-fn explain_held(
+fn explain_blocking_blocks(
     state: &impl View,
     blocks: Vec<BlockId>,
     facts: &StripeFacts,
@@ -174,7 +175,7 @@ fn explain_held(
     Ok(held)
 }
 
-fn wire(service: &ServiceContext, is_leader: bool, (job, row): JobEntry) -> v1::Job {
+fn job_to_wire(service: &ServiceContext, is_leader: bool, (job, row): JobEntry) -> v1::Job {
     use v1::job::Plan;
     let plan = match row.plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {

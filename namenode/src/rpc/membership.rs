@@ -41,10 +41,10 @@ pub(super) async fn add(service: &ServiceContext, address: &str) -> Result<u64, 
         return Err(Status::invalid_argument(text));
     };
     let level = ClusterLevel::reported(status.highest_level);
-    let needed = service.state.progress.level.get();
-    if level < needed {
+    let required = service.state.progress.level.get();
+    if level < required {
         let text = format!(
-            "the namenode at {address} supports cluster level {level}, but the cluster has {needed}: upgrade its \
+            "the namenode at {address} supports cluster level {level}, but the cluster has {required}: upgrade its \
              program first"
         );
         return Err(Status::failed_precondition(text));

@@ -61,7 +61,7 @@ impl metadata_server::Metadata for MetadataService {
     ) -> Result<Response<Self::StreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(16);
         let (completion_tx, completion_rx) = mpsc::unbounded_channel();
-        let requester = Requester::of(&request);
+        let requester = Requester::from_request(&request);
         let from = RpcPeer::source_of(&request);
         let client = ClientStream {
             service: self.0.clone(),
@@ -95,7 +95,7 @@ enum StreamCompletion {
 }
 
 /// An operation that has no reply yet.
-struct UnansweredOperation {
+struct PendingOperation {
     operation: AuditedOperation,
     since: Instant,
     /// The principal on whose behalf it runs.
@@ -105,7 +105,7 @@ struct UnansweredOperation {
 /// The reason why a stream ends.
 enum StreamEnd {
     /// The client has disconnected, or does not read its replies.
-    Gone,
+    Disconnected,
     NotLeader,
     Status(Status),
 }
@@ -155,7 +155,7 @@ struct StreamChannels {
 struct InFlightOperations {
     in_flight: usize,
     /// The pending operations, by tag.
-    pending: HashMap<u64, UnansweredOperation>,
+    pending: HashMap<u64, PendingOperation>,
     /// The block and the surviving storages of each `NextGeneration`, by tag.
     renewals: BTreeMap<u64, (BlockId, Vec<StorageId>)>,
     /// The changes in each `CommitDeferred`, by its tag.
@@ -167,16 +167,16 @@ struct InFlightOperations {
 impl ClientStream {
     async fn run(mut self) {
         self.service.metrics.streams.inc();
-        self.service.clients.watches.stream_began(self.number, self.changed.clone());
+        self.service.clients.watches.stream_opened(self.number, self.changed.clone());
         let end = match self.handshake().await {
             Ok(()) => self.serve().await,
             Err(end) => end,
         };
-        self.service.clients.locks.stream_ended(self.number);
-        self.service.clients.watches.stream_ended(self.number);
+        self.service.clients.locks.stream_closed(self.number);
+        self.service.clients.watches.stream_closed(self.number);
         self.service.metrics.streams.dec();
         match end {
-            StreamEnd::Gone => self.audit_unanswered().await,
+            StreamEnd::Disconnected => self.audit_pending().await,
             StreamEnd::NotLeader => {
                 let batch = v1::ReplyBatch { not_leader: Some(self.service.not_leader()), ..Default::default() };
                 // If the send fails, the client notices that the stream has closed.
@@ -197,7 +197,7 @@ impl ClientStream {
         };
         let batch = match batch {
             Ok(Ok(Some(batch))) => batch,
-            Ok(Ok(None) | Err(_)) => return Err(StreamEnd::Gone),
+            Ok(Ok(None) | Err(_)) => return Err(StreamEnd::Disconnected),
             Err(_) => return Err(StreamEnd::Status(Status::deadline_exceeded("no hello received"))),
         };
         let Some(hello) = batch.hello else {
@@ -269,7 +269,7 @@ impl ClientStream {
                 changed = self.leadership.changed() => self.check_leadership(changed.is_ok()),
                 completion = self.channel.completion_rx.recv() => match completion {
                     Some(completion) => self.handle_completions(completion).await,
-                    None => Err(StreamEnd::Gone),
+                    None => Err(StreamEnd::Disconnected),
                 },
                 batch = self.channel.batches.message(), if self.work.in_flight < MAX_IN_FLIGHT => match batch {
                     Ok(Some(batch)) if batch.hello.is_some() => {
@@ -277,7 +277,7 @@ impl ClientStream {
                     }
                     Ok(Some(batch)) => self.handle_batch(batch.ops).await,
                     // Operations in flight may still take effect, but get no reply.
-                    Ok(None) | Err(_) => Err(StreamEnd::Gone),
+                    Ok(None) | Err(_) => Err(StreamEnd::Disconnected),
                 },
             };
             if let Err(end) = step {
@@ -386,7 +386,7 @@ impl ClientStream {
             Ok(_) => {
                 let on_complete = Box::new(move |results| drop(completion_tx.send(StreamCompletion::Reads(results))));
                 // The readers outlive all streams.
-                let _ = jobs.send(ReaderJob::Answer { queries, stream, session, on_complete });
+                let _ = jobs.send(ReaderJob::Queries { queries, stream, session, on_complete });
             }
             Err(refusal) => {
                 let tags = queries.into_iter().map(|(tag, _, _)| tag).collect();

@@ -34,7 +34,7 @@ impl RpcPeer {
     pub(super) fn source_of<T>(request: &Request<T>) -> AuditSource {
         let peer = request.extensions().get::<Self>();
         let address = peer.map_or_else(String::new, |peer| peer.address.to_string()).into();
-        AuditSource { address, key: Requester::of(request).key_id() }
+        AuditSource { address, key: Requester::from_request(request).key_id() }
     }
 
     /// Returns the key with which the sender of a request authenticated.

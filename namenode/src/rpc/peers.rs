@@ -69,7 +69,7 @@ impl PeerSender {
     async fn run(mut self) {
         let stop = self.service.lifetime.stop.clone();
         let mut connected = true;
-        while self.service.member.roster.knows(self.node) {
+        while self.service.member.roster.is_known(self.node) {
             let candidates = self.service.member.roster.addresses(self.node);
             let address = candidates.get(self.attempts % candidates.len().max(1));
             let result = tokio::select! {
@@ -160,7 +160,7 @@ impl PeerSender {
                 bytes = 0;
             }
             bytes += message.len();
-            batches.last_mut().expect("just made").messages.push(message);
+            batches.last_mut().expect("a batch was just pushed").messages.push(message);
         }
         batches
     }

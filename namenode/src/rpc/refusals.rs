@@ -33,11 +33,12 @@ impl RefusalLog {
         }
         info!(%address, reason, "connection rejected");
         let operation = AuditedOperation::read("Connect").on(reason);
-        let refused = Some(Code::NotPermitted);
-        if self.audit.should_log(operation.class, refused) {
+        let error_code = Some(Code::NotPermitted);
+        if self.audit.should_log(operation.class, error_code) {
             let at = SystemTime::now();
             let from = AuditSource { address: address.to_string().into(), key: None };
-            let entry = AuditRecord { at, operation, principal: None, by: String::new(), from, session: None, refused };
+            let entry =
+                AuditRecord { at, operation, principal: None, by: String::new(), from, session: None, error_code };
             self.audit.write(vec![entry]).await;
         }
     }

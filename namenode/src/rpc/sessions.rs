@@ -1,4 +1,4 @@
-//! Operators list and end the sessions of clients.
+//! Lists and ends client sessions.
 
 use std::sync::Arc;
 
@@ -12,7 +12,8 @@ use types::SessionId;
 
 use super::{ServiceContext, jobs};
 
-/// Sessions in one reply, and locked files of each. With the longest paths they fit into a message.
+/// The maximum numbers of sessions per reply and of locked files per session. A reply fits in a message even with the
+/// longest paths.
 const PAGE: usize = 32;
 const LOCKED_FILES: usize = 20;
 /// The maximum number of resources that one command releases.
@@ -27,23 +28,23 @@ pub(super) async fn list(service: &Arc<ServiceContext>, after: u64) -> Result<v1
 fn page(service: &ServiceContext, after: SessionId) -> Result<Vec<v1::SessionSummary>, ViewError> {
     let guard = service.state.store.state();
     let state = guard.snapshot();
-    let mut found = Vec::new();
+    let mut summaries = Vec::new();
     for session in query::sessions(&state, Some(after), PAGE)? {
         let Some(summary) = query::session_summary(&state, session, LOCKED_FILES)? else { continue };
         let SessionSummary { client, opened, open_files, locks, locked } = summary;
         let path =
             |inode| Ok(query::path(&state, inode)?.unwrap_or_else(|| format!("(removed, {inode})").into_bytes()));
-        found.push(v1::SessionSummary {
+        summaries.push(v1::SessionSummary {
             session: session.get(),
             client,
             opened: opened.nanos(),
-            silent_ms: u64::try_from(service.clients.sessions.silence(session).as_millis()).unwrap_or(u64::MAX),
+            silent_ms: u64::try_from(service.clients.sessions.idle_time(session).as_millis()).unwrap_or(u64::MAX),
             open_files,
             locks,
             locked: locked.into_iter().map(path).collect::<Result<_, ViewError>>()?,
         });
     }
-    Ok(found)
+    Ok(summaries)
 }
 
 /// Ends a session. Succeeds if it has ended already, so that the request can be repeated.

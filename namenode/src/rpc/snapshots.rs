@@ -89,7 +89,7 @@ enum SnapshotPullError {
     #[error("{}", .0.message())]
     Status(#[from] Status),
     #[error("{name} ended {missing} bytes too early")]
-    Short { name: String, missing: u64 },
+    Truncated { name: String, missing: u64 },
     #[error("the source does not respond")]
     Timeout,
     #[error("node {0} is not a member")]
@@ -170,8 +170,9 @@ impl SnapshotFetcher {
                 let chunk = tokio::time::timeout(RECEIVE_TIMEOUT, chunks.message())
                     .await
                     .map_err(|_| SnapshotPullError::Timeout)??;
-                let short = || SnapshotPullError::Short { name: file.name.clone(), missing: incoming.missing() };
-                let chunk = chunk.ok_or_else(short)?;
+                let truncated =
+                    || SnapshotPullError::Truncated { name: file.name.clone(), missing: incoming.missing() };
+                let chunk = chunk.ok_or_else(truncated)?;
                 incoming.write(&chunk.data)?;
             }
         }

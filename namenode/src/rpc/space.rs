@@ -20,7 +20,7 @@ const GARBAGE_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The maximum number of due replicas counted per storage.
 const MAX_COUNTED: usize = 1000;
-/// The entries and extents of the trash that are read to find its coded files.
+/// The maximum number of trash entries and extents read to find coded files.
 const TRASH_ROWS: usize = 50_000;
 /// The minimum time for which a count is cached.
 const MIN_CACHE_TIME: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const CACHE_FACTOR: u32 = 20;
 /// How long a report waits for a new count, as after a large removal, before it uses the previous one.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-fn failed(error: ViewError) -> Status {
+fn internal_error(error: ViewError) -> Status {
     Status::internal(error.to_string())
 }
 
@@ -43,7 +43,7 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
         let remedy = "nothing is deleted in safe mode; leave it with ashlar admin safemode leave";
         return Err(Status::failed_precondition(remedy));
     }
-    let paused = background_task::paused(&service.state.store.state().snapshot()).map_err(failed)?;
+    let paused = background_task::paused(&service.state.store.state().snapshot()).map_err(internal_error)?;
     let frees = |task: &BackgroundTask| matches!(task, BackgroundTask::Deletion | BackgroundTask::Garbage);
     if let Some(task) = paused.iter().map(|paused| paused.task).find(frees) {
         let name = task.name();
@@ -53,27 +53,27 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
     }
     // The replicas of a removed file are only scheduled for deletion once garbage collection has processed it.
     let started = Instant::now();
-    let is_pending = || query::garbage_pending(&service.state.store.state().snapshot()).map_err(failed);
+    let is_pending = || query::garbage_pending(&service.state.store.state().snapshot()).map_err(internal_error);
     while is_pending()? && started.elapsed() < GARBAGE_TIMEOUT {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     let bytes = if until == Timestamp::EPOCH {
         let service = Arc::clone(service);
         let counted = tokio::task::spawn_blocking(move || count(&service)).await;
-        counted.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?.bytes
+        counted.map_err(|error| Status::internal(error.to_string()))?.map_err(internal_error)?.bytes
     } else {
         0
     };
     let period = service.member.settings.current().removal.delete_grace;
     let guard = service.state.store.state();
     let state = guard.snapshot();
-    let time = leader::time(&state).map_err(failed)?;
+    let time = leader::time(&state).map_err(internal_error)?;
     let until = if until == Timestamp::EPOCH { time } else { until.min(time) };
     service.leader.grace.reclaim(period, until);
-    let due = service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(failed)?, Instant::now());
-    let mut left = u64::from(query::garbage_pending(&state).map_err(failed)?);
-    for storage in volumes_with_removals(service, &state).map_err(failed)? {
-        left += due.replicas(&state, storage, MAX_COUNTED).map_err(failed)?.len() as u64;
+    let due = service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(internal_error)?, Instant::now());
+    let mut left = u64::from(query::garbage_pending(&state).map_err(internal_error)?);
+    for storage in volumes_with_removals(service, &state).map_err(internal_error)? {
+        left += due.replicas(&state, storage, MAX_COUNTED).map_err(internal_error)?.len() as u64;
     }
     info!(left, "reclaiming the space of removed files");
     let wait_ms = service.leader.grace.remaining_holdoff(Instant::now()).as_millis() as u64;
@@ -93,17 +93,17 @@ pub(super) async fn removed(service: &Arc<ServiceContext>) -> Result<Option<v1::
     let in_stripes = service.leader.stripes.summary().dead_bytes;
     let overwritten = service.leader.redundancy.overwritten_bytes();
     let nominal = service.read(|service| query::trash_usage(&service.state.store.state().snapshot())).await?.raw_bytes;
-    let waiting = tokio::time::timeout(COUNT_TIMEOUT, count_once(service)).await.ok().transpose()?;
-    let Some(waiting) = waiting.or_else(|| service.leader.grace.last_count()) else { return Ok(None) };
+    let pending = tokio::time::timeout(COUNT_TIMEOUT, count_once(service)).await.ok().transpose()?;
+    let Some(pending) = pending.or_else(|| service.leader.grace.last_count()) else { return Ok(None) };
     Ok(Some(v1::RemovedSpace {
         // The sum of the directories is current, and the correction for coded files may be a few seconds old.
-        trash: nominal.saturating_add_signed(waiting.trash_correction),
-        retained: waiting.retained,
+        trash: nominal.saturating_add_signed(pending.trash_correction),
+        retained: pending.retained,
         in_stripes,
         overwritten,
-        deleted: waiting.bytes,
-        until: waiting.until.map_or(0, Timestamp::nanos),
-        uploads: waiting.uploads,
+        deleted: pending.bytes,
+        until: pending.until.map_or(0, Timestamp::nanos),
+        uploads: pending.uploads,
     }))
 }
 
@@ -113,20 +113,20 @@ async fn count_once(service: &Arc<ServiceContext>) -> Result<PendingDeletions, S
     service
         .read(move |service| {
             let _guard = guard;
-            waiting(service)
+            pending_deletions(service)
         })
         .await
 }
 
-/// Returns the pending deletions on live volumes. The result is cached, the longer the slower the count was.
-fn waiting(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
+/// Returns the pending deletions on live volumes. The result is cached for a multiple of the time that the count took.
+fn pending_deletions(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
     let started = Instant::now();
-    if let Some(waiting) = service.leader.grace.waiting(started) {
-        return Ok(waiting);
+    if let Some(pending) = service.leader.grace.cached_count(started) {
+        return Ok(pending);
     }
-    let waiting = count(service)?;
-    service.leader.grace.cache_count(waiting, Instant::now() + (started.elapsed() * CACHE_FACTOR).max(MIN_CACHE_TIME));
-    Ok(waiting)
+    let pending = count(service)?;
+    service.leader.grace.cache_count(pending, Instant::now() + (started.elapsed() * CACHE_FACTOR).max(MIN_CACHE_TIME));
+    Ok(pending)
 }
 
 fn count(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
@@ -134,17 +134,17 @@ fn count(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
     let guard = service.state.store.state();
     let state = guard.snapshot();
     let due = service.leader.grace.due(period, leader::time(&state)?, BackupsRow::load(&state)?, Instant::now());
-    let mut waiting = PendingDeletions { uploads: query::upload_bytes(&state)?, ..PendingDeletions::default() };
+    let mut pending = PendingDeletions { uploads: query::upload_bytes(&state)?, ..PendingDeletions::default() };
     if !service.leader.stripes.summary().stripes.is_empty() {
-        waiting.trash_correction = query::coded_trash_correction(&state, TRASH_ROWS)?;
+        pending.trash_correction = query::coded_trash_correction(&state, TRASH_ROWS)?;
     }
     for storage in volumes_with_removals(service, &state)? {
-        waiting.add(&state, storage, due)?;
+        pending.add(&state, storage, due)?;
     }
-    Ok(waiting)
+    Ok(pending)
 }
 
-/// Returns the live volumes that have replicas to delete at some time.
+/// Returns the live volumes that have scheduled deletions.
 fn volumes_with_removals(service: &ServiceContext, state: &impl View) -> Result<Vec<StorageId>, ViewError> {
     let mut volumes = Vec::new();
     while let Some(next) = query::next_volume_with_removals(state, volumes.last().copied())? {

@@ -63,9 +63,9 @@ fn nodes(service: &ServiceContext) -> Vec<v1::NodeLevel> {
         let level = entry.map(|entry| entry.level);
         let version = entry.map(|entry| entry.version.clone()).unwrap_or_default();
         // An absent datanode is no obstacle: if it returns with an older program, it is refused until it is upgraded.
-        let is_away = report.liveness() == v1::Liveness::Dead || report.service() == v1::Service::Decommissioned;
+        let is_absent = report.liveness() == v1::Liveness::Dead || report.service() == v1::Service::Decommissioned;
         let mut node = node(report.node, true, report.host, level, version);
-        if is_away {
+        if is_absent {
             node.obstacle.clear();
         }
         node

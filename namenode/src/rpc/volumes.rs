@@ -1,4 +1,4 @@
-//! Operators drain single volumes.
+//! Starts and stops the drain of a single volume.
 
 use namespace::command::DrainVolume;
 use proto::v1;

@@ -23,8 +23,8 @@ pub enum Audit {
 
 impl Audit {
     /// Returns whether an operation with this result is recorded.
-    pub(crate) fn should_log(self, class: AuditClass, refused: Option<Code>) -> bool {
-        let denied = refused.is_some_and(|code| code.kind() == ErrorKind::Denied && code != Code::Deadlock);
+    pub(crate) fn should_log(self, class: AuditClass, error_code: Option<Code>) -> bool {
+        let denied = error_code.is_some_and(|code| code.kind() == ErrorKind::Denied && code != Code::Deadlock);
         match self {
             Self::Off => false,
             // Invariant 1 of the audit log.

@@ -70,7 +70,7 @@ macro_rules! section {
                                 $($(stringify!($key) => {
                                     section.$topic.$key = map.next_value_seed($crate::settings::section::ValueSeed::new())?;
                                 })+)+
-                                _ => unreachable!("a key of the list"),
+                                _ => unreachable!("KeySeed accepts only listed keys"),
                             }
                         }
                         Ok(section)
@@ -155,7 +155,7 @@ impl<T: Serialize + for<'de> Deserialize<'de>> SettingValue for Option<T> {
 }
 
 /// Implements [`SettingValue`] for types whose own serde implementation is used.
-macro_rules! plain {
+macro_rules! impl_via_serde {
     ($($type:ty),+ $(,)?) => {$(
         impl SettingValue for $type {
             fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
@@ -169,5 +169,5 @@ macro_rules! plain {
     )+};
 }
 
-plain!(u8, u32, u64, std::path::PathBuf, Vec<String>, types::ByteSize);
-plain!(super::DefaultDurability, super::LocalAccess, super::Placement, super::Audit);
+impl_via_serde!(u8, u32, u64, std::path::PathBuf, Vec<String>, types::ByteSize);
+impl_via_serde!(super::DefaultDurability, super::LocalAccess, super::Placement, super::Audit);

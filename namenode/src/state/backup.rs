@@ -90,18 +90,18 @@ fn read_header(backup: &mut impl Read) -> Result<Manifest, RestoreError> {
         io::ErrorKind::UnexpectedEof => RestoreError::Foreign,
         _ => RestoreError::Read(error),
     })?;
-    let number = |at: usize| u32::from_be_bytes(start[at..at + 4].try_into().expect("four bytes"));
+    let read_u32 = |offset: usize| u32::from_be_bytes(start[offset..offset + 4].try_into().expect("four bytes"));
     if start[..8] != *MAGIC {
         return Err(RestoreError::Foreign);
     }
-    if number(8) != VERSION {
-        return Err(RestoreError::Version(number(8)));
+    if read_u32(8) != VERSION {
+        return Err(RestoreError::Version(read_u32(8)));
     }
-    if number(12) > MAX_MANIFEST {
-        return Err(RestoreError::Manifest(format!("it has {} bytes", number(12))));
+    if read_u32(12) > MAX_MANIFEST {
+        return Err(RestoreError::Manifest(format!("it has {} bytes", read_u32(12))));
     }
     let mut manifest = Vec::new();
-    backup.take(number(12).into()).read_to_end(&mut manifest).map_err(RestoreError::Read)?;
+    backup.take(read_u32(12).into()).read_to_end(&mut manifest).map_err(RestoreError::Read)?;
     Manifest::decode(&manifest).map_err(RestoreError::Manifest)
 }
 
@@ -173,9 +173,9 @@ pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<Restore
     store.commit(&writes, &applied)?;
     store.flush()?;
     drop(store);
-    let home = MemberDirectory::new(dir);
-    let log = raft::open_log(&home)?;
-    raft::install(&home, &Manifest::new(applied, Vec::new()), &*log)?;
+    let member_dir = MemberDirectory::new(dir);
+    let log = raft::open_log(&member_dir)?;
+    raft::install(&member_dir, &Manifest::new(applied, Vec::new()), &*log)?;
     identity::write_founder(dir, cluster, founder)?;
     Ok(restored)
 }

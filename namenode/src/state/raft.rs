@@ -317,13 +317,13 @@ pub(crate) struct RaftDependencies {
 }
 
 /// Completes an interrupted snapshot installation. Must run before the store is opened.
-pub(crate) fn finish_install(home: &MemberDirectory) -> Result<(), RaftError> {
-    Ok(snapshot::finish(home, engine::EngineLog::open)?)
+pub(crate) fn finish_install(member_dir: &MemberDirectory) -> Result<(), RaftError> {
+    Ok(snapshot::finish(member_dir, engine::EngineLog::open)?)
 }
 
 /// Opens or creates the log in `home`.
-pub(crate) fn open_log(home: &MemberDirectory) -> Result<Arc<dyn LogStore>, RaftError> {
-    Ok(Arc::new(engine::EngineLog::open(&home.log())?))
+pub(crate) fn open_log(member_dir: &MemberDirectory) -> Result<Arc<dyn LogStore>, RaftError> {
+    Ok(Arc::new(engine::EngineLog::open(&member_dir.log())?))
 }
 
 /// Receives the effects of applied entries, on the apply thread.
@@ -351,13 +351,13 @@ pub(crate) trait StateObserver: Send + 'static {
     fn watches(&self, inode: InodeId) -> bool;
     /// Receives the changes of one request to watched inodes, once they are readable.
     fn changed(&mut self, origin: Option<SessionId>, changes: Vec<namespace::changes::InodeChange>);
-    fn replication_short(&mut self, block: BlockId);
+    fn under_replicated(&mut self, block: BlockId);
 }
 
 impl RaftThreads {
     /// Starts the Raft threads on an opened log.
     pub(crate) fn start(
-        home: &MemberDirectory,
+        member_dir: &MemberDirectory,
         log: Arc<dyn LogStore>,
         membership: RaftMemberConfig,
         parts: RaftDependencies,
@@ -377,7 +377,7 @@ impl RaftThreads {
             metrics,
         } = parts;
         let applied = load_applied(&store, &membership)?;
-        roster.changed(applied.group.clone());
+        roster.set_group(applied.group.clone());
         progress.level.raise(applied.level);
         progress.applied.raise(applied.index);
         progress.persisted.raise(store.persisted()?);
@@ -416,11 +416,11 @@ impl RaftThreads {
         let watchdog = watchdog::DiskWatchdog {
             disk: disk.clone(),
             stall_timeouts,
-            dir: home.dir().to_owned(),
+            dir: member_dir.dir().to_owned(),
             running,
             failures: failures.clone(),
         };
-        let exporter = snapshot::SnapshotExporter::new(home.dir(), store.clone(), &exports)?;
+        let exporter = snapshot::SnapshotExporter::new(member_dir.dir(), store.clone(), &exports)?;
         let writer = writer::LogWriter {
             tasks: log_receiver,
             log: log.clone(),
@@ -439,7 +439,7 @@ impl RaftThreads {
             flush: apply::FlushTrigger::new(flush_sender, membership.flush_log),
             state: applied,
             observer: Box::new(observer),
-            home: home.clone(),
+            member_dir: member_dir.clone(),
             log,
             disk: disk.clone(),
             failures: failures.clone(),

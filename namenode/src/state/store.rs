@@ -77,7 +77,7 @@ impl StoreGuard<'_> {
         StoreSnapshot { rows: self.db().snapshot(), caches_ranges: true }
     }
 
-    /// Returns the same for a background scan, whose pages must not evict the rows that clients use.
+    /// Like [`Self::snapshot`], but for background scans, whose pages must not evict cached rows.
     pub(crate) fn snapshot_for_scan(&self) -> StoreSnapshot<'_> {
         StoreSnapshot { caches_ranges: false, ..self.snapshot() }
     }
@@ -93,7 +93,7 @@ impl std::fmt::Debug for StateStore {
     }
 }
 
-fn failed(action: &'static str) -> impl FnOnce(rocksdb::Error) -> StoreError {
+fn rocks_error(action: &'static str) -> impl FnOnce(rocksdb::Error) -> StoreError {
     move |error| StoreError::Rocks { action, reason: error.into_string() }
 }
 
@@ -127,8 +127,8 @@ impl StateStore {
     /// Creates a consistent, hard-linked copy of the state in `dir`, which must not exist.
     pub(crate) fn checkpoint(&self, dir: &Path) -> Result<(), StoreError> {
         let state = self.state();
-        let checkpoint = Checkpoint::new(state.db()).map_err(failed("make a checkpoint"))?;
-        checkpoint.create_checkpoint(dir).map_err(failed("make a checkpoint"))
+        let checkpoint = Checkpoint::new(state.db()).map_err(rocks_error("make a checkpoint"))?;
+        checkpoint.create_checkpoint(dir).map_err(rocks_error("make a checkpoint"))
     }
 
     /// Returns the applied state, or `None` for a new store.
@@ -161,7 +161,7 @@ impl StateStore {
         }
         let state = self.state();
         batch.put_cf(family(state.db(), RAFT), APPLIED, applied.encode());
-        state.db().write_opt(batch, &self.write).map_err(failed("write"))
+        state.db().write_opt(batch, &self.write).map_err(rocks_error("write"))
     }
 
     /// Flushes everything committed so far to disk.
@@ -170,7 +170,7 @@ impl StateStore {
         let families = [family(state.db(), ROWS), family(state.db(), RAFT)];
         let mut options = FlushOptions::default();
         options.set_wait(true);
-        state.db().flush_cfs_opt(&[&families[0], &families[1]], &options).map_err(failed("flush"))
+        state.db().flush_cfs_opt(&[&families[0], &families[1]], &options).map_err(rocks_error("flush"))
     }
 }
 
@@ -188,19 +188,19 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     options.set_keep_log_file_num(4);
     options.set_max_total_wal_size(0);
     let families = [ROWS, RAFT].map(|name| ColumnFamilyDescriptor::new(name, family_options(cache)));
-    DB::open_cf_descriptors(&options, dir, families).map_err(failed("open"))
+    DB::open_cf_descriptors(&options, dir, families).map_err(rocks_error("open"))
 }
 
 /// Reads the applied state of a store that is not in use, without changing it.
 pub(crate) fn peek(dir: &Path) -> Result<AppliedState, StoreError> {
-    let db = DB::open_cf_for_read_only(&Options::default(), dir, [ROWS, RAFT], false).map_err(failed("open"))?;
+    let db = DB::open_cf_for_read_only(&Options::default(), dir, [ROWS, RAFT], false).map_err(rocks_error("open"))?;
     read_applied(&db, ReadTier::All)?.ok_or_else(|| StoreError::Applied("it is missing".to_owned()))
 }
 
 fn read_applied(db: &DB, tier: ReadTier) -> Result<Option<AppliedState>, StoreError> {
     let mut read = ReadOptions::default();
     read.set_read_tier(tier);
-    let Some(bytes) = db.get_cf_opt(family(db, RAFT), APPLIED, &read).map_err(failed("read"))? else {
+    let Some(bytes) = db.get_cf_opt(family(db, RAFT), APPLIED, &read).map_err(rocks_error("read"))? else {
         return Ok(None);
     };
     AppliedState::decode(&bytes).map(Some).map_err(StoreError::Applied)

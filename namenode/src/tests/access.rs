@@ -11,7 +11,7 @@ use proto::v1::admin_client::AdminClient;
 use proto::v1::datanodes_client::DatanodesClient;
 use proto::v1::metadata_client::MetadataClient;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use tokio::net::TcpSocket;
 use tonic::transport::{Channel, Endpoint};
 use types::Code;
@@ -24,7 +24,7 @@ const ANN: u32 = 1001;
 const BOB: u32 = 1002;
 
 /// Starts a single member that checks the identity of local clients.
-async fn checked(trusted: &[u32]) -> NamenodeCluster {
+async fn start_checked_cluster(trusted: &[u32]) -> NamenodeCluster {
     let trusted_users = trusted.iter().map(ToString::to_string).collect();
     let settings = NamenodeCluster::settings().but(|settings| {
         settings.access.local_access = LocalAccess::Checked;
@@ -44,7 +44,7 @@ async fn connect_as(uid: u32, address: SocketAddr) -> Channel {
         socket.connect(address).await.map(TokioIo::new)
     });
     let endpoint = Endpoint::from_shared(format!("http://{address}")).expect("an address");
-    endpoint.connect_with_connector(connect).await.expect("it listens")
+    endpoint.connect_with_connector(connect).await.expect("connected")
 }
 
 /// Opens a stream as `uid` that claims to act for `principal`.
@@ -62,7 +62,7 @@ async fn stream(uid: u32, principal: u32, session: u64, address: SocketAddr) -> 
         // A member that has just started may briefly lose leadership.
         pause().await;
     }
-    panic!("it does not lead within {DEADLINE:?}");
+    panic!("no leader within {DEADLINE:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -70,36 +70,40 @@ async fn checked_user_cannot_act_as_another_user_or_node() {
     if super::skipped_without_root("checked_user_cannot_act_as_another_user_or_node") {
         return;
     }
-    let cluster = checked(&[]).await;
+    let cluster = start_checked_cluster(&[]).await;
     let address = cluster.address(1);
 
     let mut impostor = stream(ANN, 0, 0, address).await;
     impostor.open_session().await;
-    for answer in [impostor.read(stat("/")).await, impostor.update(1, mkdir("/a", false)).await] {
-        let Answer::Error(error) = answer else { panic!("ann is not root") };
+    for reply in [impostor.read(stat("/")).await, impostor.update(1, mkdir("/a", false)).await] {
+        let ReplyResult::Error(error) = reply else { panic!("expected a permission error") };
         assert_eq!(error.typed_code(), Code::NotPermitted);
         assert!(error.message.contains("may not act for uid 0"), "{}", error.message);
     }
     let mut ann = stream(ANN, ANN, 0, address).await;
     ann.open_session().await;
     assert_eq!(code(&ann.read(stat("/")).await), None);
-    assert_eq!(code(&ann.update(1, mkdir("/a", false)).await), Some(Code::Denied), "the root directory is root's");
+    assert_eq!(
+        code(&ann.update(1, mkdir("/a", false)).await),
+        Some(Code::Denied),
+        "the root directory belongs to root"
+    );
 
     let mut admin = AdminClient::new(connect_as(ANN, address).await);
-    admin.status(v1::StatusRequest {}).await.expect("everybody may see the status");
+    admin.status(v1::StatusRequest {}).await.expect("any user may read the status");
     let scrub = v1::ScrubRequest { node: 0, pass: 1, by: String::new() };
-    let refused = admin.scrub(scrub.clone()).await.expect_err("ann is not an operator");
-    assert_eq!(refused.code(), tonic::Code::PermissionDenied);
-    assert!(refused.message().contains("trusted_users"), "{refused}");
+    let error = admin.scrub(scrub.clone()).await.expect_err("a scrub requires a superuser");
+    assert_eq!(error.code(), tonic::Code::PermissionDenied);
+    assert!(error.message().contains("trusted_users"), "{error}");
     let fsck = v1::FsckRequest { path: b"/".to_vec(), ..Default::default() };
-    let refused = admin.fsck(fsck).await.expect_err("the root directory is root's");
-    assert_eq!(refused.code(), tonic::Code::PermissionDenied);
+    let error = admin.fsck(fsck).await.expect_err("the root directory belongs to root");
+    assert_eq!(error.code(), tonic::Code::PermissionDenied);
     let mut datanode = DatanodesClient::new(connect_as(ANN, address).await);
-    let refused = datanode.heartbeat(v1::HeartbeatRequest::default()).await.expect_err("ann runs no datanode");
-    assert_eq!(refused.code(), tonic::Code::PermissionDenied);
+    let error = datanode.heartbeat(v1::HeartbeatRequest::default()).await.expect_err("a user must not send heartbeats");
+    assert_eq!(error.code(), tonic::Code::PermissionDenied);
 
     let mut root = AdminClient::new(connect_as(0, address).await);
-    root.scrub(scrub).await.expect("root is an operator");
+    root.scrub(scrub).await.expect("root may start a scrub");
     cluster.stop_all().await;
 }
 
@@ -113,7 +117,7 @@ async fn trusted_user_acts_for_others() {
         settings.access.trusted_users = vec![ANN.to_string()];
     });
     let cluster = NamenodeCluster::with(1, settings).await;
-    eventually("it leads", async || cluster.status(1).await.leader == 1).await;
+    eventually("the leader is ready", async || cluster.status(1).await.leader == 1).await;
     let mut gateway = stream(ANN, 0, 0, cluster.address(1)).await;
     gateway.open_session().await;
     assert_eq!(code(&gateway.update(1, mkdir("/a", false)).await), None);
@@ -125,7 +129,7 @@ async fn session_of_another_user_cannot_be_continued() {
     if super::skipped_without_root("session_of_another_user_cannot_be_continued") {
         return;
     }
-    let cluster = checked(&[]).await;
+    let cluster = start_checked_cluster(&[]).await;
     let address = cluster.address(1);
     // A session that is opened before the cluster level is set has no owner.
     eventually("the cluster has its level", async || {

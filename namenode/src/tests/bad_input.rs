@@ -2,7 +2,7 @@
 
 use proto::v1;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 
 use super::client::{StreamTestClient, code, delete, mkdir, put, stat};
@@ -42,7 +42,7 @@ async fn oversized_batch_fails_but_many_small_ops_succeed() {
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let tag = client.send(1, put("/big", &vec![1; proto::MAX_MESSAGE])).await;
-    assert_eq!(client.wait_for_reply(tag).await, None, "the stream ends");
+    assert_eq!(client.wait_for_reply(tag).await, None, "an oversized batch must close the stream");
 
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
@@ -50,19 +50,19 @@ async fn oversized_batch_fails_but_many_small_ops_succeed() {
     assert_eq!(code(&client.update(1, put("/large", &vec![1; 1 << 20])).await), Some(Code::TooLarge));
     assert_eq!(code(&client.read(stat("/large")).await), Some(Code::NotFound));
     let replies = client.read_all(vec![stat("/"); 20_000]).await;
-    assert!(replies.iter().all(|answer| matches!(answer, Answer::Attributes(_))));
+    assert!(replies.iter().all(|reply| matches!(reply, ReplyResult::Attributes(_))));
     assert_eq!(code(&client.update(2, mkdir("/fine", false)).await), None);
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn change_of_a_client_that_leaves_before_the_reply_is_audited() {
+async fn change_is_audited_after_client_disconnects() {
     let cluster = NamenodeCluster::start(1).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     client.send(1, mkdir("/unanswered", false)).await;
-    client.leave();
-    eventually("the audit log has it", async || {
+    client.disconnect();
+    eventually("the change is audited", async || {
         let audit = cluster.admin(1).await.audit(v1::AuditRequest::default()).await.expect("a reply").into_inner();
         audit.entries.iter().any(|entry| entry.subject == b"/unanswered")
     })

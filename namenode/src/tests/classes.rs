@@ -1,8 +1,8 @@
-//! Storage classes through the RPC services.
+//! Tests of storage classes through the RPC services.
 
 use proto::v1;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 use types::storage_class::StorageClass;
 
@@ -45,7 +45,7 @@ fn set_class(path: &str, class: &str) -> Kind {
 }
 
 async fn class_of(client: &mut StreamTestClient, path: &str) -> String {
-    let Answer::Attributes(attributes) = client.read(stat(path)).await else { panic!("{path} is missing") };
+    let ReplyResult::Attributes(attributes) = client.read(stat(path)).await else { panic!("{path} is missing") };
     attributes.storage_class
 }
 
@@ -62,16 +62,18 @@ impl ClassTestWriter {
         Self { client, sequence: 0 }
     }
 
-    async fn update(&mut self, kind: Kind) -> Answer {
+    async fn update(&mut self, kind: Kind) -> ReplyResult {
         self.sequence += 1;
-        let answer = self.client.update(self.sequence, kind).await;
-        assert_eq!(code(&answer), None, "{answer:?}");
-        answer
+        let reply = self.client.update(self.sequence, kind).await;
+        assert_eq!(code(&reply), None, "{reply:?}");
+        reply
     }
 
     /// Writes a file of one block of 100 bytes with one replica. Returns the host of the replica.
     pub(super) async fn write(&mut self, path: &str, class: &str) -> String {
-        let Answer::Created(created) = self.update(create(path, class)).await else { panic!("not created") };
+        let ReplyResult::Created(created) = self.update(create(path, class)).await else {
+            panic!("expected a created file")
+        };
         let inode = created.attributes.expect("attributes").inode;
         let new = created.block.expect("a block");
         let replicas = vec![new.targets[0].storage.clone()];
@@ -95,11 +97,11 @@ async fn with_one_ssd() -> NamenodeCluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_knows_the_classes_also_after_a_restart() {
+async fn classes_are_replicated_and_survive_restart() {
     let mut cluster = NamenodeCluster::start(3).await;
     let mut writer = ClassTestWriter::new(&cluster).await;
     define(&cluster, Some(class("Warm", &["hdd"]))).await.expect("defined");
-    set_default(&cluster, "warm").await.expect("set");
+    set_default(&cluster, "warm").await.expect("default class set");
     writer.update(put("/f", b"x")).await;
     assert_eq!(class_of(&mut writer.client, "/f").await, "");
     writer.update(set_class("/f", "warm")).await;
@@ -125,11 +127,11 @@ async fn invalid_classes_and_unknown_names_are_refused() {
     for invalid in [None, Some(class("a b", &["ssd"])), Some(class("A", &[])), Some(class("A", &["1d=ssd", "hdd"]))] {
         assert_eq!(define(&cluster, invalid).await.expect_err("refused").code(), tonic::Code::InvalidArgument);
     }
-    let refused = set_default(&cluster, "GLACIER").await.expect_err("unknown");
+    let refused = set_default(&cluster, "GLACIER").await.expect_err("an unknown class must be refused");
     assert!(refused.message().ends_with("use one of STANDARD, STANDARD_IA"), "{refused}");
     for name in ["GLACIER", " ", &"\u{20ac}".repeat(100_000)] {
         for kind in [create("/f", name), set_class("/f", name)] {
-            let Answer::Error(error) = writer.client.update(1, kind).await else { panic!("accepted") };
+            let ReplyResult::Error(error) = writer.client.update(1, kind).await else { panic!("expected an error") };
             assert_eq!(
                 (error.typed_code(), error.known_classes.join(" ").as_str()),
                 (Code::InvalidArgument, "STANDARD STANDARD_IA")
@@ -148,7 +150,7 @@ async fn new_blocks_prefer_the_medium_of_their_class() {
     let setting = Some(v1::set_directory_policy::Setting::StorageClass("Fast".to_owned()));
     writer.update(Kind::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: place("/d"), setting })).await;
     let found = writer.client.read(Kind::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: place("/d") })).await;
-    let Answer::InForce(found) = found else { panic!("{found:?}") };
+    let ReplyResult::InForce(found) = found else { panic!("{found:?}") };
     assert_eq!((found.storage_class.as_str(), found.storage_class_from.as_slice()), ("FAST", b"/d".as_slice()));
     for number in 0..10 {
         assert_eq!(writer.write(&format!("/named{number}"), "fast").await, "host1");
@@ -159,10 +161,12 @@ async fn new_blocks_prefer_the_medium_of_their_class() {
     assert_eq!(class_of(&mut writer.client, "/d/other").await, "STANDARD");
 
     for (class, default) in [("FAST", ""), ("", "FAST")] {
-        set_default(&cluster, default).await.expect("set");
+        set_default(&cluster, default).await.expect("default class set");
         let allocate =
             v1::AllocateBlocks { count: 10, replication: 3, storage_class: class.to_owned(), ..Default::default() };
-        let Answer::Blocks(new) = writer.update(Kind::AllocateBlocks(allocate)).await else { panic!("not allocated") };
+        let ReplyResult::Blocks(new) = writer.update(Kind::AllocateBlocks(allocate)).await else {
+            panic!("expected blocks")
+        };
         let placed: Vec<_> = new.blocks.iter().map(|new| (new.targets[0].host.as_str(), new.targets.len())).collect();
         assert_eq!(placed, [("host1", 3); 10]);
     }
@@ -180,7 +184,7 @@ async fn usage_and_progress_report_the_waiting_bytes() {
         writer.write(&path, class).await;
         let query = Kind::FindClassProgress(v1::FindClassProgress { place: place(&path), offset: 0 });
         let expected = v1::ClassProgress { bytes: 100, coded_bytes: 0, waiting_bytes, next: None };
-        assert_eq!(writer.client.read(query).await, Answer::ClassProgress(expected), "{class}");
+        assert_eq!(writer.client.read(query).await, ReplyResult::ClassProgress(expected), "{class}");
     }
     let reply = list(&cluster, 1, true).await;
     let [standard, infrequent, fast, cold, coded] = &reply.classes[..] else { panic!("{reply:?}") };

@@ -8,7 +8,7 @@ use proto::v1;
 use proto::v1::datanodes_client::DatanodesClient;
 use proto::v1::metadata_client::MetadataClient;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
@@ -50,7 +50,7 @@ impl StreamTestClient {
         hello: v1::Hello,
     ) -> Result<(v1::ReplyBatch, Self), Status> {
         let (ops, batches) = mpsc::channel(16);
-        ops.send(v1::OpBatch { hello: Some(hello), ops: vec![] }).await.expect("room for one");
+        ops.send(v1::OpBatch { hello: Some(hello), ops: vec![] }).await.expect("the channel has capacity");
         let mut replies = client.stream(ReceiverStream::new(batches)).await?.into_inner();
         let first = replies.message().await?.ok_or_else(|| Status::unavailable("closed"))?;
         Ok((first, Self { ops, replies, tag: 0, buffered: Vec::new(), notifications: VecDeque::new() }))
@@ -85,30 +85,30 @@ impl StreamTestClient {
             }
             pause().await;
         }
-        panic!("member {node} takes no stream for reads within {DEADLINE:?}");
+        panic!("member {node} accepted no read-only stream within {DEADLINE:?}");
     }
 
     pub(crate) async fn open_session(&mut self) -> u64 {
         let open = v1::OpenSession { client: "test".to_owned() };
         match self.read(Kind::OpenSession(open)).await {
-            Answer::Session(session) => session.session,
+            ReplyResult::Session(session) => session.session,
             other => panic!("{other:?}"),
         }
     }
 
-    pub(crate) async fn read(&mut self, kind: Kind) -> Answer {
+    pub(crate) async fn read(&mut self, kind: Kind) -> ReplyResult {
         self.update(0, kind).await
     }
 
     /// Reads on behalf of another user than that of the stream.
-    pub(crate) async fn read_as(&mut self, principal: v1::Principal, kind: Kind) -> Answer {
+    pub(crate) async fn read_as(&mut self, principal: v1::Principal, kind: Kind) -> ReplyResult {
         self.tag += 1;
         let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind), relay: None };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
         self.wait_for_reply(self.tag).await.expect("the stream stays open")
     }
 
-    pub(crate) async fn update(&mut self, sequence: u64, kind: Kind) -> Answer {
+    pub(crate) async fn update(&mut self, sequence: u64, kind: Kind) -> ReplyResult {
         let tag = self.send(sequence, kind).await;
         self.wait_for_reply(tag).await.expect("the stream stays open")
     }
@@ -122,12 +122,12 @@ impl StreamTestClient {
     }
 
     /// Closes the sending side of the stream, like a client that disconnects.
-    pub(crate) fn leave(&mut self) {
+    pub(crate) fn disconnect(&mut self) {
         self.ops = mpsc::channel(1).0;
     }
 
     /// Sends queries in one batch, and returns their replies in order.
-    pub(crate) async fn read_all(&mut self, kinds: Vec<Kind>) -> Vec<Answer> {
+    pub(crate) async fn read_all(&mut self, kinds: Vec<Kind>) -> Vec<ReplyResult> {
         let op = |(tag, kind)| v1::Op { tag, sequence: 0, principal: None, kind: Some(kind), relay: None };
         let ops: Vec<v1::Op> = (self.tag + 1..).zip(kinds).map(op).collect();
         let count = ops.len();
@@ -142,10 +142,10 @@ impl StreamTestClient {
     }
 
     /// Waits for the reply with this tag. Returns `None` if the stream ends first.
-    pub(crate) async fn wait_for_reply(&mut self, tag: u64) -> Option<Answer> {
+    pub(crate) async fn wait_for_reply(&mut self, tag: u64) -> Option<ReplyResult> {
         loop {
-            if let Some(at) = self.buffered.iter().position(|reply| reply.tag == tag) {
-                return Some(self.buffered.remove(at).result.expect("a reply"));
+            if let Some(index) = self.buffered.iter().position(|reply| reply.tag == tag) {
+                return Some(self.buffered.remove(index).result.expect("a reply"));
             }
             if !self.receive_batch().await {
                 return None;
@@ -165,7 +165,7 @@ impl StreamTestClient {
 
     /// Receives the next batch. Returns `false` if the stream has ended.
     async fn receive_batch(&mut self) -> bool {
-        let batch = tokio::time::timeout(DEADLINE, self.replies.message()).await.expect("an answer in time");
+        let batch = tokio::time::timeout(DEADLINE, self.replies.message()).await.expect("a reply before the deadline");
         match batch {
             Ok(Some(batch)) if batch.not_leader.is_none() => {
                 self.buffered.extend(batch.replies);
@@ -177,9 +177,9 @@ impl StreamTestClient {
     }
 }
 
-pub(crate) fn code(answer: &Answer) -> Option<Code> {
-    match answer {
-        Answer::Error(error) => Some(error.typed_code()),
+pub(crate) fn code(reply: &ReplyResult) -> Option<Code> {
+    match reply {
+        ReplyResult::Error(error) => Some(error.typed_code()),
         _ => None,
     }
 }
@@ -269,7 +269,7 @@ impl FakeDatanodeClient {
         let mut tasks = Vec::new();
         for member in cluster.running() {
             if let Some(reply) = self.heartbeat_to(cluster, member, results.clone()).await {
-                assert!(reply.leader || reply.tasks.is_empty(), "only the leader gives tasks");
+                assert!(reply.leader || reply.tasks.is_empty(), "a follower must not send tasks");
                 tasks.extend(reply.tasks);
             }
         }
@@ -344,12 +344,12 @@ impl FakeDatanodeClient {
             level: if extra.level == 0 { ClusterLevel::HIGHEST.get() } else { extra.level },
             ..extra
         };
-        self.send(cluster.address(member), request).await.expect("it answers")
+        self.send(cluster.address(member), request).await.expect("a heartbeat reply")
     }
 
     async fn send(&self, address: SocketAddr, request: v1::HeartbeatRequest) -> Option<v1::HeartbeatReply> {
         let mut client = DatanodesClient::connect(format!("http://{address}")).await.ok()?;
         let reply = tokio::time::timeout(Duration::from_secs(5), client.heartbeat(request)).await;
-        reply.expect("an answer in time").ok().map(tonic::Response::into_inner)
+        reply.expect("a reply before the deadline").ok().map(tonic::Response::into_inner)
     }
 }

@@ -43,7 +43,7 @@ pub(crate) async fn pause() {
 pub(crate) async fn eventually<F: Future<Output = bool>>(description: &str, mut condition: impl FnMut() -> F) {
     let start = Instant::now();
     while !condition().await {
-        assert!(start.elapsed() < DEADLINE, "not within {DEADLINE:?}: {description}");
+        assert!(start.elapsed() < DEADLINE, "timed out after {DEADLINE:?}: {description}");
         pause().await;
     }
 }
@@ -102,7 +102,7 @@ impl NamenodeCluster {
     }
 
     pub(crate) async fn start_member(&mut self, node: u64) {
-        self.try_start_member(node).await.expect("starts");
+        self.try_start_member(node).await.expect("member started");
     }
 
     pub(crate) async fn try_start_member(&mut self, node: u64) -> Result<(), crate::NamenodeStartError> {
@@ -163,14 +163,15 @@ impl NamenodeCluster {
 
     /// Waits until a member stops by itself, and returns the reason.
     pub(crate) async fn wait_for_failure(&mut self, node: u64) -> String {
-        let member = self.members[node as usize - 1].take().expect("it runs");
-        let failure = tokio::time::timeout(DEADLINE, member.failed()).await.expect("it stops");
+        let member = self.members[node as usize - 1].take().expect("the member is running");
+        let failure =
+            tokio::time::timeout(DEADLINE, member.failed()).await.expect("the member fails before the deadline");
         member.shutdown().await;
         failure.reason
     }
 
     pub(crate) async fn admin(&self, node: u64) -> AdminClient<tonic::transport::Channel> {
-        AdminClient::connect(format!("http://{}", self.address(node))).await.expect("it listens")
+        AdminClient::connect(format!("http://{}", self.address(node))).await.expect("connected")
     }
 
     /// Requests `leader` to add a member, retrying while another change is in progress.
@@ -202,7 +203,7 @@ impl NamenodeCluster {
     }
 
     pub(crate) async fn stop(&mut self, node: u64) {
-        let member = self.members[node as usize - 1].take().expect("it runs");
+        let member = self.members[node as usize - 1].take().expect("the member is running");
         member.shutdown().await;
     }
 
@@ -230,14 +231,14 @@ impl NamenodeCluster {
 
     pub(crate) async fn status(&self, node: u64) -> v1::StatusReply {
         let client = AdminClient::connect(format!("http://{}", self.address(node))).await;
-        let reply = client.expect("it listens").status(v1::StatusRequest {}).await;
+        let reply = client.expect("connected").status(v1::StatusRequest {}).await;
         reply.expect("a reply").into_inner()
     }
 
     /// Requests `node` to transfer leadership to `to`.
     pub(crate) async fn transfer(&self, node: u64, to: u64) -> Result<v1::RaftTransferReply, tonic::Status> {
         let client = AdminClient::connect(format!("http://{}", self.address(node))).await;
-        let reply = client.expect("it listens").raft_transfer(v1::RaftTransferRequest { node: to }).await;
+        let reply = client.expect("connected").raft_transfer(v1::RaftTransferRequest { node: to }).await;
         Ok(reply?.into_inner())
     }
 

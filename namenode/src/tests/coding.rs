@@ -1,4 +1,4 @@
-//! The leader's reaction to datanodes that report wrong parity.
+//! Tests of how the leader handles parity mismatches.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -65,7 +65,7 @@ impl CodingCluster {
     }
 
     /// Lets the datanodes complete their tasks until the condition holds.
-    async fn serve_until(&mut self, what: &str, condition: impl Fn(&CodingState) -> bool) -> CodingState {
+    async fn serve_until(&mut self, description: &str, condition: impl Fn(&CodingState) -> bool) -> CodingState {
         let started = Instant::now();
         loop {
             for node in &self.nodes {
@@ -81,7 +81,7 @@ impl CodingCluster {
             if condition(&state) {
                 return state;
             }
-            assert!(started.elapsed() < DEADLINE, "timed out before {what}: {state:?}");
+            assert!(started.elapsed() < DEADLINE, "timed out before {description}: {state:?}");
             pause().await;
         }
     }
@@ -95,7 +95,7 @@ impl CodingCluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn wrong_parity_of_a_new_stripe_is_discarded_and_pauses_coding() {
+async fn parity_mismatch_discards_stripe_and_pauses_coding() {
     let mut coding = CodingCluster::start(true).await;
     let state = coding.serve_until("the pause", |state| state.is_paused && state.summary.mismatches == 1).await;
     assert_eq!(coding.encodings, 1);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::v1;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use proto::v1::task::Kind as TaskKind;
 
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
@@ -29,7 +29,7 @@ async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamT
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let allocate = v1::AllocateBlocks { count: PIECES, ..Default::default() };
-    let Answer::Blocks(allocated) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
+    let ReplyResult::Blocks(allocated) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
         panic!("expected blocks")
     };
     let done = |block: v1::NewBlock| v1::BlockDone {
@@ -44,8 +44,8 @@ async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamT
         blocks: allocated.blocks.into_iter().map(done).collect(),
         ..Default::default()
     };
-    let answer = client.update(2, v1::op::Kind::PutBlocks(put)).await;
-    assert_eq!(client::code(&answer), None, "{answer:?}");
+    let reply = client.update(2, v1::op::Kind::PutBlocks(put)).await;
+    assert_eq!(client::code(&reply), None, "{reply:?}");
     (cluster, nodes, client)
 }
 
@@ -82,7 +82,7 @@ async fn gather(cluster: &NamenodeCluster, nodes: &[FakeDatanodeClient], second:
 
 async fn extents(client: &mut StreamTestClient) -> Vec<v1::LocatedBlock> {
     match client.read(client::open("/log")).await {
-        Answer::Opened(opened) => opened.blocks,
+        ReplyResult::Opened(opened) => opened.blocks,
         other => panic!("expected an opened file: {other:?}"),
     }
 }

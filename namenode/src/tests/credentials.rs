@@ -1,4 +1,4 @@
-//! Every RPC method with every kind of credentials, over real connections.
+//! Tests every RPC method with every kind of credentials, over real connections.
 
 use std::collections::BTreeSet;
 
@@ -22,20 +22,21 @@ const USER_METHODS: &str =
 
 /// Returns the HTTP paths of all methods of all services.
 pub(crate) fn methods() -> BTreeSet<String> {
-    let described = FileDescriptorSet::decode(proto::DESCRIPTORS).expect("protoc wrote it");
-    let services = described.file.iter().flat_map(|file| file.service.iter().map(|service| (file.package(), service)));
-    let named = services.flat_map(|(package, service)| {
+    let descriptors = FileDescriptorSet::decode(proto::DESCRIPTORS).expect("valid descriptors");
+    let services =
+        descriptors.file.iter().flat_map(|file| file.service.iter().map(|service| (file.package(), service)));
+    let paths = services.flat_map(|(package, service)| {
         service.method.iter().map(move |method| format!("/{package}.{}/{}", service.name(), method.name()))
     });
-    named.collect()
+    paths.collect()
 }
 
 /// Calls every method with an empty message, and returns the names of those that reach their handlers.
-async fn admitted(channel: &Channel) -> String {
+async fn admitted_methods(channel: &Channel) -> String {
     let mut names = Vec::new();
     for method in methods() {
         let mut client = tonic::client::Grpc::new(channel.clone());
-        client.ready().await.expect("it is connected");
+        client.ready().await.expect("the channel is ready");
         let path = method.parse().expect("a path");
         let codec = ProstCodec::<(), ()>::default();
         let reply = client.server_streaming(tonic::Request::new(()), path, codec).await;
@@ -65,33 +66,33 @@ fn public(pair: &KeyPair) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cve_2026_72920_no_service_is_open_without_credentials() {
-    let keyed = ClusterWithKeys::start().await;
-    let endpoint = Endpoint::from_shared(format!("http://{}", keyed.cluster.address(1))).expect("an address");
-    let plain = endpoint.connect().await.expect("it listens");
-    assert_eq!(admitted(&plain).await, "Stream");
-    assert_operations_denied(plain).await;
-    keyed.cluster.stop_all().await;
+    let fixture = ClusterWithKeys::start().await;
+    let endpoint = Endpoint::from_shared(format!("http://{}", fixture.cluster.address(1))).expect("an address");
+    let unencrypted = endpoint.connect().await.expect("connected");
+    assert_eq!(admitted_methods(&unencrypted).await, "Stream");
+    assert_operations_denied(unencrypted).await;
+    fixture.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cve_2025_68926_credentials_of_one_cluster_open_no_other() {
-    let keyed = ClusterWithKeys::start().await;
+    let fixture = ClusterWithKeys::start().await;
     let other = ClusterWithKeys::start().await;
-    assert!(keyed.refusal(&other.operator.key_pair).await.contains("does not know the key"));
+    assert!(fixture.refusal(&other.operator.key_pair).await.contains("does not know the key"));
     eventually("the audit log has the key", async || {
-        let log = keyed.admin().await.audit(v1::AuditRequest::default()).await.expect("a reply").into_inner();
+        let log = fixture.admin().await.audit(v1::AuditRequest::default()).await.expect("a reply").into_inner();
         let subject = format!("the key {} is unknown", other.operator.cluster_key);
         log.entries.iter().any(|entry| entry.operation == "Connect" && entry.subject == subject.as_bytes())
     })
     .await;
-    keyed.cluster.stop_all().await;
+    fixture.cluster.stop_all().await;
     other.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators() {
-    let keyed = ClusterWithKeys::start().await;
-    let mut operator = keyed.handshake(&keyed.operator.key_pair, 0).await;
+    let fixture = ClusterWithKeys::start().await;
+    let mut operator = fixture.handshake(&fixture.operator.key_pair, 0).await;
     operator.open_session().await;
     let all = vec![v1::UidRange { first: 0, last: u32::MAX }];
     let gateway_methods = USER_METHODS.replace("Report ", "Report ReportCertificate ReportGateway ");
@@ -105,31 +106,34 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
             code(&operator.update(sequence, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await),
             None
         );
-        let channel = keyed.channel(&pair).await;
-        assert_eq!(admitted(&channel).await, expected);
+        let channel = fixture.channel(&pair).await;
+        assert_eq!(admitted_methods(&channel).await, expected);
         assert_eq!(code(&operator.update(sequence + 1, Kind::RemoveAccessKey(v1::RemoveAccessKey { id })).await), None);
-        assert_eq!(admitted(&channel).await, "", "on the connection that it had");
+        assert_eq!(admitted_methods(&channel).await, "", "a revoked key must lose access on open connections");
     }
-    keyed.cluster.stop_all().await;
+    fixture.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn invitations_and_datanodes_call_their_own_methods_alone() {
-    let keyed = ClusterWithKeys::start().await;
+async fn invitations_and_datanodes_call_only_their_methods() {
+    let fixture = ClusterWithKeys::start().await;
     let invitation = KeyPair::generate();
     let node_key = KeyPair::generate();
     let name = "dn5".to_owned();
     let invite = v1::InviteNodeRequest { name: name.clone(), key: public(&invitation), ..Default::default() };
-    keyed.admin().await.invite_node(invite).await.expect("invited");
-    let invited = keyed.channel(&invitation).await;
+    fixture.admin().await.invite_node(invite).await.expect("invited");
+    let invited = fixture.channel(&invitation).await;
     DatanodesClient::new(invited.clone()).join(v1::JoinNodeRequest { key: public(&node_key) }).await.expect("joined");
-    assert_eq!(admitted(&invited).await, "Join Stream");
+    assert_eq!(admitted_methods(&invited).await, "Join Stream");
     assert_operations_denied(invited).await;
 
-    let datanode = keyed.channel(&node_key).await;
-    assert_eq!(admitted(&datanode).await, "ReportCertificate ReportGateway Heartbeat LocateStripe Register Stream");
+    let datanode = fixture.channel(&node_key).await;
+    assert_eq!(
+        admitted_methods(&datanode).await,
+        "ReportCertificate ReportGateway Heartbeat LocateStripe Register Stream"
+    );
     assert_operations_denied(datanode.clone()).await;
-    keyed.admin().await.expel_node(v1::ExpelNodeRequest { name, ..Default::default() }).await.expect("expelled");
-    assert_eq!(admitted(&datanode).await, "");
-    keyed.cluster.stop_all().await;
+    fixture.admin().await.expel_node(v1::ExpelNodeRequest { name, ..Default::default() }).await.expect("expelled");
+    assert_eq!(admitted_methods(&datanode).await, "");
+    fixture.cluster.stop_all().await;
 }

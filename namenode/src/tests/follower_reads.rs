@@ -2,7 +2,7 @@
 
 use proto::v1;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 
 use super::client::{self, StreamTestClient, code, mkdir, put, stat};
@@ -22,7 +22,9 @@ async fn every_member_reads_all_acknowledged_writes() {
         let path = format!("/{sequence}");
         assert_eq!(code(&writer.update(sequence, put(&path, path.as_bytes())).await), None);
         for reader in &mut readers {
-            let Answer::Opened(opened) = reader.read(client::open(&path)).await else { panic!("{path} is there") };
+            let ReplyResult::Opened(opened) = reader.read(client::open(&path)).await else {
+                panic!("cannot open {path}")
+            };
             assert_eq!(opened.inline.as_deref(), Some(path.as_bytes()));
             assert_eq!(code(&reader.read(stat("/absent")).await), Some(Code::NotFound));
         }
@@ -52,7 +54,10 @@ async fn read_only_stream_accepts_only_queries() {
         }
         assert_eq!(code(&reader.read(stat("/made")).await), Some(Code::NotFound));
         let hello = v1::Hello { protocol: proto::PROTOCOL, session: 7, reads_only: true, ..Default::default() };
-        assert!(client::hello(cluster.address(node), hello).await.is_err(), "there is no session on it");
+        assert!(
+            client::hello(cluster.address(node), hello).await.is_err(),
+            "a read-only stream must not have a session"
+        );
     }
     cluster.stop_all().await;
 }
@@ -76,7 +81,6 @@ async fn reads_fail_while_there_is_no_leader() {
     assert_eq!(code(&refused), Some(Code::NotLeader));
     cluster.start_member(leader).await;
     let reader = tokio::sync::Mutex::new(reader);
-    eventually("the stream answers again", || async { code(&reader.lock().await.read(stat("/")).await).is_none() })
-        .await;
+    eventually("reads succeed again", || async { code(&reader.lock().await.read(stat("/")).await).is_none() }).await;
     cluster.stop_all().await;
 }

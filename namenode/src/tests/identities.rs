@@ -1,4 +1,4 @@
-//! Nodes and users with keys of their own, over real connections.
+//! Tests of nodes and users with their own keys, over real connections.
 
 use proto::v1;
 use proto::v1::admin_client::AdminClient;
@@ -24,14 +24,15 @@ impl ClusterWithKeys {
     pub(super) async fn start() -> Self {
         let key_pair = KeyPair::generate();
         let operator = Credentials { cluster_key: key_pair.public(), key_pair };
-        let keyed = Self { cluster: NamenodeCluster::with_keys(1, &operator).await, operator };
-        eventually("it serves", async || {
-            let reply =
-                AdminClient::new(keyed.channel(&keyed.operator.key_pair).await).upgrade(v1::UpgradeRequest {}).await;
+        let fixture = Self { cluster: NamenodeCluster::with_keys(1, &operator).await, operator };
+        eventually("the leader is ready", async || {
+            let reply = AdminClient::new(fixture.channel(&fixture.operator.key_pair).await)
+                .upgrade(v1::UpgradeRequest {})
+                .await;
             reply.is_ok_and(|reply| reply.get_ref().leads && reply.get_ref().level == ClusterLevel::HIGHEST.get())
         })
         .await;
-        keyed
+        fixture
     }
 
     fn credentials(&self, key_pair: &KeyPair) -> Credentials {
@@ -44,8 +45,8 @@ impl ClusterWithKeys {
 
     /// Returns the error with which a connection with this key is refused.
     pub(super) async fn refusal(&self, key_pair: &KeyPair) -> String {
-        let refused = connect(&self.cluster, 1, &self.credentials(key_pair)).await.expect_err("the key is refused");
-        std::error::Error::source(&refused).expect("the connector's error").to_string()
+        let refusal = connect(&self.cluster, 1, &self.credentials(key_pair)).await.expect_err("the key is refused");
+        std::error::Error::source(&refusal).expect("the connector's error").to_string()
     }
 
     pub(super) async fn admin(&self) -> AdminClient<Channel> {
@@ -74,27 +75,38 @@ fn heartbeat(node: u64) -> v1::HeartbeatRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invited_datanode_reports_only_as_itself_until_expelled() {
-    let keyed = ClusterWithKeys::start().await;
+    let fixture = ClusterWithKeys::start().await;
     let invitation = KeyPair::generate();
     let key_pair = KeyPair::generate();
     let other = KeyPair::generate();
     let key = |pair: &KeyPair| pair.public().as_bytes().to_vec();
     let invite = v1::InviteNodeRequest { name: "dn5".to_owned(), key: key(&invitation), ..Default::default() };
-    keyed.admin().await.invite_node(invite).await.expect("invited");
+    fixture.admin().await.invite_node(invite).await.expect("invited");
 
-    let mut invited = DatanodesClient::new(keyed.channel(&invitation).await);
-    assert_eq!(invited.heartbeat(heartbeat(100)).await.expect_err("no datanode").code(), tonic::Code::PermissionDenied);
+    let mut invited = DatanodesClient::new(fixture.channel(&invitation).await);
+    assert_eq!(
+        invited.heartbeat(heartbeat(100)).await.expect_err("an invitation must not send heartbeats").code(),
+        tonic::Code::PermissionDenied
+    );
     for _ in 0..2 {
-        let joined = invited.join(v1::JoinNodeRequest { key: key(&key_pair) }).await.expect("also again").into_inner();
-        let node = joined.node.expect("this is the leader");
+        let joined = invited
+            .join(v1::JoinNodeRequest { key: key(&key_pair) })
+            .await
+            .expect("joining is idempotent")
+            .into_inner();
+        let node = joined.node.expect("the leader returns the node");
         assert_eq!((node.name.as_str(), &node.cluster[..], node.namenodes.len()), ("dn5", &CLUSTER.as_bytes()[..], 1));
     }
-    let refused = invited.join(v1::JoinNodeRequest { key: key(&other) }).await.expect_err("it was used");
-    assert!(refused.message().contains("create a new one"), "{refused}");
+    let refusal =
+        invited.join(v1::JoinNodeRequest { key: key(&other) }).await.expect_err("a used invitation must be refused");
+    assert!(refusal.message().contains("create a new one"), "{refusal}");
     assert!(invited.join(v1::JoinNodeRequest { key: vec![1; 31] }).await.is_err());
 
-    let mut datanode = DatanodesClient::new(keyed.channel(&key_pair).await);
-    assert!(datanode.heartbeat(heartbeat(100)).await.expect("a reply").into_inner().unknown, "it has not registered");
+    let mut datanode = DatanodesClient::new(fixture.channel(&key_pair).await);
+    assert!(
+        datanode.heartbeat(heartbeat(100)).await.expect("a reply").into_inner().unknown,
+        "an unregistered datanode must be unknown"
+    );
     let register = v1::RegisterRequest {
         cluster: CLUSTER.as_bytes().to_vec(),
         node: 7,
@@ -106,32 +118,35 @@ async fn invited_datanode_reports_only_as_itself_until_expelled() {
     let registered = datanode.register(register.clone()).await.expect("a reply").into_inner();
     assert_eq!(registered.result, Some(Registered::Node(100)), "the claimed id is ignored");
     assert!(!datanode.heartbeat(heartbeat(100)).await.expect("a reply").into_inner().unknown);
-    assert!(datanode.heartbeat(heartbeat(101)).await.expect("a reply").into_inner().unknown, "that is another one");
+    assert!(
+        datanode.heartbeat(heartbeat(101)).await.expect("a reply").into_inner().unknown,
+        "the id of another datanode must be refused"
+    );
     // Another machine has a copy of its key, and disks of its own.
     let copy =
         v1::RegisterRequest { node: 0, transfer: "127.0.0.1:2".to_owned(), storages: vec![vec![2; 16]], ..register };
-    let refused = datanode.register(copy).await.expect("a reply").into_inner().result;
-    assert!(matches!(&refused, Some(Registered::Error(error)) if error.message.contains("disk or key")), "{refused:?}");
-    let report = keyed.admin().await.report(v1::ReportRequest::default()).await.expect("a report").into_inner();
-    assert_eq!(report.datanodes[0].duplicates, ["127.0.0.1:2"], "the doctor names it");
-    let status = AdminClient::new(keyed.channel(&key_pair).await).status(v1::StatusRequest {}).await;
-    assert_eq!(status.expect_err("it is not a user").code(), tonic::Code::PermissionDenied);
+    let refusal = datanode.register(copy).await.expect("a reply").into_inner().result;
+    assert!(matches!(&refusal, Some(Registered::Error(error)) if error.message.contains("disk or key")), "{refusal:?}");
+    let report = fixture.admin().await.report(v1::ReportRequest::default()).await.expect("a report").into_inner();
+    assert_eq!(report.datanodes[0].duplicates, ["127.0.0.1:2"], "the duplicate must be reported");
+    let status = AdminClient::new(fixture.channel(&key_pair).await).status(v1::StatusRequest {}).await;
+    assert_eq!(status.expect_err("a datanode must not read the status").code(), tonic::Code::PermissionDenied);
 
     let expel = |name: &str| v1::ExpelNodeRequest { name: name.to_owned(), ..Default::default() };
-    assert!(keyed.admin().await.expel_node(expel("dn6")).await.is_err());
-    let expelled = keyed.admin().await.expel_node(expel("100")).await.expect("by its number").into_inner();
+    assert!(fixture.admin().await.expel_node(expel("dn6")).await.is_err());
+    let expelled = fixture.admin().await.expel_node(expel("100")).await.expect("expelled by id").into_inner();
     assert_eq!((expelled.name.as_str(), expelled.datanode), ("dn5", 100));
-    let refused = datanode.heartbeat(heartbeat(100)).await.expect_err("an open connection is of no use");
-    assert!(refused.message().contains("revoked"), "{refused}");
-    assert!(keyed.refusal(&key_pair).await.contains("revoked"));
-    keyed.cluster.stop_all().await;
+    let refusal = datanode.heartbeat(heartbeat(100)).await.expect_err("an expelled datanode must be refused");
+    assert!(refusal.message().contains("revoked"), "{refusal}");
+    assert!(fixture.refusal(&key_pair).await.contains("revoked"));
+    fixture.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_key_acts_as_its_user_until_removed() {
-    let keyed = ClusterWithKeys::start().await;
+    let fixture = ClusterWithKeys::start().await;
     let key_pair = KeyPair::generate();
-    let mut operator = keyed.handshake(&keyed.operator.key_pair, 0).await;
+    let mut operator = fixture.handshake(&fixture.operator.key_pair, 0).await;
     operator.open_session().await;
     assert_eq!(code(&operator.update(1, mkdir("/home", false)).await), None);
     let chmod = v1::SetAttr {
@@ -148,32 +163,32 @@ async fn user_key_acts_as_its_user_until_removed() {
     };
     assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
 
-    let mut ann = keyed.handshake(&key_pair, 1001).await;
+    let mut ann = fixture.handshake(&key_pair, 1001).await;
     let session = ann.open_session().await;
     assert_eq!(code(&ann.update(1, mkdir("/home/ann", false)).await), None);
-    let named = |uid| v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false };
-    assert_eq!(code(&ann.read_as(named(1001), super::stat("/")).await), None, "it may name itself");
-    assert_eq!(code(&ann.read_as(named(1002), super::stat("/")).await), Some(Code::NotPermitted));
-    let mut impostor = keyed.handshake(&key_pair, 0).await;
+    let principal_for = |uid| v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false };
+    assert_eq!(code(&ann.read_as(principal_for(1001), super::stat("/")).await), None, "a user may act as itself");
+    assert_eq!(code(&ann.read_as(principal_for(1002), super::stat("/")).await), Some(Code::NotPermitted));
+    let mut impostor = fixture.handshake(&key_pair, 0).await;
     assert_eq!(code(&impostor.read(super::stat("/")).await), Some(Code::NotPermitted));
-    let mut idle = keyed.handshake(&key_pair, 1001).await;
+    let mut idle = fixture.handshake(&key_pair, 1001).await;
 
     let remove = v1::RemoveAccessKey { id: "ANNSKEY".to_owned() };
     assert_eq!(code(&operator.update(4, Kind::RemoveAccessKey(remove)).await), None);
     assert_eq!(idle.wait_for_reply(0).await, None, "an idle stream ends");
-    assert!(keyed.refusal(&key_pair).await.contains("revoked"));
+    assert!(fixture.refusal(&key_pair).await.contains("revoked"));
     let hello = v1::Hello { session, ..superuser() };
-    let client = MetadataClient::new(keyed.channel(&keyed.operator.key_pair).await);
+    let client = MetadataClient::new(fixture.channel(&fixture.operator.key_pair).await);
     let (_, mut resumed) = StreamTestClient::handshake(client, hello).await.expect("a stream");
     assert_eq!(code(&resumed.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
-    keyed.cluster.stop_all().await;
+    fixture.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_the_superuser_can_state_that_a_path_was_checked() {
-    let keyed = ClusterWithKeys::start().await;
+async fn only_superuser_may_set_path_checked() {
+    let fixture = ClusterWithKeys::start().await;
     let key_pair = KeyPair::generate();
-    let mut operator = keyed.handshake(&keyed.operator.key_pair, 0).await;
+    let mut operator = fixture.handshake(&fixture.operator.key_pair, 0).await;
     operator.open_session().await;
     assert_eq!(code(&operator.update(1, mkdir("/private/open", true)).await), None);
     let place = Some(v1::Where { base: 0, path: b"/private".to_vec() });
@@ -189,15 +204,15 @@ async fn only_the_superuser_can_state_that_a_path_was_checked() {
     };
     assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
     let v1::reply::Result::Attributes(open) = operator.read(super::stat("/private/open")).await else {
-        panic!("it exists")
+        panic!("expected attributes")
     };
     let place = || Some(v1::Where { base: open.inode, path: Vec::new() });
     let stat = || Kind::Stat(v1::Stat { place: place(), with_writers: false });
 
     assert_eq!(code(&operator.read_as(user(true), stat()).await), None);
     assert_eq!(code(&operator.read_as(user(false), stat()).await), Some(Code::Denied));
-    let mut ann = keyed.handshake(&key_pair, 1001).await;
+    let mut ann = fixture.handshake(&key_pair, 1001).await;
     assert_eq!(code(&ann.read(stat()).await), Some(Code::Denied));
     assert_eq!(code(&ann.read_as(user(true), stat()).await), Some(Code::Denied));
-    keyed.cluster.stop_all().await;
+    fixture.cluster.stop_all().await;
 }

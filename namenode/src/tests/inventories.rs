@@ -228,7 +228,7 @@ async fn orphan_of_under_replicated_block_is_adopted() {
     }];
     disks[2].stored.clear();
     disks[2].exchange_heartbeats(&cluster).await;
-    run_until("the block is whole", &cluster, &mut disks, |_, status| is_healthy(status)).await;
+    run_until("the block is fully replicated", &cluster, &mut disks, |_, status| is_healthy(status)).await;
     assert!(disks[3].stored.contains_key(&block));
     assert!(!disks[3].tasks.iter().any(|task| matches!(task, TaskKind::Delete(_))), "{:?}", disks[3].tasks);
     cluster.stop_all().await;

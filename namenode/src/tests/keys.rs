@@ -1,4 +1,4 @@
-//! A cluster that requires keys.
+//! Tests of a cluster that requires keys.
 
 use std::cell::Cell;
 
@@ -6,7 +6,7 @@ use proto::v1;
 use proto::v1::admin_client::AdminClient;
 use proto::v1::datanodes_client::DatanodesClient;
 use proto::v1::metadata_client::MetadataClient;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use tls::{Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint, Error};
 use types::Code;
@@ -44,23 +44,23 @@ async fn only_callers_with_a_known_key_are_served() {
     .await;
 
     let unknown = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
-    let refused = connect(&cluster, leader.get(), &unknown).await.expect_err("its key is not known");
-    let cause = std::error::Error::source(&refused).expect("the connector's error").to_string();
+    let error = connect(&cluster, leader.get(), &unknown).await.expect_err("an unknown key must be refused");
+    let cause = std::error::Error::source(&error).expect("the connector's error").to_string();
     assert!(cause.contains("does not know the key"), "{cause}");
 
-    let plain = || async {
+    let unencrypted = || async {
         let endpoint = Endpoint::from_shared(format!("http://{}", cluster.address(leader.get()))).expect("an address");
-        endpoint.connect().await.expect("it listens")
+        endpoint.connect().await.expect("connected")
     };
-    let refused = AdminClient::new(plain().await).status(v1::StatusRequest {}).await.expect_err("no key");
-    assert_eq!(refused.code(), tonic::Code::PermissionDenied);
-    assert!(refused.message().contains("cluster_key"), "{refused}");
+    let error = AdminClient::new(unencrypted().await).status(v1::StatusRequest {}).await.expect_err("no key");
+    assert_eq!(error.code(), tonic::Code::PermissionDenied);
+    assert!(error.message().contains("cluster_key"), "{error}");
     let heartbeat = v1::HeartbeatRequest::default();
-    let refused = DatanodesClient::new(plain().await).heartbeat(heartbeat).await.expect_err("no key");
-    assert_eq!(refused.code(), tonic::Code::PermissionDenied);
+    let error = DatanodesClient::new(unencrypted().await).heartbeat(heartbeat).await.expect_err("no key");
+    assert_eq!(error.code(), tonic::Code::PermissionDenied);
     let (_, mut client) =
-        StreamTestClient::handshake(MetadataClient::new(plain().await), superuser()).await.expect("a stream");
-    let Answer::Error(error) = client.read(stat("/")).await else { panic!("it has no key") };
+        StreamTestClient::handshake(MetadataClient::new(unencrypted().await), superuser()).await.expect("a stream");
+    let ReplyResult::Error(error) = client.read(stat("/")).await else { panic!("expected a permission error") };
     assert_eq!(error.typed_code(), Code::NotPermitted);
     cluster.stop_all().await;
 }

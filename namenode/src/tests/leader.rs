@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::v1;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use proto::v1::task::Kind as TaskKind;
 use types::ByteSize;
 
@@ -27,7 +27,9 @@ pub(super) fn fast_settings() -> NamenodeSettings {
 
 /// Writes a file of one block, and reports it as complete on every target.
 pub(super) async fn write(client: &mut StreamTestClient, path: &str) -> v1::NewBlock {
-    let Answer::Created(created) = client.update(1, client::create(path)).await else { panic!("must create") };
+    let ReplyResult::Created(created) = client.update(1, client::create(path)).await else {
+        panic!("expected a created file")
+    };
     let block = created.block.expect("a block was requested");
     let last = v1::BlockDone {
         block: block.block,
@@ -35,30 +37,30 @@ pub(super) async fn write(client: &mut StreamTestClient, path: &str) -> v1::NewB
         length: 1000,
         replicas: block.targets.iter().map(|target| target.storage.clone()).collect(),
     };
-    let inode = created.attributes.expect("set").inode;
+    let inode = created.attributes.expect("attributes").inode;
     let complete = v1::Complete { inode, last: Some(last), publish: None, mtime: None };
-    let answer = client.update(2, v1::op::Kind::Complete(complete)).await;
-    assert_eq!(client::code(&answer), None, "{answer:?}");
+    let reply = client.update(2, v1::op::Kind::Complete(complete)).await;
+    assert_eq!(client::code(&reply), None, "{reply:?}");
     block
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inactive_session_expires_and_active_one_stays() {
     let cluster = NamenodeCluster::with(1, fast_settings()).await;
-    let mut silent = StreamTestClient::connect(&cluster, 0).await;
-    silent.open_session().await;
+    let mut idle = StreamTestClient::connect(&cluster, 0).await;
+    idle.open_session().await;
     let mut active = StreamTestClient::connect(&cluster, 0).await;
     active.open_session().await;
     assert_eq!(cluster.status(1).await.sessions, 2);
     let start = std::time::Instant::now();
     while cluster.status(1).await.sessions != 1 {
         assert!(start.elapsed() < DEADLINE);
-        let answer = active.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
-        assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
+        let reply = active.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
+        assert!(matches!(reply, ReplyResult::Done(_)), "{reply:?}");
         pause().await;
     }
-    let answer = silent.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
-    assert_eq!(client::code(&answer), Some(types::Code::SessionExpired));
+    let reply = idle.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
+    assert_eq!(client::code(&reply), Some(types::Code::SessionExpired));
     cluster.stop_all().await;
 }
 
@@ -95,7 +97,7 @@ async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
+async fn blocked_writer_triggers_copy_retry() {
     let settings =
         NamenodeCluster::settings().but(|settings| settings.repair.scan_interval = Duration::from_secs(3600));
     let cluster = NamenodeCluster::with(1, settings).await;
@@ -107,13 +109,20 @@ async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
     }
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
-    let inode = created.attributes.expect("set").inode;
-    let short = created.block.expect("a block was requested");
-    let replicas = vec![short.targets[0].storage.clone()];
-    let previous = Some(v1::BlockDone { block: short.block, generation: short.generation, length: 1000, replicas });
+    let ReplyResult::Created(created) = client.update(1, client::create("/file")).await else {
+        panic!("expected a created file")
+    };
+    let inode = created.attributes.expect("attributes").inode;
+    let under_replicated = created.block.expect("a block was requested");
+    let replicas = vec![under_replicated.targets[0].storage.clone()];
+    let previous = Some(v1::BlockDone {
+        block: under_replicated.block,
+        generation: under_replicated.generation,
+        length: 1000,
+        replicas,
+    });
     let add = v1::op::Kind::AddBlock(v1::AddBlock { inode, previous, ..Default::default() });
-    let Answer::Block(empty) = client.update(2, add).await else { panic!("must add") };
+    let ReplyResult::Block(empty) = client.update(2, add).await else { panic!("expected a block") };
     let last = Some(v1::BlockDone { block: empty.block, generation: empty.generation, ..Default::default() });
     let complete = v1::op::Kind::Complete(v1::Complete { inode, last, publish: None, mtime: None });
 
@@ -151,7 +160,7 @@ async fn replicas_of_dead_datanode_are_recreated() {
     client.open_session().await;
     let block = write(&mut client, "/file").await;
     nodes.push(FakeDatanodeClient::register(&cluster, 4).await);
-    // The first datanode falls silent.
+    // The first datanode stops sending heartbeats.
     let cluster_ref = &cluster;
     let active = &nodes[1..];
     eventually("the fourth datanode makes a copy", || async move {
@@ -168,7 +177,7 @@ async fn replicas_of_dead_datanode_are_recreated() {
         copied
     })
     .await;
-    eventually("the block is whole again", || async move {
+    eventually("the block is fully replicated", || async move {
         for node in active {
             node.serve(cluster_ref).await;
         }
@@ -194,20 +203,20 @@ async fn abandoned_upload_expires() {
     let create = v1::CreateBucket { bucket: "bucket".to_owned(), place, ownership };
     assert_eq!(client::code(&client.update(1, v1::op::Kind::CreateBucket(create)).await), None);
     let begin = v1::CreateUpload { bucket: "bucket".to_owned(), key: b"k".to_vec(), ..Default::default() };
-    let Answer::Upload(upload) = client.update(2, v1::op::Kind::CreateUpload(begin)).await else {
-        panic!("it was begun")
+    let ReplyResult::Upload(upload) = client.update(2, v1::op::Kind::CreateUpload(begin)).await else {
+        panic!("expected an upload")
     };
     let start = std::time::Instant::now();
     loop {
         let query = v1::UploadQuery { bucket: "bucket".to_owned(), max: 10, ..Default::default() };
         let find = v1::FindUploads { kind: Some(v1::find_uploads::Kind::Uploads(query)) };
-        let Answer::FoundUploads(found) = client.read(v1::op::Kind::FindUploads(find)).await else {
-            panic!("the bucket is there")
+        let ReplyResult::FoundUploads(found) = client.read(v1::op::Kind::FindUploads(find)).await else {
+            panic!("expected a list of uploads")
         };
         if found.items.is_empty() {
             break;
         }
-        assert!(start.elapsed() < DEADLINE, "the upload {} does not end", upload.id);
+        assert!(start.elapsed() < DEADLINE, "upload {} did not expire", upload.id);
         pause().await;
     }
     cluster.stop_all().await;
@@ -242,10 +251,12 @@ async fn reports_on_foreign_replicas_are_ignored() {
     nodes[2].heartbeat_with(&cluster, 1, v1::HeartbeatRequest { bad: vec![bad(3)], ..Default::default() }).await;
     let mut storages = Vec::new();
     while storages.len() != 2 {
-        let Answer::Opened(opened) = client.read(client::open("/file")).await else { panic!("must open") };
+        let ReplyResult::Opened(opened) = client.read(client::open("/file")).await else {
+            panic!("expected an opened file")
+        };
         storages = opened.blocks[0].replicas.iter().map(|replica| replica.storage[0]).collect();
         storages.sort_unstable();
-        assert!(storages.contains(&1), "datanode 2 took away the replica of datanode 1");
+        assert!(storages.contains(&1), "a report on a foreign replica must be ignored");
     }
     assert_eq!(storages, [1, 2]);
     cluster.stop_all().await;

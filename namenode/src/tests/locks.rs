@@ -2,7 +2,7 @@
 
 use proto::v1;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 
 use super::client::{StreamTestClient, code, delete, put, stat};
@@ -20,7 +20,7 @@ fn lock(inode: u64, request: Option<v1::LockWish>, wait: bool) -> Kind {
 
 async fn file(client: &mut StreamTestClient, sequence: u64, path: &str) -> u64 {
     match client.update(sequence, put(path, b"content")).await {
-        Answer::Attributes(row) => row.inode,
+        ReplyResult::Attributes(row) => row.inode,
         other => panic!("{other:?}"),
     }
 }
@@ -39,7 +39,7 @@ async fn lock_survives_failover_and_waiter_retries() {
     assert_eq!(code(&waiter.update(1, lock(inode, range(1, (5, 5), Read), false)).await), Some(Code::LockConflict));
     let test = || Kind::TestLock(v1::TestLock { inode, wish: range(1, (5, 5), Read) });
     let held = v1::HeldLock { session, owner: 1, first: 0, last: 9, kind: Write.into(), pid: 7 };
-    assert_eq!(waiter.read(test()).await, Answer::LockHolder(v1::LockHolder { held: Some(held) }));
+    assert_eq!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(held) }));
     let tag = waiter.send(0, lock(inode, range(1, (5, 5), Read), true)).await;
     assert_eq!(code(&waiter.read(stat("/f")).await), None, "the stream stays open");
 
@@ -48,21 +48,21 @@ async fn lock_survives_failover_and_waiter_retries() {
     let mut holder = StreamTestClient::connect(&cluster, session).await;
     let mut waiter = StreamTestClient::connect(&cluster, waiter_session).await;
     let tag = waiter.send(0, lock(inode, range(1, (5, 5), Read), true)).await;
-    assert!(matches!(waiter.read(test()).await, Answer::LockHolder(v1::LockHolder { held: Some(_) })));
+    assert!(matches!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(_) })));
     assert_eq!(code(&holder.update(2, lock(inode, range(1, (0, 9), Unlock), false)).await), None);
-    assert_eq!(waiter.wait_for_reply(tag).await.map(|answer| code(&answer)), Some(None), "granted");
+    assert_eq!(waiter.wait_for_reply(tag).await.map(|reply| code(&reply)), Some(None), "the lock must be granted");
 
     // Cancel a wait, then provoke a deadlock.
     let tag = holder.send(0, lock(inode, range(1, (5, 5), Write), true)).await;
-    assert!(matches!(holder.read(Kind::CancelLocks(v1::CancelLocks { inode, owner: 1 })).await, Answer::Done(_)));
-    assert_eq!(holder.wait_for_reply(tag).await.map(|answer| code(&answer)), Some(Some(Code::Interrupted)));
+    assert!(matches!(holder.read(Kind::CancelLocks(v1::CancelLocks { inode, owner: 1 })).await, ReplyResult::Done(_)));
+    assert_eq!(holder.wait_for_reply(tag).await.map(|reply| code(&reply)), Some(Some(Code::Interrupted)));
     assert_eq!(code(&holder.update(3, lock(inode, range(1, (7, 7), Write), false)).await), None);
     let tag = waiter.send(0, lock(inode, range(1, (7, 7), Write), true)).await;
     assert_eq!(code(&waiter.read(stat("/f")).await), None);
     let deadlock = holder.update(0, lock(inode, range(1, (5, 5), Write), true)).await;
     assert_eq!(code(&deadlock), Some(Code::Deadlock));
     assert_eq!(code(&holder.update(4, Kind::CloseSession(v1::CloseSession {})).await), None);
-    assert_eq!(waiter.wait_for_reply(tag).await.map(|answer| code(&answer)), Some(None), "closing releases the locks");
+    assert_eq!(waiter.wait_for_reply(tag).await.map(|reply| code(&reply)), Some(None), "closing releases the locks");
     cluster.stop_all().await;
 }
 
@@ -74,13 +74,14 @@ async fn open_file_outlives_its_name_and_its_leader() {
     let inode = file(&mut client, 1, "/f").await;
     let by_inode = || Some(v1::Where { base: inode, path: Vec::new() });
     let open = v1::OpenHandle { place: by_inode(), read: true, write: true, is_writer: false, create: None };
-    assert!(matches!(client.update(2, Kind::OpenHandle(open)).await, Answer::Attributes(_)));
+    assert!(matches!(client.update(2, Kind::OpenHandle(open)).await, ReplyResult::Attributes(_)));
     assert_eq!(code(&client.update(3, delete("/f")).await), None);
     cluster.stop(cluster.leader().await).await;
     let mut client = StreamTestClient::connect(&cluster, session).await;
-    let Answer::Attributes(row) = client.read(Kind::Stat(v1::Stat { place: by_inode(), with_writers: false })).await
+    let ReplyResult::Attributes(row) =
+        client.read(Kind::Stat(v1::Stat { place: by_inode(), with_writers: false })).await
     else {
-        panic!("it lives")
+        panic!("expected attributes")
     };
     assert_eq!((row.links, row.length), (0, 7));
     let close =

@@ -1,7 +1,7 @@
 //! Tests of adding, removing and replacing members.
 
 use proto::v1;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use tonic::Code;
 
 use super::client::{self, StreamTestClient, code, mkdir, put, stat};
@@ -9,7 +9,7 @@ use super::cluster::{NamenodeCluster, eventually};
 
 /// Waits until every running member reports these voters.
 async fn wait_for_voters(cluster: &NamenodeCluster, nodes: &[u64]) {
-    eventually("the voters are as wanted", || async {
+    eventually("all members report the expected voters", || async {
         let mut agreed = true;
         for node in cluster.running() {
             let Ok(status) = cluster.try_status(node).await else { return false };
@@ -42,22 +42,25 @@ async fn members_are_added_and_the_first_leader_is_removed() {
     }
     assert_eq!(code(&client.update(2, put("/kept/file", b"content")).await), None);
 
-    eventually("it serves", || async { cluster.transfer(1, 1).await.is_ok() }).await;
-    let refused = cluster.remove(1, 1).await.expect_err("it leads");
-    assert!(refused.message().contains("node 1 is the leader"), "{refused}");
-    eventually("another leads", || async { cluster.transfer(1, 2).await.is_ok_and(|reply| reply.leader == 2) }).await;
-    eventually("the new leader removes it", || async { cluster.remove(2, 1).await.is_ok() }).await;
+    eventually("the leader is ready", || async { cluster.transfer(1, 1).await.is_ok() }).await;
+    let refusal = cluster.remove(1, 1).await.expect_err("the leader must not be removable");
+    assert!(refusal.message().contains("node 1 is the leader"), "{refusal}");
+    eventually("node 2 becomes leader", || async { cluster.transfer(1, 2).await.is_ok_and(|reply| reply.leader == 2) })
+        .await;
+    eventually("node 1 is removed", || async { cluster.remove(2, 1).await.is_ok() }).await;
     let reason = cluster.wait_for_failure(1).await;
     assert!(reason.contains("node 1 was removed") && reason.contains("ashlar init --join"), "{reason}");
     wait_for_voters(&cluster, &[2, 3]).await;
     // The removed member cannot restart, and its id is never reused.
-    let refused = cluster.try_start_member(1).await.expect_err("quarantined").to_string();
-    assert!(refused.contains("node 1 was removed"), "{refused}");
+    let refusal = cluster.try_start_member(1).await.expect_err("quarantined").to_string();
+    assert!(refusal.contains("node 1 was removed"), "{refusal}");
     assert_eq!(cluster.status(2).await.removed, [1]);
-    cluster.remove(cluster.leader().await, 1).await.expect("harmless: it is removed");
+    cluster.remove(cluster.leader().await, 1).await.expect("removal is idempotent");
 
     let mut client = StreamTestClient::connect(&cluster, 0).await;
-    let Answer::Opened(opened) = client.read(client::open("/kept/file")).await else { panic!("must open") };
+    let ReplyResult::Opened(opened) = client.read(client::open("/kept/file")).await else {
+        panic!("expected an opened file")
+    };
     assert_eq!(opened.inline.as_deref(), Some(b"content".as_slice()));
     // Both remaining members are needed for a majority, and restart from their own disks.
     cluster.stop(2).await;
@@ -66,7 +69,7 @@ async fn members_are_added_and_the_first_leader_is_removed() {
     cluster.start_member(3).await;
     wait_for_voters(&cluster, &[2, 3]).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
-    assert!(matches!(client.read(stat("/kept/file")).await, Answer::Attributes(_)));
+    assert!(matches!(client.read(stat("/kept/file")).await, ReplyResult::Attributes(_)));
     cluster.stop_all().await;
 }
 
@@ -78,9 +81,9 @@ async fn removed_dead_member_cannot_rejoin() {
     let live = leader % 3 + 1;
     let dead = (leader + 1) % 3 + 1;
     cluster.stop(dead).await;
-    let error = cluster.remove(leader, 9).await.expect_err("no member");
+    let error = cluster.remove(leader, 9).await.expect_err("an unknown member must be refused");
     assert_eq!((error.code(), error.message()), (Code::NotFound, "node 9 is not a member"));
-    cluster.remove(leader, dead).await.expect("two of three live");
+    cluster.remove(leader, dead).await.expect("dead member removed");
     wait_for_voters(&cluster, &{
         let mut remaining = [leader, live];
         remaining.sort_unstable();
@@ -104,8 +107,9 @@ async fn wiped_member_is_refused_and_replaced() {
     let wiped = leader % 3 + 1;
     cluster.stop(wiped).await;
     cluster.wipe(wiped, &["log"]);
-    let refused = cluster.try_start_member(wiped).await.expect_err("its log is gone").to_string();
-    assert!(refused.contains("log/watermark is gone"), "{refused}");
+    let refusal =
+        cluster.try_start_member(wiped).await.expect_err("a member without its log must not start").to_string();
+    assert!(refusal.contains("log/watermark is gone"), "{refusal}");
 
     cluster.wipe(wiped, &["log", "state", "identity.toml"]);
     cluster.reformat(wiped).await;
@@ -116,12 +120,12 @@ async fn wiped_member_is_refused_and_replaced() {
     assert!(other || reason.contains("acknowledged entries are lost"), "{reason}");
 
     let new = add(&mut cluster, leader).await;
-    eventually("the wiped one is removed", || async { cluster.remove(leader, wiped).await.is_ok() }).await;
+    eventually("the wiped member is removed", || async { cluster.remove(leader, wiped).await.is_ok() }).await;
     let mut voters: Vec<u64> = (1..=3).filter(|node| *node != wiped).chain([new]).collect();
     voters.sort_unstable();
     wait_for_voters(&cluster, &voters).await;
     // The new member is now needed for a majority.
-    let old = (1..=3).find(|node| ![leader, wiped].contains(node)).expect("one of three");
+    let old = (1..=3).find(|node| ![leader, wiped].contains(node)).expect("a third member");
     cluster.stop(old).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
@@ -134,15 +138,15 @@ async fn wiped_member_is_refused_and_replaced() {
 async fn invalid_or_foreign_address_is_not_added() {
     let cluster = NamenodeCluster::start(1).await;
     let foreign = NamenodeCluster::foreign().await;
-    eventually("it serves", || async { cluster.transfer(1, 1).await.is_ok() }).await;
+    eventually("the leader is ready", || async { cluster.transfer(1, 1).await.is_ok() }).await;
     for (address, code) in [
         ("rubbish", Code::InvalidArgument),
         ("10.0.0.1:1", Code::InvalidArgument),
         ("127.0.0.1:1", Code::Unavailable),
         (foreign.address(1).to_string().as_str(), Code::InvalidArgument),
     ] {
-        let refused = cluster.add(1, address).await.expect_err("no member");
-        assert_eq!(refused.code(), code, "{address}: {refused}");
+        let refusal = cluster.add(1, address).await.expect_err("an invalid address must be refused");
+        assert_eq!(refusal.code(), code, "{address}: {refusal}");
     }
     let members: Vec<v1::Member> = cluster.status(1).await.members;
     assert_eq!(members.len(), 1);

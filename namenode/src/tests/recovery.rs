@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use proto::v1;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use proto::v1::task::Kind as Task;
 use types::{ByteSize, Code};
 
@@ -32,8 +32,10 @@ async fn nodes(cluster: &NamenodeCluster) -> Vec<FakeDatanodeClient> {
 }
 
 /// Creates a file with `visible` bytes visible to readers, and leaves it open.
-async fn abandoned(client: &mut StreamTestClient, path: &str, visible: u64) -> v1::NewBlock {
-    let Answer::Created(created) = client.update(1, client::create(path)).await else { panic!("must create") };
+async fn create_abandoned_file(client: &mut StreamTestClient, path: &str, visible: u64) -> v1::NewBlock {
+    let ReplyResult::Created(created) = client.update(1, client::create(path)).await else {
+        panic!("expected a created file")
+    };
     let block = created.block.expect("a block was requested");
     let written = v1::BlockDone {
         block: block.block,
@@ -41,7 +43,7 @@ async fn abandoned(client: &mut StreamTestClient, path: &str, visible: u64) -> v
         length: visible,
         replicas: block.targets.iter().map(|target| target.storage.clone()).collect(),
     };
-    let inode = created.attributes.expect("set").inode;
+    let inode = created.attributes.expect("attributes").inode;
     let extend = v1::op::Kind::Extend(v1::Extend { inode, written: Some(written) });
     assert_eq!(client::code(&client.update(2, extend).await), None);
     block
@@ -74,7 +76,7 @@ fn task_result(task: &v1::Task, stored_length: Option<u64>) -> v1::TaskResult {
 }
 
 /// Waits for the next recovery orders of a datanode.
-async fn steps(cluster: &NamenodeCluster, node: &FakeDatanodeClient) -> Vec<v1::Task> {
+async fn next_orders(cluster: &NamenodeCluster, node: &FakeDatanodeClient) -> Vec<v1::Task> {
     let start = Instant::now();
     loop {
         let mut tasks = node.heartbeat(cluster, vec![]).await;
@@ -99,8 +101,8 @@ async fn length_when_closed(client: &mut StreamTestClient, path: &str) -> u64 {
     let start = Instant::now();
     loop {
         match client.read(client::stat(path)).await {
-            Answer::Attributes(found) if !found.writing => return found.length,
-            Answer::Attributes(_) => {}
+            ReplyResult::Attributes(found) if !found.writing => return found.length,
+            ReplyResult::Attributes(_) => {}
             other => panic!("{other:?}"),
         }
         assert!(start.elapsed() < DEADLINE, "not closed within {DEADLINE:?}");
@@ -116,32 +118,34 @@ async fn file_ends_at_common_prefix_of_offered_replicas() {
     let mut other = StreamTestClient::connect(&cluster, 0).await;
     writer.open_session().await;
     other.open_session().await;
-    let block = abandoned(&mut writer, "/file", 1000).await;
-    assert!(matches!(other.update(1, append("/file")).await, Answer::Lease(v1::Lease { recovering: true })));
+    let block = create_abandoned_file(&mut writer, "/file", 1000).await;
+    assert!(matches!(other.update(1, append("/file")).await, ReplyResult::Lease(v1::Lease { recovering: true })));
     for (node, stored_length) in nodes.iter().zip([Some(1500), None, Some(1200)]) {
-        let [offer] = steps(&cluster, node).await.try_into().expect("one step");
+        let [offer] = next_orders(&cluster, node).await.try_into().expect("one step");
         assert!(matches!(&offer.kind, Some(Task::Offer(task)) if task.generation == block.generation + 1), "{offer:?}");
         node.heartbeat(&cluster, vec![task_result(&offer, stored_length)]).await;
     }
     for node in [&nodes[0], &nodes[2]] {
-        let [end] = steps(&cluster, node).await.try_into().expect("one step");
+        let [end] = next_orders(&cluster, node).await.try_into().expect("one step");
         assert!(matches!(&end.kind, Some(Task::End(task)) if task.length == 1200), "{end:?}");
         node.heartbeat(&cluster, vec![task_result(&end, None)]).await;
     }
     assert_eq!(length_when_closed(&mut other, "/file").await, 1200);
-    let Answer::Opened(opened) = other.read(client::open("/file")).await else { panic!("opens") };
+    let ReplyResult::Opened(opened) = other.read(client::open("/file")).await else {
+        panic!("expected an opened file")
+    };
     let [located] = opened.blocks.try_into().expect("one block");
     let mut storages: Vec<u8> = located.replicas.iter().map(|replica| replica.storage[0]).collect();
     storages.sort_unstable();
     assert_eq!((located.generation, storages, located.writing), (block.generation + 1, vec![1, 3], false));
     let late = v1::op::Kind::Complete(v1::Complete {
-        inode: opened.attributes.expect("set").inode,
+        inode: opened.attributes.expect("attributes").inode,
         last: None,
         publish: None,
         mtime: None,
     });
-    assert_eq!(client::code(&writer.update(3, late).await), Some(Code::LeaseLost), "the old writer is back");
-    assert!(matches!(other.update(2, append("/file")).await, Answer::Created(_)));
+    assert_eq!(client::code(&writer.update(3, late).await), Some(Code::LeaseLost), "the old writer must be fenced");
+    assert!(matches!(other.update(2, append("/file")).await, ReplyResult::Created(_)));
     cluster.stop_all().await;
 }
 
@@ -152,10 +156,10 @@ async fn silent_datanode_is_awaited_only_for_visible_bytes() {
     let nodes = nodes(&cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    let block = abandoned(&mut client, "/file", 1000).await;
+    let block = create_abandoned_file(&mut client, "/file", 1000).await;
     client.update(3, recover("/file")).await;
     // The first datanode has lost visible bytes, and the others do not reply.
-    let [offer] = steps(&cluster, &nodes[0]).await.try_into().expect("one step");
+    let [offer] = next_orders(&cluster, &nodes[0]).await.try_into().expect("one step");
     let first = generation(&offer);
     assert_eq!(first, block.generation + 1);
     nodes[0].heartbeat(&cluster, vec![task_result(&offer, Some(999))]).await;
@@ -185,21 +189,21 @@ async fn new_leader_restarts_recovery_with_higher_generation() {
     let leader = cluster.leader().await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    abandoned(&mut client, "/file", 1000).await;
+    create_abandoned_file(&mut client, "/file", 1000).await;
     client.update(3, recover("/file")).await;
-    let [offer] = steps(&cluster, &nodes[0]).await.try_into().expect("one step");
+    let [offer] = next_orders(&cluster, &nodes[0]).await.try_into().expect("one step");
     let first = generation(&offer);
     cluster.stop(leader).await;
     let mut second = 0;
     for node in &nodes {
-        let [offer] = steps(&cluster, node).await.try_into().expect("one step");
+        let [offer] = next_orders(&cluster, node).await.try_into().expect("one step");
         second = generation(&offer);
-        assert!(second > first, "{second} comes after {first}");
+        assert!(second > first, "generation {second} must exceed {first}");
         // Results of the first attempt would be ignored, so reply to the new order.
         node.heartbeat(&cluster, vec![task_result(&offer, Some(1100))]).await;
     }
     for node in &nodes {
-        let [end] = steps(&cluster, node).await.try_into().expect("one step");
+        let [end] = next_orders(&cluster, node).await.try_into().expect("one step");
         assert_eq!(generation(&end), second);
         node.heartbeat(&cluster, vec![task_result(&end, None)]).await;
     }
@@ -215,11 +219,11 @@ async fn lease_is_recovered_after_hard_limit() {
     let nodes = nodes(&cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    abandoned(&mut client, "/file", 10).await;
+    create_abandoned_file(&mut client, "/file", 10).await;
     for node in &nodes {
-        let [offer] = steps(&cluster, node).await.try_into().expect("one step");
+        let [offer] = next_orders(&cluster, node).await.try_into().expect("one step");
         node.heartbeat(&cluster, vec![task_result(&offer, None)]).await;
     }
-    assert_eq!(cluster.status(1).await.sessions, 1, "the session goes on");
+    assert_eq!(cluster.status(1).await.sessions, 1, "the session must outlive its lease");
     cluster.stop_all().await;
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::ByteSize;
 
 use super::client::{self, StreamTestClient, code, put};
@@ -22,7 +22,7 @@ fn noise(seed: u64) -> Vec<u8> {
 }
 
 /// Returns a cluster, its leader, and a stopped member whose log ends before the others' logs begin.
-async fn with_a_laggard(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, u64) {
+async fn with_lagging_member(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, u64) {
     let settings = NamenodeSettings::default().but(|settings| {
         settings.log.tick = Duration::from_millis(10);
         settings.member.cache = ByteSize::mib(8);
@@ -42,10 +42,9 @@ async fn with_a_laggard(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, u64) 
     }
     let running = &cluster;
     for member in cluster.running() {
-        eventually(
-            "the log is cut behind its end",
-            || async move { running.status(member).await.first_index > end + 1 },
-        )
+        eventually("the log is truncated past the stopped member", || async move {
+            running.status(member).await.first_index > end + 1
+        })
         .await;
     }
     (cluster, leader, laggard)
@@ -54,15 +53,17 @@ async fn with_a_laggard(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, u64) 
 /// Waits until `member` has caught up, makes it the leader, and checks all files there.
 async fn assert_caught_up(cluster: &NamenodeCluster, leader: u64, member: u64) {
     let applied = cluster.status(leader).await.applied;
-    eventually("it catches up", || async move { cluster.status(member).await.applied >= applied }).await;
-    eventually("it can lead", || async move {
+    eventually("the member catches up", || async move { cluster.status(member).await.applied >= applied }).await;
+    eventually("the member becomes leader", || async move {
         cluster.status(member).await.leader == member || cluster.transfer(leader, member).await.is_ok()
     })
     .await;
     let mut client = StreamTestClient::connect(cluster, 0).await;
     assert_eq!(cluster.leader().await, member);
     for file in 1..=30 {
-        let Answer::Opened(opened) = client.read(client::open(&format!("/{file}"))).await else { panic!("{file}") };
+        let ReplyResult::Opened(opened) = client.read(client::open(&format!("/{file}"))).await else {
+            panic!("{file}")
+        };
         assert_eq!(opened.inline.as_deref(), Some(noise(file).as_slice()));
     }
     assert_eq!(code(&client.update(1, put("/31", b"more")).await), Some(types::Code::InvalidArgument), "no session");
@@ -73,14 +74,14 @@ async fn assert_caught_up(cluster: &NamenodeCluster, leader: u64, member: u64) {
 /// Invariant 1: after installing a snapshot, the member participates fully, also after a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lagging_member_catches_up_by_snapshot() {
-    let (mut cluster, leader, laggard) = with_a_laggard(ByteSize::mib(64)).await;
+    let (mut cluster, leader, laggard) = with_lagging_member(ByteSize::mib(64)).await;
     cluster.start_member(laggard).await;
     assert_caught_up(&cluster, leader, laggard).await;
     assert!(cluster.status(laggard).await.first_index > 1);
     cluster.stop(laggard).await;
     cluster.start_member(laggard).await;
     // The laggard is now needed for a majority.
-    let third = (1..=3).find(|node| ![leader, laggard].contains(node)).expect("one of three");
+    let third = (1..=3).find(|node| ![leader, laggard].contains(node)).expect("a third member");
     cluster.stop(third).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
@@ -90,8 +91,8 @@ async fn lagging_member_catches_up_by_snapshot() {
 
 /// The source stops during the pull, and another member sends the rest.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn snapshot_whose_source_stops_comes_from_the_next_leader() {
-    let (mut cluster, leader, laggard) = with_a_laggard(ByteSize::kib(128)).await;
+async fn snapshot_pull_survives_leader_change() {
+    let (mut cluster, leader, laggard) = with_lagging_member(ByteSize::kib(128)).await;
     cluster.start_member(laggard).await;
     let incoming = cluster.dir(laggard).join("state-incoming");
     let incoming = &incoming;
@@ -102,7 +103,7 @@ async fn snapshot_whose_source_stops_comes_from_the_next_leader() {
     .await;
     assert!(cluster.status(laggard).await.applied < cluster.status(leader).await.applied);
     cluster.stop(leader).await;
-    let third = (1..=3).find(|node| ![leader, laggard].contains(node)).expect("one of three");
+    let third = (1..=3).find(|node| ![leader, laggard].contains(node)).expect("a third member");
     assert_caught_up(&cluster, third, laggard).await;
     cluster.stop_all().await;
 }
@@ -127,7 +128,7 @@ async fn log_for_an_absent_member_grows_with_the_state() {
         let status = cluster.status(leader).await;
         status.last_index + 1 - status.first_index
     };
-    eventually("the log is cut", || async { kept_entries().await < FILES / 10 }).await;
+    eventually("the log is truncated", || async { kept_entries().await < FILES / 10 }).await;
     // A twentieth of the state is 20 of these entries, and the cut is exact to 64 KiB.
     assert!(kept_entries().await >= 10);
     cluster.stop_all().await;

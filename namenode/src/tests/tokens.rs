@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use proto::v1;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::token::{Keys, Right, Subject, TokenError};
 use types::{GenStamp, Timestamp};
 
@@ -20,7 +20,7 @@ async fn fetch_keys(node: &FakeDatanodeClient, cluster: &NamenodeCluster) -> (Ke
 }
 
 fn subject(block: Option<v1::BlockId>, generation: u64) -> Subject {
-    let block = proto::block_id(block, "block").expect("there is one");
+    let block = proto::block_id(block, "block").expect("a valid block id");
     Subject { cluster: CLUSTER, block, generation: GenStamp::new(generation) }
 }
 
@@ -32,7 +32,7 @@ async fn cluster_with(settings: NamenodeSettings) -> (NamenodeCluster, Vec<FakeD
         nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
     }
     let first = &nodes[0];
-    eventually("there is a key", || async { !fetch_keys(first, &cluster).await.0.is_empty() }).await;
+    eventually("a token key exists", || async { !fetch_keys(first, &cluster).await.0.is_empty() }).await;
     (cluster, nodes)
 }
 
@@ -42,9 +42,11 @@ async fn token_grants_only_its_right_and_generation() {
     let (keys, now) = fetch_keys(&nodes[0], &cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
+    let ReplyResult::Created(created) = client.update(1, client::create("/file")).await else {
+        panic!("expected a created file")
+    };
     let block = created.block.expect("a block was requested");
-    let inode = created.attributes.expect("set").inode;
+    let inode = created.attributes.expect("attributes").inode;
     let first_subject = subject(block.block, block.generation);
     let token = proto::token(block.token);
     assert_eq!(keys.check(&token, &first_subject, &[Right::Write], now), Ok(()));
@@ -54,8 +56,8 @@ async fn token_grants_only_its_right_and_generation() {
     // The pipeline loses a datanode, and the next generation gets its own token.
     let survivors = block.targets[..2].iter().map(|target| target.storage.clone()).collect();
     let next = v1::NextGeneration { inode, block: block.block, generation: block.generation, survivors };
-    let Answer::Generation(next) = client.update(2, v1::op::Kind::NextGeneration(next)).await else {
-        panic!("must go on")
+    let ReplyResult::Generation(next) = client.update(2, v1::op::Kind::NextGeneration(next)).await else {
+        panic!("expected a generation")
     };
     let next_subject = subject(block.block, next.generation);
     assert!(next.generation > block.generation);
@@ -71,7 +73,9 @@ async fn token_grants_only_its_right_and_generation() {
     };
     let complete = v1::Complete { inode, last: Some(last), publish: None, mtime: None };
     assert_eq!(client::code(&client.update(3, v1::op::Kind::Complete(complete)).await), None);
-    let Answer::Opened(opened) = client.read(client::open("/file")).await else { panic!("must open") };
+    let ReplyResult::Opened(opened) = client.read(client::open("/file")).await else {
+        panic!("expected an opened file")
+    };
     let read_token = proto::token(opened.blocks[0].token.clone());
     assert_eq!(keys.check(&read_token, &next_subject, &[Right::Read], now), Ok(()));
     assert!(keys.check(&read_token, &next_subject, &[Right::Write], now).is_err());

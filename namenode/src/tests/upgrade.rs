@@ -7,7 +7,7 @@ use super::client::FakeDatanodeClient;
 use super::cluster::{NamenodeCluster, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn new_cluster_has_the_highest_level_and_every_node_is_listed() {
+async fn new_cluster_lists_all_nodes_at_highest_level() {
     let cluster = NamenodeCluster::start(3).await;
     let datanode = FakeDatanodeClient::register(&cluster, 1).await;
     datanode.heartbeat(&cluster, vec![]).await;
@@ -28,7 +28,7 @@ async fn new_cluster_has_the_highest_level_and_every_node_is_listed() {
 
     let mut admin = cluster.admin(cluster.leader().await).await;
     let finalized = admin.finalize_upgrade(v1::FinalizeUpgradeRequest { by: "a test".to_owned() }).await;
-    assert_eq!(finalized.expect("nothing to do").into_inner().level, highest);
+    assert_eq!(finalized.expect("finalizing is idempotent").into_inner().level, highest);
     cluster.stop_all().await;
 }
 

@@ -3,7 +3,7 @@
 use proto::v1;
 use proto::v1::change::What;
 use proto::v1::op::Kind;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as ReplyResult;
 use types::Code;
 
 use super::client::{StreamTestClient, code, delete, mkdir, put, stat};
@@ -15,8 +15,8 @@ fn watch(inode: u64) -> Kind {
     Kind::Watch(v1::Watch { inode })
 }
 
-fn change(inode: u64, what: What) -> v1::Change {
-    v1::Change { inode, what: Some(what) }
+fn change(inode: u64, kind: What) -> v1::Change {
+    v1::Change { inode, what: Some(kind) }
 }
 
 fn name(inode: u64, name: &str) -> v1::Change {
@@ -30,10 +30,12 @@ async fn readable_change_is_notified_to_other_sessions() {
     let mut writer = StreamTestClient::connect(&cluster, 0).await;
     watcher.open_session().await;
     writer.open_session().await;
-    let Answer::Attributes(row) = writer.update(1, mkdir("/d", false)).await else { panic!("must create") };
+    let ReplyResult::Attributes(row) = writer.update(1, mkdir("/d", false)).await else {
+        panic!("expected attributes")
+    };
     let directory = row.inode;
-    assert!(matches!(watcher.read(watch(directory)).await, Answer::Done(_)));
-    assert!(matches!(writer.read(watch(directory)).await, Answer::Done(_)));
+    assert!(matches!(watcher.read(watch(directory)).await, ReplyResult::Done(_)));
+    assert!(matches!(writer.read(watch(directory)).await, ReplyResult::Done(_)));
     assert_eq!(code(&watcher.read(watch(99)).await), Some(Code::NotFound));
     assert_eq!(code(&watcher.read(watch(0)).await), Some(Code::InvalidArgument));
 
@@ -41,8 +43,8 @@ async fn readable_change_is_notified_to_other_sessions() {
     let notification = watcher.changes().await;
     assert_eq!(code(&watcher.read(stat("/d/f")).await), None, "a notified change is readable");
     assert_eq!(notification.changes, [name(directory, "f"), change(directory, What::Attributes(true))]);
-    let Some(Answer::Attributes(file)) = writer.wait_for_reply(tag).await else { panic!("must create") };
-    assert!(matches!(watcher.read(watch(file.inode)).await, Answer::Done(_)));
+    let Some(ReplyResult::Attributes(file)) = writer.wait_for_reply(tag).await else { panic!("expected attributes") };
+    assert!(matches!(watcher.read(watch(file.inode)).await, ReplyResult::Done(_)));
     assert_eq!(code(&writer.update(3, delete("/d/f")).await), None);
     let notification = watcher.changes().await;
     let attributes = |inode| change(inode, What::Attributes(true));
@@ -52,10 +54,12 @@ async fn readable_change_is_notified_to_other_sessions() {
 
     // The watcher's own change and one in an unwatched directory cause no notification; only the third change does.
     let unwatch = Kind::Unwatch(v1::Unwatch { inode: file.inode });
-    assert!(matches!(watcher.read(unwatch).await, Answer::Done(_)));
+    assert!(matches!(watcher.read(unwatch).await, ReplyResult::Done(_)));
     assert_eq!(code(&watcher.update(1, put("/d/mine", b"")).await), None);
-    let Answer::Attributes(elsewhere) = writer.update(4, put("/elsewhere", b"")).await else { panic!("must create") };
-    assert!(matches!(watcher.read(watch(ROOT)).await, Answer::Done(_)));
+    let ReplyResult::Attributes(elsewhere) = writer.update(4, put("/elsewhere", b"")).await else {
+        panic!("expected attributes")
+    };
+    assert!(matches!(watcher.read(watch(ROOT)).await, ReplyResult::Done(_)));
     assert_eq!(code(&writer.update(5, delete("/elsewhere")).await), None);
     let notification = watcher.changes().await;
     let changes = vec![name(ROOT, "elsewhere"), attributes(ROOT), child(ROOT, elsewhere.inode)];

@@ -74,7 +74,7 @@ pub(super) fn file_version(FileVersion { id, is_null, lock }: FileVersion) -> v1
     v1::FileVersion { id: id.get(), is_null, lock: Some(lock.into()) }
 }
 
-/// Returns the name of a class, which is empty for none.
+/// Returns the name of a class, or an empty string for `None`.
 pub(super) fn class_name(class: Option<ClassId>, classes: &ClassTable) -> String {
     class.and_then(|class| classes.get(class)).map(|class| class.name.clone()).unwrap_or_default()
 }
@@ -130,7 +130,7 @@ pub(crate) fn sign(
     datanodes: &DatanodeRegistry,
     block: (BlockId, GenStamp),
     right: Right,
-    at: &[BlockLocation],
+    locations: &[BlockLocation],
 ) -> Option<v1::Token> {
-    datanodes.sign(block, right, at.iter().map(|location| location.node), wall_clock())
+    datanodes.sign(block, right, locations.iter().map(|location| location.node), wall_clock())
 }

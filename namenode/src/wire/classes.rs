@@ -51,7 +51,7 @@ pub(crate) fn resolve(name: &str, classes: &ClassTable) -> Result<ClassId, Error
     classes.find(name).map_err(Error::from)
 }
 
-/// Gives a request the class that it has named, or else the one that its file inherits.
+/// Sets the storage class of a request: the one that it names, or else the inherited one.
 pub(crate) fn assign(request: &mut ClientRequest, named: Option<ClassId>, inherited: Option<ClassId>) {
     let ClientRequest::Command(command, targets) = request else { return };
     match command {
@@ -115,10 +115,10 @@ mod tests {
 
     /// Returns the cluster level that the command of an operation needs, which is 3 exactly if it has a class.
     fn level(kind: Kind, inherited: Option<ClassId>) -> u32 {
-        let named = requested(&kind).map(|name| resolve(name, &ClassTable::default()).expect("built in"));
+        let named = requested(&kind).map(|name| resolve(name, &ClassTable::default()).expect("a built-in class"));
         let mut request = request(Some(kind), &NamenodeSettings::default()).expect("valid");
         assign(&mut request, named, inherited);
-        let ClientRequest::Command(command, _) = request else { panic!("not a command") };
+        let ClientRequest::Command(command, _) = request else { panic!("expected a command") };
         command.since().get()
     }
 

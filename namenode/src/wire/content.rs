@@ -211,7 +211,7 @@ mod tests {
         let Ok(ClientRequest::Command(Command::AllocateBlocks(AllocateBlocks { wanted: 3, targets }), Some(_))) =
             decode(allocate(2, 0))
         else {
-            panic!("must be accepted");
+            panic!("expected a decoded command");
         };
         assert_eq!(targets.len(), 2);
         let no_place = v1::Truncate { place: None, length: 1, terms: None };
@@ -222,7 +222,7 @@ mod tests {
         let Ok(ClientRequest::Command(Command::Truncate(Truncate { terms, .. }), None)) =
             decode(Kind::Truncate(truncate))
         else {
-            panic!("must be accepted");
+            panic!("expected a decoded command");
         };
         assert_eq!((terms.inline_max, terms.grace_nanos), (settings.files.inline_max, 600_000_000_000));
     }

@@ -163,7 +163,7 @@ pub(crate) enum TaskOutcome {
     Ended {
         replica: ReportedReplica,
         length: ByteSize,
-        /// Present for a write journal.
+        /// The recovered records, if the block is a write journal.
         tail: Option<JournalTail>,
         error: Option<String>,
     },
@@ -195,7 +195,7 @@ pub(crate) enum TaskOutcome {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StripeFailure {
     pub(crate) reason: String,
-    /// The sources were intact, but the parity is wrong.
+    /// Whether the sources were intact but the parity did not match.
     pub(crate) is_mismatch: bool,
 }
 
@@ -266,16 +266,22 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             after: proto::block_id(task.after, "ListDescriptions.after")?,
             page: error.map_or_else(|| Ok(descriptions::page(wire.descriptions.unwrap_or_default())), Err),
         }),
-        Kind::EncodeStripe(task) => {
-            coded(replica(&task.storage, task.block, task.generation, "EncodeStripe")?, false, wire.stripe, error)
-        }
-        Kind::CheckStripe(task) => {
-            coded(replica(&task.storage, task.block, task.generation, "CheckStripe")?, true, wire.stripe, error)
-        }
+        Kind::EncodeStripe(task) => stripe_outcome(
+            replica(&task.storage, task.block, task.generation, "EncodeStripe")?,
+            false,
+            wire.stripe,
+            error,
+        ),
+        Kind::CheckStripe(task) => stripe_outcome(
+            replica(&task.storage, task.block, task.generation, "CheckStripe")?,
+            true,
+            wire.stripe,
+            error,
+        ),
     }
 }
 
-fn coded(
+fn stripe_outcome(
     replica: ReportedReplica,
     is_check: bool,
     wire: Option<v1::StripeOutcome>,
@@ -334,7 +340,7 @@ mod tests {
         assert_eq!(read(maintenance, 2), Some((NodeId::new(3), ServiceState::Maintenance { until })));
         assert_eq!(read(decommission, 0), Some((NodeId::new(3), ServiceState::Decommissioning)));
         let longest = 30 * 24 * 3_600_000;
-        assert!(read(maintenance, longest).is_some(), "30 days");
+        assert!(read(maintenance, longest).is_some(), "the maximum duration is accepted");
         for (requested, for_ms) in [
             (maintenance, 0),
             (maintenance, longest + 1),

@@ -12,7 +12,7 @@ use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
 use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, RequestRefusal, classes, inode, invalid_field, layout, request};
+use super::{ClientRequest, ReplyResult, RequestRefusal, classes, inode, invalid_field, layout, request};
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes;
 
@@ -79,9 +79,9 @@ fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
     })
 }
 
-pub(super) fn grant(grant: DelegationGrant, classes: &ClassTable) -> Answer {
+pub(super) fn grant(grant: DelegationGrant, classes: &ClassTable) -> ReplyResult {
     let DelegationGrant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
-    Answer::Grant(Box::new(v1::Grant {
+    ReplyResult::Grant(Box::new(v1::Grant {
         attributes: Some(attributes::attributes(&attributes, classes)),
         path: path.into_iter().map(|PathRef { base, path }| v1::Where { base: base.get(), path }).collect(),
         layout: Some(v1::Layout {
@@ -112,8 +112,8 @@ mod tests {
     fn read(kind: Option<Kind>, uid: u32, count: usize) -> Result<usize, Code> {
         let op = v1::Op { kind, principal: Some(v1::Principal { uid, ..Default::default() }), ..Default::default() };
         let changes = vec![v1::DeferredChange { directory: 5, op: Some(op), ..Default::default() }; count];
-        let authorize = |named: Option<v1::Principal>| match named {
-            Some(named) if named.uid != 0 => Ok(Arc::new(crate::wire::principal(named)?)),
+        let authorize = |claimed: Option<v1::Principal>| match claimed {
+            Some(claimed) if claimed.uid != 0 => Ok(Arc::new(crate::wire::principal(claimed)?)),
             _ => Err(RequestRefusal { class: Code::NotPermitted.into(), message: String::new() }),
         };
         let read = commit_deferred(
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn batch_holds_few_small_changes_of_permitted_principals() {
+    fn deferred_batch_is_validated() {
         let delete = |recursive| {
             Some(Kind::Delete(v1::Delete { place: Some(v1::Where::default()), recursive, is_directory: None }))
         };

@@ -1,4 +1,4 @@
-//! The descriptions of stripes, as datanodes store and return them.
+//! Converts stripe descriptions to and from their wire form.
 
 use namespace::description::{DescribedBlock, DescribedColumn, StripeDescription};
 use namespace::row::BlockLocation;
@@ -6,7 +6,7 @@ use namespace::stripe::Stripe;
 use proto::v1;
 use types::{BlockId, ByteSize, GenStamp, NodeId, StripeId};
 
-/// Some of the descriptions on a volume.
+/// A page of the stripe descriptions on a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct DescriptionPage {
     pub(crate) descriptions: Vec<StripeDescription>,
@@ -41,7 +41,7 @@ pub(crate) fn describe_order(stripe: &Stripe, parity: BlockId, home: BlockLocati
     })
 }
 
-/// Reads a page. A malformed description is skipped: it comes from a disk, and must not cost the datanode its heartbeat.
+/// Decodes a page. Malformed descriptions are skipped, so that damage on a disk cannot fail the whole heartbeat.
 pub(super) fn page(wire: v1::DescriptionPage) -> DescriptionPage {
     DescriptionPage {
         descriptions: wire.descriptions.into_iter().filter_map(description).collect(),

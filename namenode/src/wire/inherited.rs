@@ -15,19 +15,19 @@ use super::place;
 /// Returns the path of the file that an operation creates. Returns `None` if it creates none, or if the path is
 /// invalid, which decoding reports later.
 pub(crate) fn intended_path(kind: &Kind) -> Option<IntendedPath> {
-    let at = |wire: Option<&v1::Where>| Some(IntendedPath::Place(place(wire.cloned(), "place").ok()?));
-    let to = |wire: Option<&v1::Destination>| at(wire?.place.as_ref());
+    let from_place = |wire: Option<&v1::Where>| Some(IntendedPath::Place(place(wire.cloned(), "place").ok()?));
+    let from_destination = |wire: Option<&v1::Destination>| from_place(wire?.place.as_ref());
     let key = |bucket: &str, key: &[u8]| Some(IntendedPath::Key { bucket: bucket.to_owned(), key: key.to_vec() });
     let upload = |wire: Option<&v1::UploadName>| wire.and_then(|name| key(&name.bucket, &name.key));
     match kind {
-        Kind::Create(v1::Create { destination: Some(destination), .. }) => to(Some(destination)),
+        Kind::Create(v1::Create { destination: Some(destination), .. }) => from_destination(Some(destination)),
         Kind::Create(create) => match create.meant_for.as_ref()?.kind.as_ref()? {
-            v1::intended_path::Kind::Place(place) => at(Some(place)),
+            v1::intended_path::Kind::Place(place) => from_place(Some(place)),
             v1::intended_path::Kind::Object(object) => key(&object.bucket, &object.key),
         },
-        Kind::PutInline(put) => to(put.destination.as_ref()),
-        Kind::PutBlocks(put) => to(put.destination.as_ref()),
-        Kind::OpenHandle(open) if open.create.is_some() => at(open.place.as_ref()),
+        Kind::PutInline(put) => from_destination(put.destination.as_ref()),
+        Kind::PutBlocks(put) => from_destination(put.destination.as_ref()),
+        Kind::OpenHandle(open) if open.create.is_some() => from_place(open.place.as_ref()),
         Kind::Publish(publish) => key(&publish.bucket, &publish.key),
         Kind::PutPart(put) => upload(put.upload.as_ref()),
         Kind::CompleteUpload(complete) => upload(complete.upload.as_ref()),
@@ -102,14 +102,14 @@ mod tests {
         let rule = Some(placement::Policy::Spread);
         inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None });
         let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &NamenodeSettings::default()) else {
-            panic!("must be accepted")
+            panic!("expected a decoded command")
         };
         spread(&mut command, rule);
         match command {
             Command::Create(Create { layout, .. })
             | Command::PutInline(PutInline { layout, .. })
             | Command::PutBlocks(PutBlocks { layout, .. }) => layout,
-            Command::OpenHandle(OpenHandle { create, .. }) => create.expect("makes one").layout,
+            Command::OpenHandle(OpenHandle { create, .. }) => create.expect("the command creates a file").layout,
             Command::CompleteUpload(CompleteUpload { completion }) => completion.layout,
             Command::PutPart(PutPart { part, .. }) => match part.content {
                 PartContent::Shared { replication, spread, .. } => namespace::command::FileLayout {
@@ -118,13 +118,15 @@ mod tests {
                     class: None,
                     block_size: types::ByteSize::ZERO,
                 },
-                PartContent::Written { .. } => panic!("shared"),
+                PartContent::Written { .. } => panic!("expected shared content"),
             },
             Command::Publish(Publish { publication }) => match publication.content {
                 PublishedContent::Inline { layout, .. } | PublishedContent::Copied { layout, .. } => layout,
-                PublishedContent::Written { .. } | PublishedContent::Directory { .. } => panic!("a new file"),
+                PublishedContent::Written { .. } | PublishedContent::Directory { .. } => {
+                    panic!("expected inline or copied content")
+                }
             },
-            other => panic!("makes no file: {other:?}"),
+            other => panic!("unexpected command: {other:?}"),
         }
     }
 

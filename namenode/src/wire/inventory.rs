@@ -90,7 +90,7 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Invento
             && after.is_none_or(|after| block > after)
             && until.is_none_or(|until| block <= until)
     };
-    let in_order = stored.is_sorted_by(|one, next| one.block < next.block);
+    let in_order = stored.is_sorted_by(|previous, next| previous.block < next.block);
     if !in_order || !stored.iter().all(|stored| within(stored.block)) {
         return Err(invalid_field("BucketPage.replicas", "is out of order, or outside the page"));
     }
@@ -163,7 +163,7 @@ mod tests {
         assert!(!change(v1::ReplicaDelta { kind: 4, bucket: 1024, ..Default::default() }, 0));
         assert!(
             change(v1::ReplicaDelta { kind: 9, block, generation: 1, length: 0, bucket: 0 }, 0),
-            "of a later version"
+            "an unknown kind must be skipped"
         );
         assert!(!change(v1::ReplicaDelta::default(), 0));
     }

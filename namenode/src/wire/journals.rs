@@ -1,4 +1,4 @@
-//! Write journals, off the wire.
+//! Decodes the operations on write journals.
 
 use namespace::command::{AcceptJournalLoss, CheckpointJournal, CloseJournal, Command, OpenJournal};
 use namespace::journal::JournalRecord;
@@ -9,7 +9,7 @@ use types::journal::MAX_UNCOMMITTED;
 use super::{ClientRequest, RequestRefusal, TargetConstraints, content, inode, invalid_field, place, short_list};
 use crate::settings::NamenodeSettings;
 
-/// The records that a datanode has found behind the checkpoint of a journal.
+/// The records that a datanode found after the checkpoint of a journal.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct JournalTail {
     pub(crate) records: Vec<JournalRecord>,

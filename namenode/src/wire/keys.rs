@@ -25,7 +25,7 @@ use crate::datanodes::DatanodeRegistry;
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes::{attributes, opened_parts};
 
-type Answer = v1::reply::Result;
+type ReplyResult = v1::reply::Result;
 
 /// The maximum total size of the attributes of an object, in bytes.
 const MAX_ATTRIBUTES: usize = 64 << 10;
@@ -166,19 +166,24 @@ pub(super) fn remove_access_key(wire: v1::RemoveAccessKey) -> Result<Command, Wi
     Ok(Command::RemoveAccessKey(RemoveAccessKey { id: label(wire.id, "RemoveAccessKey.id")? }))
 }
 
-pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersion>, classes: &ClassTable) -> Answer {
+pub(super) fn object(
+    row: &Attributes,
+    etag: String,
+    version: Option<ObjectVersion>,
+    classes: &ClassTable,
+) -> ReplyResult {
     let attributes = Some(attributes(row, classes));
     let version = version.map(versions::version);
-    Answer::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
+    ReplyResult::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
 }
 
-pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> Answer {
+pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> ReplyResult {
     let version = found.version.map(versions::version);
     let Some(OpenedObject { opened, etag, as_given, properties, tags, part_list }) = found.object else {
-        return Answer::Object(Box::new(v1::Object { version, ..Default::default() }));
+        return ReplyResult::Object(Box::new(v1::Object { version, ..Default::default() }));
     };
     let mut opened = opened_parts(opened, reader, datanodes);
-    Answer::Object(Box::new(v1::Object {
+    ReplyResult::Object(Box::new(v1::Object {
         attributes: opened.attributes.take(),
         etag,
         as_given,
@@ -190,7 +195,7 @@ pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes
     }))
 }
 
-pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> Answer {
+pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> ReplyResult {
     use v1::key_item::Kind;
     let item = |item| {
         let kind = match item {
@@ -201,15 +206,15 @@ pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> Answer {
         };
         v1::KeyItem { kind: Some(kind) }
     };
-    let (items, is_cut) = fit_page(page.items.into_iter().map(item));
+    let (items, is_truncated) = fit_page(page.items.into_iter().map(item));
     let resume = match items.last().and_then(|last| last.kind.as_ref()) {
-        Some(Kind::Key(v1::Key { key, .. }) | Kind::Prefix(key)) if is_cut => Some(key.clone()),
+        Some(Kind::Key(v1::Key { key, .. }) | Kind::Prefix(key)) if is_truncated => Some(key.clone()),
         _ => page.resume,
     };
-    Answer::KeyPage(v1::KeyPage { items, resume })
+    ReplyResult::KeyPage(v1::KeyPage { items, resume })
 }
 
-pub(crate) fn buckets(found: Vec<BucketSummary>, classes: &ClassTable) -> Answer {
+pub(crate) fn buckets(found: Vec<BucketSummary>, classes: &ClassTable) -> ReplyResult {
     let bucket = |bucket: BucketSummary| v1::Bucket {
         name: bucket.name,
         created: bucket.created.nanos(),
@@ -218,7 +223,7 @@ pub(crate) fn buckets(found: Vec<BucketSummary>, classes: &ClassTable) -> Answer
         versioning: bucket.versioning.map(Into::into),
         lifecycle: if bucket.lifecycle.is_empty() { Vec::new() } else { lifecycle::encode(&bucket.lifecycle) },
     };
-    Answer::Buckets(v1::Buckets { buckets: found.into_iter().map(bucket).collect() })
+    ReplyResult::Buckets(v1::Buckets { buckets: found.into_iter().map(bucket).collect() })
 }
 
 fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetting {
@@ -230,7 +235,7 @@ fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetti
     v1::BucketSetting { kind: kind.into(), value }
 }
 
-pub(crate) fn access_keys(found: Vec<(String, ResolvedAccessKey)>) -> Answer {
+pub(crate) fn access_keys(found: Vec<(String, ResolvedAccessKey)>) -> ReplyResult {
     let key = |(id, ResolvedAccessKey { row, disabled }): (String, ResolvedAccessKey)| {
         let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
         let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
@@ -244,7 +249,7 @@ pub(crate) fn access_keys(found: Vec<(String, ResolvedAccessKey)>) -> Answer {
     };
     // Clients continue until a page is empty.
     let (keys, _) = fit_page(found.into_iter().map(key));
-    Answer::AccessKeys(v1::AccessKeys { keys })
+    ReplyResult::AccessKeys(v1::AccessKeys { keys })
 }
 
 pub(crate) fn source(wire: Option<v1::Source>) -> Result<SourceObjectRef, WireError> {
@@ -272,9 +277,15 @@ mod tests {
         let owner = || Some(v1::publish::Content::Directory(v1::Ownership::default()));
         assert!(publish(wire(owner()), &settings).is_ok());
         let long = v1::Publish { properties: vec![0; MAX_XATTR + 1], ..wire(owner()) };
-        assert_eq!(publish(long, &settings).expect_err("too long").class.code(), Code::TooLarge);
+        assert_eq!(
+            publish(long, &settings).expect_err("an oversized value must be refused").class.code(),
+            Code::TooLarge
+        );
         let many = v1::Publish { attributes: vec![v1::Attribute::default(); MAX_SHORT_LIST + 1], ..wire(owner()) };
-        assert_eq!(publish(many, &settings).expect_err("too many").class.code(), Code::TooLarge);
+        assert_eq!(
+            publish(many, &settings).expect_err("too many attributes must be refused").class.code(),
+            Code::TooLarge
+        );
         let matches = v1::condition::Kind::Matches(v1::Etags { etags: vec![String::new(); MAX_SHORT_LIST + 1] });
         assert!(condition(v1::Condition { kind: Some(matches) }).is_err());
         assert!(condition(v1::Condition { kind: None }).is_err());
@@ -296,8 +307,17 @@ mod tests {
         }
         let set = |kind, length| v1::SetBucketSetting { bucket: "b".to_owned(), kind, value: Some(vec![0; length]) };
         assert!(set_bucket_setting(set(1, MAX_XATTR)).is_ok());
-        assert_eq!(set_bucket_setting(set(0, 1)).expect_err("no kind").class.code(), Code::InvalidArgument);
-        assert_eq!(set_bucket_setting(set(99, 1)).expect_err("no kind").class.code(), Code::InvalidArgument);
-        assert_eq!(set_bucket_setting(set(1, MAX_XATTR + 1)).expect_err("too long").class.code(), Code::TooLarge);
+        assert_eq!(
+            set_bucket_setting(set(0, 1)).expect_err("an invalid kind must be refused").class.code(),
+            Code::InvalidArgument
+        );
+        assert_eq!(
+            set_bucket_setting(set(99, 1)).expect_err("an invalid kind must be refused").class.code(),
+            Code::InvalidArgument
+        );
+        assert_eq!(
+            set_bucket_setting(set(1, MAX_XATTR + 1)).expect_err("an oversized value must be refused").class.code(),
+            Code::TooLarge
+        );
     }
 }

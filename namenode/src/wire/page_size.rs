@@ -1,4 +1,5 @@
-//! Bounds the bytes of a page of a listing. A limit on its items does not: a thousand long paths exceed [`proto::MAX_MESSAGE`].
+//! Limits listing pages by size. An item limit is not enough, because a thousand long paths exceed
+//! [`proto::MAX_MESSAGE`].
 
 use prost::Message;
 

@@ -1,4 +1,4 @@
-//! Commands that a gateway sends on behalf of its clients.
+//! Decodes the commands that a gateway relays on behalf of its clients.
 
 use namespace::class::ClassTable;
 use namespace::command::{Command, RecordCall};
@@ -11,7 +11,7 @@ use super::attributes::attributes;
 use super::fields::invalid_field;
 use crate::MAX_LABEL;
 
-/// Reads the relay of a command.
+/// Decodes and validates the relay information of a command.
 pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> Result<Relay, WireError> {
     let takes_writer = matches!(
         command,
@@ -25,7 +25,7 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> 
         return Err(invalid_field("Relay.writer", "is not allowed for this operation"));
     }
     let call = wire.call.map(|call| call_id(Some(call))).transpose()?;
-    // Below that level no lease has a grant, so each one counts as unwritten.
+    // Below `LeaseGrant::SINCE`, leases have no grants and always count as unwritten.
     let grant = wire.grant.filter(|grant| grant.number != LeaseGrant::UNWRITTEN || level >= LeaseGrant::SINCE);
     let grant = grant.map(|grant| (InodeId::new(grant.inode), grant.number));
     Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call, grant })

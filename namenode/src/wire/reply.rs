@@ -12,76 +12,78 @@ use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};
 use crate::datanodes::DatanodeRegistry;
 use crate::wire::attributes::{attributes, class_name, opened_parts, sign, spread_of};
 
-type Answer = v1::reply::Result;
+type ReplyResult = v1::reply::Result;
 
 /// Returns a successful reply without data.
-pub(crate) const fn done() -> Answer {
-    Answer::Done(v1::Done {})
+pub(crate) const fn empty_reply() -> ReplyResult {
+    ReplyResult::Done(v1::Done {})
 }
 
 /// Encodes the result of a command.
-pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &DatanodeRegistry) -> Answer {
+pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &DatanodeRegistry) -> ReplyResult {
     let classes = &*datanodes.classes();
     match outcome {
-        Ok(Reply::Done) => done(),
-        Ok(Reply::Session { session }) => Answer::Session(v1::Session { session: session.get() }),
-        Ok(Reply::Attributes { attributes: row }) => Answer::Attributes(attributes(&row, classes)),
-        Ok(Reply::Created { attributes: row, block }) => Answer::Created(v1::Created {
+        Ok(Reply::Done) => empty_reply(),
+        Ok(Reply::Session { session }) => ReplyResult::Session(v1::Session { session: session.get() }),
+        Ok(Reply::Attributes { attributes: row }) => ReplyResult::Attributes(attributes(&row, classes)),
+        Ok(Reply::Created { attributes: row, block }) => ReplyResult::Created(v1::Created {
             attributes: Some(attributes(&row, classes)),
             block: block.map(|block| new_block(&block, datanodes)),
         }),
-        Ok(Reply::Block { block }) => Answer::Block(new_block(&block, datanodes)),
+        Ok(Reply::Block { block }) => ReplyResult::Block(new_block(&block, datanodes)),
         Ok(Reply::Generation { generation }) => {
             // Only the request names the block, so `with_write_token` adds the token.
-            Answer::Generation(v1::Generation { generation: generation.get(), ..Default::default() })
+            ReplyResult::Generation(v1::Generation { generation: generation.get(), ..Default::default() })
         }
-        Ok(Reply::Blocks { blocks }) => Answer::Blocks(allocated(&blocks, datanodes)),
+        Ok(Reply::Blocks { blocks }) => ReplyResult::Blocks(allocated(&blocks, datanodes)),
         Ok(Reply::Written { attributes: row, offset, next }) => {
-            Answer::Written(v1::Written { attributes: Some(attributes(&row, classes)), offset, next })
+            ReplyResult::Written(v1::Written { attributes: Some(attributes(&row, classes)), offset, next })
         }
-        Ok(Reply::Lease { recovering }) => Answer::Lease(v1::Lease { recovering }),
-        Ok(Reply::Trashed { item, due }) => Answer::Trashed(v1::Trashed { item: item.get(), due: due.nanos() }),
-        Ok(Reply::Emptied { more }) => Answer::Emptied(v1::Emptied { more }),
+        Ok(Reply::Lease { recovering }) => ReplyResult::Lease(v1::Lease { recovering }),
+        Ok(Reply::Trashed { item, due }) => ReplyResult::Trashed(v1::Trashed { item: item.get(), due: due.nanos() }),
+        Ok(Reply::Emptied { more }) => ReplyResult::Emptied(v1::Emptied { more }),
         // The reply to closing a session. The leader finishes any work beyond the first step.
-        Ok(Reply::Step { .. }) => done(),
+        Ok(Reply::Step { .. }) => empty_reply(),
         // Only commands of the leader and of operators have these replies.
         Ok(Reply::Node { .. } | Reply::Job { .. } | Reply::Expired { .. }) => {
-            Answer::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
+            ReplyResult::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
         }
         Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version, classes),
-        // Clients of older versions accept any reply that they know to a deletion.
+        // Encoded as an object, because older clients accept any known reply type for a deletion.
         Ok(Reply::Version { version }) => {
             let version = Some(super::versions::version(version));
-            Answer::Object(Box::new(v1::Object { version, ..Default::default() }))
+            ReplyResult::Object(Box::new(v1::Object { version, ..Default::default() }))
         }
-        Ok(Reply::Snapshot { snapshot }) => Answer::Snapshot(super::snapshots::snapshot(snapshot)),
+        Ok(Reply::Snapshot { snapshot }) => ReplyResult::Snapshot(super::snapshots::snapshot(snapshot)),
         Ok(Reply::Upload { id, initiated }) => super::uploads::upload_created(id, initiated),
         Ok(Reply::Part { inode, length, modified }) => super::uploads::part_stored(inode, length, modified),
         Ok(Reply::Granted { grant }) => super::delegations::grant(*grant, classes),
-        Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => Answer::Committed(v1::Committed {
-            applied,
-            refusal: error.as_ref().map(refusal),
-            recalled: recalled.into_iter().map(InodeId::get).collect(),
-            reservation: Some(super::delegations::reservation(&reservation)),
-        }),
-        Err(error) => Answer::Error(refusal(&error)),
+        Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => {
+            ReplyResult::Committed(v1::Committed {
+                applied,
+                refusal: error.as_ref().map(refusal),
+                recalled: recalled.into_iter().map(InodeId::get).collect(),
+                reservation: Some(super::delegations::reservation(&reservation)),
+            })
+        }
+        Err(error) => ReplyResult::Error(refusal(&error)),
     }
 }
 
 /// Completes the reply to `NextGeneration` with a write token for the new generation. Other replies pass unchanged.
 pub(crate) fn with_write_token(
-    reply: Answer,
+    reply: ReplyResult,
     block: BlockId,
     survivors: &[StorageId],
     datanodes: &DatanodeRegistry,
-) -> Answer {
+) -> ReplyResult {
     match reply {
-        Answer::Generation(v1::Generation { generation, .. }) => {
-            let survivors = datanodes.located(survivors);
+        ReplyResult::Generation(v1::Generation { generation, .. }) => {
+            let survivors = datanodes.locate_storages(survivors);
             let token = sign(datanodes, (block, GenStamp::new(generation)), Right::Write, &survivors);
             // The tokens that came with the block may be about to expire.
             let survivors = datanodes.for_writer(&survivors);
-            Answer::Generation(v1::Generation { generation, token, survivors })
+            ReplyResult::Generation(v1::Generation { generation, token, survivors })
         }
         other => other,
     }
@@ -126,15 +128,15 @@ fn allocated(blocks: &[NewBlock], datanodes: &DatanodeRegistry) -> v1::NewBlocks
 }
 
 /// Encodes the reply to `Stat`.
-pub(crate) fn stat_reply(row: &row::Attributes, classes: &ClassTable) -> Answer {
-    Answer::Attributes(attributes(row, classes))
+pub(crate) fn stat_reply(row: &row::Attributes, classes: &ClassTable) -> ReplyResult {
+    ReplyResult::Attributes(attributes(row, classes))
 }
 
-pub(crate) fn in_force(found: EffectivePolicy, classes: &ClassTable) -> Answer {
+pub(crate) fn effective_policy(found: EffectivePolicy, classes: &ClassTable) -> ReplyResult {
     let (replication, replication_from) = found.replication.unzip();
     let (rule, spread_from) = found.spread.unzip();
     let (class, class_from) = found.class.unzip();
-    Answer::InForce(v1::InForce {
+    ReplyResult::InForce(v1::InForce {
         replication: replication.map(u32::from),
         replication_from: replication_from.unwrap_or_default(),
         spread: spread_of(rule).into(),
@@ -144,24 +146,24 @@ pub(crate) fn in_force(found: EffectivePolicy, classes: &ClassTable) -> Answer {
     })
 }
 
-pub(crate) const fn supergroup(gid: Option<u32>) -> Answer {
-    Answer::Supergroup(v1::Supergroup { gid })
+pub(crate) const fn supergroup(gid: Option<u32>) -> ReplyResult {
+    ReplyResult::Supergroup(v1::Supergroup { gid })
 }
 
-pub(crate) fn listing(listing: DirectoryListingPage, classes: &ClassTable) -> Answer {
+pub(crate) fn listing(listing: DirectoryListingPage, classes: &ClassTable) -> ReplyResult {
     let entry =
         |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row, classes)) };
-    let (entries, is_cut) = super::fit_page(listing.entries.into_iter().map(entry));
-    Answer::Listing(v1::Listing { entries, more: listing.more || is_cut })
+    let (entries, is_truncated) = super::fit_page(listing.entries.into_iter().map(entry));
+    ReplyResult::Listing(v1::Listing { entries, more: listing.more || is_truncated })
 }
 
-pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> Answer {
-    Answer::Opened(opened_parts(opened, reader, datanodes))
+pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> ReplyResult {
+    ReplyResult::Opened(opened_parts(opened, reader, datanodes))
 }
 
-pub(crate) fn extents(map: &ExtentMap, classes: &ClassTable) -> Answer {
+pub(crate) fn extents(map: &ExtentMap, classes: &ClassTable) -> ReplyResult {
     let range = |(offset, length): &(u64, ByteSize)| v1::DataRange { offset: *offset, length: length.get() };
-    Answer::ExtentMap(v1::ExtentMap {
+    ReplyResult::ExtentMap(v1::ExtentMap {
         attributes: Some(attributes(&map.attributes, classes)),
         data: map.data.iter().map(range).collect(),
         count: map.count,
@@ -169,10 +171,10 @@ pub(crate) fn extents(map: &ExtentMap, classes: &ClassTable) -> Answer {
     })
 }
 
-pub(crate) const fn xattr(value: Vec<u8>) -> Answer {
-    Answer::Xattr(v1::Xattr { value })
+pub(crate) const fn xattr(value: Vec<u8>) -> ReplyResult {
+    ReplyResult::Xattr(v1::Xattr { value })
 }
 
-pub(crate) const fn xattr_names(names: Vec<Vec<u8>>) -> Answer {
-    Answer::XattrNames(v1::XattrNames { names })
+pub(crate) const fn xattr_names(names: Vec<Vec<u8>>) -> ReplyResult {
+    ReplyResult::XattrNames(v1::XattrNames { names })
 }

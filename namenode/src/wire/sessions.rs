@@ -9,7 +9,7 @@ use namespace::lock::{HeldLock, LockFamily, LockKind, LockRange, LockRequest};
 use proto::{WireError, v1};
 use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, RequestRefusal, inode, invalid_field, layout, ownership, place};
+use super::{ClientRequest, ReplyResult, RequestRefusal, inode, invalid_field, layout, ownership, place};
 use crate::clients::watches::WatchEvent;
 use crate::settings::NamenodeSettings;
 
@@ -56,7 +56,7 @@ pub(super) fn cancel(cancel: &v1::CancelLocks) -> Result<ClientRequest, RequestR
 }
 
 pub(super) fn open(open: v1::OpenHandle, settings: &NamenodeSettings) -> Result<Command, WireError> {
-    let v1::OpenHandle { place: at, read, write, create, is_writer } = open;
+    let v1::OpenHandle { place: path, read, write, create, is_writer } = open;
     let create = match create {
         Some(new) => Some(NewOpenFile {
             ownership: ownership(new.ownership)?,
@@ -66,7 +66,7 @@ pub(super) fn open(open: v1::OpenHandle, settings: &NamenodeSettings) -> Result<
         None => None,
     };
     Ok(Command::OpenHandle(OpenHandle {
-        place: place(at, "OpenHandle.place")?,
+        place: place(path, "OpenHandle.place")?,
         rights: HandleRights { read, write },
         create,
         is_writer: is_writer.then_some(true),
@@ -98,7 +98,7 @@ pub(super) fn note_reads(note: v1::NoteReads) -> Result<Command, WireError> {
 }
 
 /// Encodes the conflicting lock, if there is one.
-pub(crate) fn lock_holder(held: Option<HeldLock>) -> Answer {
+pub(crate) fn lock_holder(held: Option<HeldLock>) -> ReplyResult {
     let held = held.map(|held| v1::HeldLock {
         session: held.owner.session.get(),
         owner: held.owner.owner,
@@ -110,14 +110,14 @@ pub(crate) fn lock_holder(held: Option<HeldLock>) -> Answer {
         } as i32,
         pid: held.pid,
     });
-    Answer::LockHolder(v1::LockHolder { held })
+    ReplyResult::LockHolder(v1::LockHolder { held })
 }
 
 /// Encodes a watch notification.
 pub(crate) fn changes(event: WatchEvent) -> v1::Changes {
-    let change = |InodeChange { inode, kind: what }: InodeChange| v1::Change {
+    let change = |InodeChange { inode, kind }: InodeChange| v1::Change {
         inode: inode.get(),
-        what: Some(match what {
+        what: Some(match kind {
             ChangeKind::Name(name) => v1::change::What::Name(name),
             ChangeKind::Attributes => v1::change::What::Attributes(true),
             ChangeKind::Content => v1::change::What::Content(true),
@@ -128,8 +128,9 @@ pub(crate) fn changes(event: WatchEvent) -> v1::Changes {
     };
     match event {
         WatchEvent::Everything => v1::Changes { everything: true, ..Default::default() },
-        WatchEvent::Requests { recalled, wanted } => {
-            let [recalled, wanted] = [recalled, wanted].map(|inodes| inodes.into_iter().map(InodeId::get).collect());
+        WatchEvent::Requests { recalled, unwatch_requests } => {
+            let [recalled, wanted] =
+                [recalled, unwatch_requests].map(|inodes| inodes.into_iter().map(InodeId::get).collect());
             v1::Changes { recalled, wanted, ..Default::default() }
         }
         WatchEvent::Changes(changes) => {

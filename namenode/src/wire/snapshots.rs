@@ -36,7 +36,7 @@ pub(super) fn schedule(wire: v1::ScheduleSnapshots) -> Result<Command, WireError
     Ok(ScheduleSnapshots { place: place(wire.place, "ScheduleSnapshots.place")?, every_nanos, keep }.into())
 }
 
-/// Shortens a name that is far too long. It stays too long, so the command refuses it with the rule for names.
+/// Truncates an oversized name. The result still exceeds the limit, so the state machine reports the naming rule.
 pub(crate) fn name(mut name: String) -> String {
     name.truncate(name.floor_char_boundary(2 * MAX_LABEL));
     name

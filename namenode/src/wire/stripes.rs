@@ -1,4 +1,4 @@
-//! Stripes as datanodes receive them.
+//! Encodes stripe layouts and coding orders for datanodes.
 
 use namespace::margin::{self, Margin};
 use namespace::repair::{ClusterFacts, Liveness};
@@ -15,9 +15,10 @@ pub(crate) fn margin(Margin { hosts, racks }: Margin) -> v1::Margin {
     v1::Margin { hosts: hosts.into(), racks: racks.into() }
 }
 
-/// Returns the layout without tokens, because an order may wait longer than they last.
+/// Returns the layout of a stripe. Tokens are added when the order is sent, because they could expire in the queue.
 ///
-/// The sources of a block are its good replicas, the decoders if it is a member without any, and at last its damaged replicas.
+/// The sources of a block are, in order: its good replicas, the decoders if it is a member without any, and its damaged
+/// replicas.
 pub(crate) fn stripe_layout(stripe: &Stripe, facts: &ClusterFacts, datanodes: &DatanodeRegistry) -> v1::StripeLayout {
     let good = |location: BlockLocation| {
         let silent = facts.live(&location).is_some_and(|member| member.liveness == Liveness::Suspect)

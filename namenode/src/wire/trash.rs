@@ -9,7 +9,7 @@ use proto::{WireError, v1};
 use types::TrashId;
 
 use super::fields::trash_item;
-use super::{Answer, fit_page, place};
+use super::{ReplyResult, fit_page, place};
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes::attributes;
 
@@ -50,7 +50,7 @@ pub(super) fn empty(wire: &v1::EmptyTrash) -> Command {
     Command::EmptyTrash(EmptyTrash { uid: wire.uid, item, limit: PURGE_LIMIT })
 }
 
-pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassTable) -> Answer {
+pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassTable) -> ReplyResult {
     let trashed = |trashed: TrashItem| v1::TrashItem {
         uid: trashed.uid,
         item: trashed.item.get(),
@@ -59,6 +59,6 @@ pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassT
         due: trashed.row.due.nanos(),
         attributes: Some(attributes(&trashed.attributes, classes)),
     };
-    let (items, is_cut) = fit_page(items.into_iter().map(trashed));
-    Answer::TrashPage(v1::TrashPage { items, more: more || is_cut })
+    let (items, is_truncated) = fit_page(items.into_iter().map(trashed));
+    ReplyResult::TrashPage(v1::TrashPage { items, more: more || is_truncated })
 }

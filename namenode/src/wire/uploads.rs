@@ -16,7 +16,7 @@ use super::{MAX_XATTR, RequestRefusal, block_done, inode, invalid_field, layout,
 use crate::settings::NamenodeSettings;
 use crate::wire::keys::source;
 
-type Answer = v1::reply::Result;
+type ReplyResult = v1::reply::Result;
 
 /// The maximum number of parts of one object.
 const MAX_PARTS: usize = 10_000;
@@ -47,8 +47,8 @@ pub(super) fn put_part(wire: v1::PutPart, settings: &NamenodeSettings) -> Result
             min_replicas: settings.files.min_replicas,
         },
         Content::Shared(v1::put_part::Range { source: from, offset, length, replication }) => {
-            let wanted = v1::Layout { replication, ..Default::default() };
-            let replication = layout(Some(wanted), settings)?.replication;
+            let requested = v1::Layout { replication, ..Default::default() };
+            let replication = layout(Some(requested), settings)?.replication;
             PartContent::Shared { source: source(from)?, offset, length, replication, spread: None }
         }
     };
@@ -86,15 +86,15 @@ pub(super) fn abort(wire: v1::AbortUpload) -> Result<Command, WireError> {
     Ok(Command::AbortUpload(AbortUpload { upload: upload_name(wire.upload)? }))
 }
 
-pub(super) fn upload_created(id: InodeId, initiated: Timestamp) -> Answer {
-    Answer::Upload(v1::Upload { id: id.get(), initiated: initiated.nanos(), ..Default::default() })
+pub(super) fn upload_created(id: InodeId, initiated: Timestamp) -> ReplyResult {
+    ReplyResult::Upload(v1::Upload { id: id.get(), initiated: initiated.nanos(), ..Default::default() })
 }
 
-pub(super) fn part_stored(inode: InodeId, length: ByteSize, modified: Timestamp) -> Answer {
+pub(super) fn part_stored(inode: InodeId, length: ByteSize, modified: Timestamp) -> ReplyResult {
     let inode = inode.get();
     let length = length.get();
     let modified = modified.nanos();
-    Answer::Part(v1::Part { inode, length, modified, ..Default::default() })
+    ReplyResult::Part(v1::Part { inode, length, modified, ..Default::default() })
 }
 
 fn upload(upload: UploadSummary, classes: &ClassTable) -> v1::Upload {
@@ -103,7 +103,7 @@ fn upload(upload: UploadSummary, classes: &ClassTable) -> v1::Upload {
     v1::Upload { id: id.get(), initiated: initiated.nanos(), key, uid, gid, properties, storage_class }
 }
 
-pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> Answer {
+pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> ReplyResult {
     use v1::upload_item::Kind;
     let item = |item| {
         let kind = match item {
@@ -113,10 +113,10 @@ pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> Answer {
         v1::UploadItem { kind: Some(kind) }
     };
     let items = page.items.into_iter().map(item).collect();
-    Answer::FoundUploads(v1::FoundUploads { items, more: page.more, ..Default::default() })
+    ReplyResult::FoundUploads(v1::FoundUploads { items, more: page.more, ..Default::default() })
 }
 
-pub(crate) fn parts(found: UploadPartPage, classes: &ClassTable) -> Answer {
+pub(crate) fn parts(found: UploadPartPage, classes: &ClassTable) -> ReplyResult {
     let part = |part: PartSummary| {
         let PartSummary { number, inode, length, modified, etag, properties } = part;
         let inode = inode.get();
@@ -124,7 +124,7 @@ pub(crate) fn parts(found: UploadPartPage, classes: &ClassTable) -> Answer {
         let modified = modified.nanos();
         v1::Part { number: number.into(), inode, length, modified, etag, properties }
     };
-    Answer::FoundUploads(v1::FoundUploads {
+    ReplyResult::FoundUploads(v1::FoundUploads {
         items: Vec::new(),
         upload: Some(upload(found.upload, classes)),
         parts: found.parts.into_iter().map(part).collect(),
@@ -141,15 +141,15 @@ mod tests {
     #[test]
     fn invalid_upload_operations_are_refused() {
         let settings = NamenodeSettings::default();
-        let named = || Some(v1::UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: 9 });
+        let name = || Some(v1::UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: 9 });
         let long = v1::CreateUpload { properties: vec![0; MAX_XATTR + 1], ..Default::default() };
-        assert_eq!(create(long).expect_err("too long").class.code(), Code::TooLarge);
+        assert_eq!(create(long).expect_err("oversized properties must be refused").class.code(), Code::TooLarge);
         assert!(abort(v1::AbortUpload { upload: None }).is_err());
-        let zero_id = v1::UploadName { id: 0, ..named().expect("some") };
+        let zero_id = v1::UploadName { id: 0, ..name().expect("an upload name") };
         assert!(abort(v1::AbortUpload { upload: Some(zero_id) }).is_err());
-        assert!(abort(v1::AbortUpload { upload: named() }).is_ok());
+        assert!(abort(v1::AbortUpload { upload: name() }).is_ok());
         let written = |number| v1::PutPart {
-            upload: named(),
+            upload: name(),
             number,
             content: Some(v1::put_part::Content::Written(v1::Complete { inode: 5, ..Default::default() })),
             ..Default::default()
@@ -160,7 +160,7 @@ mod tests {
         let shared = v1::put_part::Content::Shared(v1::put_part::Range::default());
         assert!(put_part(v1::PutPart { content: Some(shared), ..written(1) }, &settings).is_err());
         let completion = |parts, part_list| v1::CompleteUpload {
-            upload: named(),
+            upload: name(),
             parts: vec![v1::PartName { number: 1, inode: 1 }; parts],
             ownership: Some(v1::Ownership::default()),
             part_list: vec![0; part_list],
@@ -169,7 +169,10 @@ mod tests {
         assert!(complete(completion(MAX_PARTS, 0), &settings).is_ok());
         assert!(complete(completion(MAX_PARTS + 1, 0), &settings).is_err());
         assert_eq!(
-            complete(completion(1, MAX_PART_LIST + 1), &settings).expect_err("long").class.code(),
+            complete(completion(1, MAX_PART_LIST + 1), &settings)
+                .expect_err("an oversized part list must be refused")
+                .class
+                .code(),
             Code::TooLarge
         );
     }

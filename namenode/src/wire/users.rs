@@ -7,12 +7,12 @@ use proto::{WireError, v1};
 use super::fields::label;
 use super::{MAX_GROUPS, fit_page, invalid_field, principal};
 
-type Answer = v1::reply::Result;
+type ReplyResult = v1::reply::Result;
 
 pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
     use v1::change_user::Order;
     let order = match wire.order.ok_or(invalid_field("ChangeUser.order", "is missing"))? {
-        Order::Add(named) => UserOrder::Add { principal: principal(named)? },
+        Order::Add(claimed) => UserOrder::Add { principal: principal(claimed)? },
         Order::Change(v1::change_user::Change { uid, gid, groups, disabled }) => {
             let groups = groups.map(|wire| wire.groups);
             if groups.as_ref().is_some_and(|groups| groups.len() > MAX_GROUPS) {
@@ -25,7 +25,7 @@ pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
     Ok(Command::User(User { name: label(wire.name, "ChangeUser.name")?, order }))
 }
 
-pub(crate) fn users(found: Vec<(String, UserRow)>) -> Answer {
+pub(crate) fn users(found: Vec<(String, UserRow)>) -> ReplyResult {
     let user = |(name, row): (String, UserRow)| {
         let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
         let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
@@ -33,7 +33,7 @@ pub(crate) fn users(found: Vec<(String, UserRow)>) -> Answer {
     };
     // Clients continue until a page is empty.
     let (users, _) = fit_page(found.into_iter().map(user));
-    Answer::Users(v1::Users { users })
+    ReplyResult::Users(v1::Users { users })
 }
 
 #[cfg(test)]

@@ -11,14 +11,14 @@ use types::{ByteSize, ClusterId, Sequence, Timestamp};
 
 use super::*;
 
-type Proposed = (Request, Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>);
+type PendingProposal = (Request, Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>);
 
 /// The label of a completed wait, and its outcome.
-type EndedWait = (u32, String);
+type CompletedWait = (u32, String);
 
 /// Proposals that wait to be applied, in order.
 #[derive(Clone, Default)]
-struct ProposalLog(Arc<Mutex<Vec<Proposed>>>);
+struct ProposalLog(Arc<Mutex<Vec<PendingProposal>>>);
 
 impl Propose for ProposalLog {
     fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>) {
@@ -31,11 +31,11 @@ struct Fixture {
     log: ProposalLog,
     queue: Arc<LockQueue>,
     thread: LockThread,
-    ended: (crossbeam_channel::Sender<EndedWait>, crossbeam_channel::Receiver<EndedWait>),
+    completed: (crossbeam_channel::Sender<CompletedWait>, crossbeam_channel::Receiver<CompletedWait>),
 }
 
-const ONE: SessionId = SessionId::new(1);
-const TWO: SessionId = SessionId::new(2);
+const SESSION_A: SessionId = SessionId::new(1);
+const SESSION_B: SessionId = SessionId::new(2);
 
 fn range_lock(owner: u64, (first, last): (u64, u64), kind: Option<LockKind>) -> LockRequest {
     LockRequest { owner, family: LockFamily::Ranges, range: LockRange { first, last }, kind, pid: 1 }
@@ -47,10 +47,11 @@ impl Fixture {
         let log = ProposalLog::default();
         let (queue, thread) = LockQueue::new(&Arc::default());
         queue.connect(log.clone());
-        let mut fixture = Self { state: MemoryView::new(), log, queue, thread, ended: crossbeam_channel::unbounded() };
+        let mut fixture =
+            Self { state: MemoryView::new(), log, queue, thread, completed: crossbeam_channel::unbounded() };
         fixture
             .apply(None, Command::Format(Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }))
-            .expect("the first command");
+            .expect("formatted");
         for stream in [10, 20] {
             match fixture.apply(None, Command::OpenSession(OpenSession { client: String::new(), owner: None })) {
                 Ok(Reply::Session { session }) => fixture.queue.adopt(session, stream),
@@ -72,7 +73,7 @@ impl Fixture {
     }
 
     fn apply(&mut self, session: Option<SessionId>, command: Command) -> Result<Reply, namespace::Error> {
-        let rows = u64::try_from(self.state.rows().len()).expect("few");
+        let rows = u64::try_from(self.state.rows().len()).expect("the count fits");
         let sequence = Sequence::new(rows * 1000 + 1);
         let origin = session.map(|session| CommandOrigin { session, sequence });
         self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
@@ -83,7 +84,7 @@ impl Fixture {
         self.state.store(applied.writes);
         for effect in applied.effects {
             if let Effect::LocksReleased(inode) = effect {
-                self.queue.released(inode);
+                self.queue.notify_released(inode);
             }
         }
         applied.reply
@@ -91,17 +92,17 @@ impl Fixture {
 
     fn set(&mut self, session: SessionId, inode: u64, lock: LockRequest) {
         self.apply(Some(session), Command::SetLock(SetLock { inode: InodeId::new(inode), request: lock, wait: false }))
-            .expect("free");
+            .expect("no conflicting lock");
     }
 
     /// Submits a blocking request, which `name` identifies in the results.
     fn acquire(&self, name: u32, (session, stream): (SessionId, u64), inode: u64, lock: LockRequest) {
         let inode = InodeId::new(inode);
-        let kind = lock.kind.expect("a lock");
+        let kind = lock.kind.expect("the request is not an unlock");
         let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
         let request =
             Request { time: Timestamp::EPOCH, origin, command: command(inode, lock), principal: None, relay: None };
-        let ended = self.ended.0.clone();
+        let completed = self.completed.0.clone();
         let on_complete = Box::new(move |end| {
             let text = match end {
                 LockWaitOutcome::Proposal(Ok(ProposalResults { outcomes, .. })) => {
@@ -110,13 +111,13 @@ impl Fixture {
                 LockWaitOutcome::Proposal(Err(refusal)) => format!("{refusal:?}"),
                 LockWaitOutcome::Refused(code, _) => format!("{code:?}"),
             };
-            ended.send((name, text)).expect("the test waits");
+            completed.send((name, text)).expect("the receiver is alive");
         });
         self.queue.acquire(LockWait { stream, session, inode, lock, kind, request, on_complete });
     }
 
     /// Applies proposals and delivers their results until the queue is idle. Returns the completed waits in order.
-    fn settle(&mut self) -> Vec<EndedWait> {
+    fn run_until_idle(&mut self) -> Vec<CompletedWait> {
         loop {
             let proposed = std::mem::take(&mut *self.log.0.lock());
             let idle = proposed.is_empty();
@@ -136,7 +137,7 @@ impl Fixture {
                 }
             }
             if idle && messages == 0 {
-                return self.ended.1.try_iter().collect();
+                return self.completed.1.try_iter().collect();
             }
         }
     }
@@ -145,133 +146,139 @@ impl Fixture {
 const WRITE: Option<LockKind> = Some(LockKind::Write);
 const READ: Option<LockKind> = Some(LockKind::Read);
 
-fn granted(names: &[u32]) -> Vec<EndedWait> {
+fn granted(names: &[u32]) -> Vec<CompletedWait> {
     names.iter().map(|name| (*name, "Done".to_owned())).collect()
 }
 
-fn refused(name: u32, code: Code) -> Vec<EndedWait> {
+fn refused(name: u32, code: Code) -> Vec<CompletedWait> {
     vec![(name, format!("{code:?}"))]
 }
 
 /// Invariant 1: readers are granted together and writers one at a time, in arrival order.
 #[test]
 fn compatible_waits_are_granted_in_order() {
-    let mut queue = Fixture::new();
-    queue.set(ONE, 2, range_lock(1, (0, 99), WRITE));
-    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), READ));
-    queue.acquire(2, (TWO, 20), 2, range_lock(2, (5, 9), WRITE));
-    queue.acquire(3, (TWO, 20), 2, range_lock(3, (0, 4), READ));
-    queue.acquire(4, (TWO, 20), 2, range_lock(4, (50, 50), WRITE));
-    assert_eq!(queue.settle(), vec![]);
-    queue.set(ONE, 2, range_lock(1, (0, 9), None));
-    assert_eq!(queue.settle(), granted(&[1, 3]));
-    queue.apply(Some(TWO), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 1 })).expect("released");
-    assert_eq!(queue.settle(), granted(&[2]));
+    let mut fixture = Fixture::new();
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 99), WRITE));
+    fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), READ));
+    fixture.acquire(2, (SESSION_B, 20), 2, range_lock(2, (5, 9), WRITE));
+    fixture.acquire(3, (SESSION_B, 20), 2, range_lock(3, (0, 4), READ));
+    fixture.acquire(4, (SESSION_B, 20), 2, range_lock(4, (50, 50), WRITE));
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), granted(&[1, 3]));
+    fixture
+        .apply(Some(SESSION_B), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 1 }))
+        .expect("released");
+    assert_eq!(fixture.run_until_idle(), granted(&[2]));
     // A downgrade does not unblock the writer, but the expiry of the holder's session does.
-    queue.set(ONE, 2, range_lock(1, (10, 99), READ));
-    assert_eq!(queue.settle(), vec![]);
-    queue.apply(None, Command::ExpireSession(ExpireSession { session: ONE, limit: 9 })).expect("over");
-    assert_eq!(queue.settle(), granted(&[4]));
-    assert_eq!(queue.queue.waiting.load(Ordering::Relaxed), 0);
-    assert!(queue.queue.interest().waited_for.is_empty());
+    fixture.set(SESSION_A, 2, range_lock(1, (10, 99), READ));
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture
+        .apply(None, Command::ExpireSession(ExpireSession { session: SESSION_A, limit: 9 }))
+        .expect("session expired");
+    assert_eq!(fixture.run_until_idle(), granted(&[4]));
+    assert_eq!(fixture.queue.waiting.load(Ordering::Relaxed), 0);
+    assert!(fixture.queue.interest().waiter_counts.is_empty());
 }
 
 /// Invariant 2: the lock is released after the conflict is detected, but before the queue receives that result.
 #[test]
 fn release_that_overtakes_conflict_is_not_missed() {
-    let mut queue = Fixture::new();
-    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
-    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), WRITE));
-    let (request, on_complete) = queue.log.0.lock().pop().expect("proposed");
-    let outcomes = vec![queue.run(&request)];
+    let mut fixture = Fixture::new();
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
+    let (request, on_complete) = fixture.log.0.lock().pop().expect("proposed");
+    let outcomes = vec![fixture.run(&request)];
     assert!(outcomes[0].is_err());
-    queue.set(ONE, 2, range_lock(1, (0, 9), None));
-    let Ok(LockMessage::Released) = queue.thread.messages.try_recv() else { panic!("expected a release message") };
-    queue.queue.retry_waiters(&queue.state).expect("readable");
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
+    let Ok(LockMessage::Released) = fixture.thread.messages.try_recv() else { panic!("expected a release message") };
+    fixture.queue.retry_waiters(&fixture.state).expect("readable");
     on_complete(Ok(ProposalResults { applied: 1, outcomes }));
-    assert_eq!(queue.settle(), granted(&[1]));
+    assert_eq!(fixture.run_until_idle(), granted(&[1]));
 }
 
 /// Checks invariant 4.
 #[test]
 fn wait_that_closes_cycle_fails_with_deadlock() {
-    let mut queue = Fixture::new();
-    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
-    queue.set(TWO, 3, range_lock(2, (0, 9), WRITE));
-    queue.set(TWO, 2, range_lock(3, (20, 29), WRITE));
-    queue.acquire(1, (ONE, 10), 3, range_lock(1, (0, 0), READ));
-    queue.acquire(2, (TWO, 20), 2, range_lock(3, (0, 0), READ));
-    assert_eq!(queue.settle(), vec![], "a chain is not a cycle");
-    queue.acquire(3, (TWO, 20), 2, range_lock(2, (20, 25), READ));
-    assert_eq!(queue.settle(), refused(3, Code::Deadlock), "2 waits for 3, 3 for 1, and 1 for 2");
-    queue.set(TWO, 3, range_lock(2, (0, 9), None));
-    assert_eq!(queue.settle(), granted(&[1]));
+    let mut fixture = Fixture::new();
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.set(SESSION_B, 3, range_lock(2, (0, 9), WRITE));
+    fixture.set(SESSION_B, 2, range_lock(3, (20, 29), WRITE));
+    fixture.acquire(1, (SESSION_A, 10), 3, range_lock(1, (0, 0), READ));
+    fixture.acquire(2, (SESSION_B, 20), 2, range_lock(3, (0, 0), READ));
+    assert_eq!(fixture.run_until_idle(), vec![], "a chain is not a cycle");
+    fixture.acquire(3, (SESSION_B, 20), 2, range_lock(2, (20, 25), READ));
+    assert_eq!(fixture.run_until_idle(), refused(3, Code::Deadlock), "2 waits for 3, 3 for 1, and 1 for 2");
+    fixture.set(SESSION_B, 3, range_lock(2, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), granted(&[1]));
 }
 
 #[test]
 fn concurrent_upgrades_report_deadlock() {
-    let mut queue = Fixture::new();
-    queue.set(ONE, 2, range_lock(1, (0, 9), READ));
-    queue.set(TWO, 2, range_lock(1, (0, 9), READ));
-    queue.acquire(1, (ONE, 10), 2, range_lock(1, (0, 9), WRITE));
-    queue.acquire(2, (TWO, 20), 2, range_lock(1, (5, 5), WRITE));
-    assert_eq!(queue.settle(), refused(2, Code::Deadlock));
+    let mut fixture = Fixture::new();
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), READ));
+    fixture.set(SESSION_B, 2, range_lock(1, (0, 9), READ));
+    fixture.acquire(1, (SESSION_A, 10), 2, range_lock(1, (0, 9), WRITE));
+    fixture.acquire(2, (SESSION_B, 20), 2, range_lock(1, (5, 5), WRITE));
+    assert_eq!(fixture.run_until_idle(), refused(2, Code::Deadlock));
 }
 
 #[test]
 fn cancel_interrupts_wait_unless_grant_is_in_flight() {
-    let mut queue = Fixture::new();
+    let mut fixture = Fixture::new();
     let inode = InodeId::new(2);
-    let owner = LockOwner { session: TWO, owner: 1 };
-    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
-    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), READ));
-    queue.acquire(2, (TWO, 20), 2, range_lock(2, (0, 9), READ));
-    assert_eq!(queue.settle(), vec![]);
-    queue.queue.cancel(owner, inode);
-    assert_eq!(queue.settle(), refused(1, Code::Interrupted));
-    queue.set(ONE, 2, range_lock(1, (0, 9), None));
-    assert_eq!(queue.settle(), granted(&[2]));
+    let owner = LockOwner { session: SESSION_B, owner: 1 };
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), READ));
+    fixture.acquire(2, (SESSION_B, 20), 2, range_lock(2, (0, 9), READ));
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture.queue.cancel(owner, inode);
+    assert_eq!(fixture.run_until_idle(), refused(1, Code::Interrupted));
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), granted(&[2]));
 
-    queue.acquire(3, (TWO, 20), 2, range_lock(1, (0, 9), READ));
-    queue.queue.cancel(owner, inode);
-    assert_eq!(queue.settle(), granted(&[3]), "the proposal was in flight");
-    queue.acquire(4, (ONE, 10), 2, range_lock(1, (0, 9), WRITE));
-    queue.queue.cancel(LockOwner { session: ONE, owner: 1 }, inode);
-    assert_eq!(queue.settle(), refused(4, Code::Interrupted), "the attempt in flight had a conflict");
+    fixture.acquire(3, (SESSION_B, 20), 2, range_lock(1, (0, 9), READ));
+    fixture.queue.cancel(owner, inode);
+    assert_eq!(fixture.run_until_idle(), granted(&[3]), "the proposal was in flight");
+    fixture.acquire(4, (SESSION_A, 10), 2, range_lock(1, (0, 9), WRITE));
+    fixture.queue.cancel(LockOwner { session: SESSION_A, owner: 1 }, inode);
+    assert_eq!(fixture.run_until_idle(), refused(4, Code::Interrupted), "the attempt in flight had a conflict");
 }
 
 /// Checks invariant 3.
 #[test]
 fn waits_of_older_stream_are_dropped() {
-    let mut queue = Fixture::new();
-    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
-    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), WRITE));
-    assert_eq!(queue.settle(), vec![]);
-    queue.queue.adopt(TWO, 21);
-    queue.acquire(2, (TWO, 20), 2, range_lock(1, (0, 9), WRITE));
-    assert_eq!(queue.settle(), refused(2, Code::Busy));
-    queue.acquire(3, (TWO, 21), 2, range_lock(2, (0, 9), WRITE));
-    queue.set(ONE, 2, range_lock(1, (0, 9), None));
-    assert_eq!(queue.settle(), granted(&[3]));
-    queue.queue.stream_ended(20);
-    queue.acquire(4, (TWO, 21), 2, range_lock(3, (0, 9), WRITE));
-    assert_eq!(queue.settle(), vec![]);
-    queue.queue.stream_ended(21);
-    queue.apply(Some(TWO), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 2 })).expect("released");
-    assert_eq!(queue.settle(), vec![]);
-    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
+    let mut fixture = Fixture::new();
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture.queue.adopt(SESSION_B, 21);
+    fixture.acquire(2, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
+    assert_eq!(fixture.run_until_idle(), refused(2, Code::Busy));
+    fixture.acquire(3, (SESSION_B, 21), 2, range_lock(2, (0, 9), WRITE));
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), granted(&[3]));
+    fixture.queue.stream_closed(20);
+    fixture.acquire(4, (SESSION_B, 21), 2, range_lock(3, (0, 9), WRITE));
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture.queue.stream_closed(21);
+    fixture
+        .apply(Some(SESSION_B), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 2 }))
+        .expect("released");
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
 }
 
 #[test]
 fn waits_per_session_are_limited() {
-    let mut queue = Fixture::new();
-    queue.set(ONE, 2, range_lock(1, (0, 0), WRITE));
-    let limit = u32::try_from(MAX_WAITS_PER_SESSION).expect("few");
+    let mut fixture = Fixture::new();
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 0), WRITE));
+    let limit = u32::try_from(MAX_WAITS_PER_SESSION).expect("the count fits");
     for name in 0..limit {
-        queue.acquire(name, (TWO, 20), 2, range_lock(u64::from(name), (0, 0), READ));
+        fixture.acquire(name, (SESSION_B, 20), 2, range_lock(u64::from(name), (0, 0), READ));
     }
-    queue.acquire(limit, (TWO, 20), 2, range_lock(9999, (0, 0), READ));
-    assert_eq!(queue.settle(), refused(limit, Code::NoLocks));
-    queue.set(ONE, 2, range_lock(1, (0, 0), None));
-    assert_eq!(queue.settle().len(), MAX_WAITS_PER_SESSION);
+    fixture.acquire(limit, (SESSION_B, 20), 2, range_lock(9999, (0, 0), READ));
+    assert_eq!(fixture.run_until_idle(), refused(limit, Code::NoLocks));
+    fixture.set(SESSION_A, 2, range_lock(1, (0, 0), None));
+    assert_eq!(fixture.run_until_idle().len(), MAX_WAITS_PER_SESSION);
 }

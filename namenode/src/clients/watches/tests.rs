@@ -13,7 +13,7 @@ fn attributes(inode: u64) -> InodeChange {
 }
 
 fn stream(watches: &Watches, number: u64, session: u64) {
-    watches.stream_began(number, Arc::default());
+    watches.stream_opened(number, Arc::default());
     watches.adopt(SessionId::new(session), number);
 }
 
@@ -65,17 +65,17 @@ fn watches_are_counted_and_end_with_their_stream() {
     let watches = Watches::default();
     stream(&watches, 1, 10);
     stream(&watches, 2, 20);
-    assert!(!watches.any());
+    assert!(!watches.has_watches());
     watches.watch(1, DIRECTORY);
     watches.watch(2, DIRECTORY);
     watches.watch(2, InodeId::new(8));
     watches.unwatch(1, DIRECTORY);
     watches.unwatch(1, DIRECTORY);
-    assert!(watches.any() && watches.has(DIRECTORY));
-    watches.stream_ended(2);
-    assert!(!watches.any() && !watches.has(DIRECTORY) && !watches.has(InodeId::new(8)));
+    assert!(watches.has_watches() && watches.is_watched(DIRECTORY));
+    watches.stream_closed(2);
+    assert!(!watches.has_watches() && !watches.is_watched(DIRECTORY) && !watches.is_watched(InodeId::new(8)));
     assert!(watches.watch(2, DIRECTORY), "a closed stream is ignored");
-    assert!(!watches.any());
+    assert!(!watches.has_watches());
 }
 
 #[test]
@@ -84,5 +84,5 @@ fn watches_per_stream_are_limited() {
     stream(&watches, 1, 10);
     assert!((0..MAX_WATCHES_PER_STREAM as u64).all(|inode| watches.watch(1, InodeId::new(inode))));
     assert!(!watches.watch(1, InodeId::new(MAX_WATCHES_PER_STREAM as u64)));
-    assert!(watches.watch(1, InodeId::new(0)), "watched already");
+    assert!(watches.watch(1, InodeId::new(0)), "an existing watch must not count against the limit");
 }

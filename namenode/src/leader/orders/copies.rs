@@ -1,7 +1,7 @@
-//! The copies that wait or run, in a queue for each target.
+//! The queued and running copies of each target datanode.
 //!
-//! Copies start within a budget of bytes for each datanode, as a target and as a source: the most urgent first, each from the source that
-//! serves least. A copy that is larger than the budget runs alone.
+//! Each datanode has a byte budget as a target and as a source. The most urgent copy starts first, from the least
+//! loaded source. A copy that is larger than the budget runs alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ impl PlannedCopy {
         self.task.length * self.reads
     }
 
-    fn wire(&self) -> v1::Task {
+    fn to_wire(&self) -> v1::Task {
         v1::Task { kind: Some(v1::task::Kind::Copy(self.task.clone())) }
     }
 }
@@ -49,7 +49,7 @@ impl PlannedCopy {
 struct RunningCopy {
     deadline: Instant,
     sent: Instant,
-    /// The source whose budget it uses. `None` once its result has arrived, and only awaits being recorded.
+    /// The source whose budget the copy uses, or `None` once its result has arrived.
     source: Option<NodeId>,
 }
 
@@ -126,8 +126,9 @@ impl CopyQueues {
         blocks
     }
 
-    /// Returns the copies that a datanode may have lost, and the new ones that fit its budget and those of their sources.
-    pub(super) fn hand_out(&mut self, node: NodeId, budget: CopyBudget, now: Instant) -> Vec<v1::Task> {
+    /// Returns the running copies that must be resent to a datanode, and the new ones that fit the target and source
+    /// budgets.
+    pub(super) fn dispatch(&mut self, node: NodeId, budget: CopyBudget, now: Instant) -> Vec<v1::Task> {
         let Some(queue) = self.targets.get_mut(&node) else { return Vec::new() };
         let mut tasks = Vec::new();
         let mut count = 0;
@@ -137,7 +138,7 @@ impl CopyQueues {
             // The datanode ignores a copy that it is working on.
             if now - running.sent >= COPY_RETRY {
                 running.sent = now;
-                tasks.push(copy.wire());
+                tasks.push(copy.to_wire());
             }
             if running.source.is_some() {
                 count += 1;
@@ -169,7 +170,7 @@ impl CopyQueues {
                 .running
                 .insert(block, RunningCopy { deadline: now + budget.timeout + paced, sent: now, source: Some(source) });
             started.push((urgency, block));
-            tasks.push(copy.wire());
+            tasks.push(copy.to_wire());
         }
         for entry in started {
             queue.waiting.remove(&entry);

@@ -27,7 +27,7 @@ fn planned(target: BlockLocation, live: usize, task: v1::CopyReplica) -> Planned
 }
 
 fn start_copies(orders: &DatanodeOrders) -> Vec<(u64, u64)> {
-    let tasks = orders.hand_out(NodeId::new(1), BUDGET);
+    let tasks = orders.dispatch(NodeId::new(1), BUDGET);
     let source = |task: &v1::Task| match &task.kind {
         Some(v1::task::Kind::Copy(copy)) => copy.sources[0].node,
         other => panic!("{other:?}"),
@@ -41,7 +41,7 @@ fn copies_spread_over_sources_within_byte_budget() {
     for inode in 1..=4 {
         copy(&orders, inode, 30, 2, &[7, 8]);
     }
-    assert_eq!(start_copies(&orders), [(1, 7), (2, 8), (3, 7)], "the fourth would be more than 100 bytes");
+    assert_eq!(start_copies(&orders), [(1, 7), (2, 8), (3, 7)], "a fourth copy would exceed the byte budget");
     orders.finish_copy(block(2));
     assert_eq!(start_copies(&orders), [(4, 8)]);
     assert_eq!(start_copies(&orders), []);
@@ -58,9 +58,9 @@ fn only_last_replica_may_exceed_source_budget() {
         let task = v1::CopyReplica { block: Some(block(inode).into()), length: 20, sources, ..Default::default() };
         orders.copy(block(inode), planned(other, live, task));
     }
-    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [3]);
+    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(2), BUDGET)), [3]);
     orders.finish_copy(block(1));
-    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [2]);
+    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(2), BUDGET)), [2]);
 }
 
 #[test]
@@ -81,11 +81,11 @@ fn copy_is_resent_until_it_has_a_result() {
     assert_eq!(start_copies(&orders), [(1, 7)]);
     let start = Instant::now();
     let after = |retries, node| {
-        copied_blocks(&orders.tasks().copies.hand_out(NodeId::new(node), BUDGET, start + COPY_RETRY * retries))
+        copied_blocks(&orders.tasks().copies.dispatch(NodeId::new(node), BUDGET, start + COPY_RETRY * retries))
     };
     for retries in 1..=2 {
         assert!(after(retries - 1, 1).is_empty() && after(retries, 2).is_empty());
-        assert_eq!(after(retries, 1), [1], "the other one still waits for the budget");
+        assert_eq!(after(retries, 1), [1], "the second copy must wait for budget");
     }
     orders.finish_copy(block(1));
     assert_eq!(start_copies(&orders), [(2, 7)]);
@@ -93,7 +93,7 @@ fn copy_is_resent_until_it_has_a_result() {
 
 fn copied_blocks(tasks: &[v1::Task]) -> Vec<u64> {
     let inode = |task: &v1::Task| match &task.kind {
-        Some(v1::task::Kind::Copy(copy)) => copy.block.expect("set").inode,
+        Some(v1::task::Kind::Copy(copy)) => copy.block.expect("the block is set").inode,
         other => panic!("{other:?}"),
     };
     tasks.iter().map(inode).collect()
@@ -106,13 +106,13 @@ fn copies_start_by_urgency_up_to_the_limit() {
         copy(&orders, inode, 1, live, &[7]);
     }
     let two = CopyBudget { copies: 2, ..BUDGET };
-    assert!(orders.hand_out(NodeId::new(2), two).is_empty());
-    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [2, 3]);
-    assert!(orders.hand_out(NodeId::new(1), two).is_empty());
+    assert!(orders.dispatch(NodeId::new(2), two).is_empty());
+    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(1), two)), [2, 3]);
+    assert!(orders.dispatch(NodeId::new(1), two).is_empty());
     orders.finish_copy(block(2));
-    assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [1]);
+    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(1), two)), [1]);
     assert_eq!(orders.tasks().copies.abandon(Instant::now() + two.timeout, |_| true), [block(1), block(3)]);
-    assert_eq!(orders.copies(), 0, "copies that take too long are forgotten");
+    assert_eq!(orders.copies(), 0, "overdue copies must be abandoned");
 }
 
 #[test]
@@ -120,52 +120,52 @@ fn deletion_is_sent_once() {
     let orders = DatanodeOrders::default();
     let due = |inode| DeletedReplica { due: Timestamp::EPOCH, block: block(inode), generation: GenStamp::FIRST };
     orders.offer_deletions(LOCATION, &[due(1), due(2)], 1);
-    assert_eq!(orders.hand_out(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
+    assert_eq!(orders.dispatch(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
     orders.offer_deletions(LOCATION, &[due(1), due(2)], 9);
-    assert_eq!(orders.hand_out(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
-    assert_eq!(orders.deletion_room(LOCATION.storage, 5), 3);
-    orders.deleted(LOCATION.storage, &[due(1), due(2)]);
-    assert_eq!(orders.deletion_room(LOCATION.storage, 5), 5);
+    assert_eq!(orders.dispatch(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
+    assert_eq!(orders.deletion_capacity(LOCATION.storage, 5), 3);
+    orders.finish_deletions(LOCATION.storage, &[due(1), due(2)]);
+    assert_eq!(orders.deletion_capacity(LOCATION.storage, 5), 5);
 }
 
 #[test]
 fn scrub_order_stays_until_its_pass_starts() {
     let orders = DatanodeOrders::default();
-    let hand_out = |node| orders.hand_out(NodeId::new(node), ZERO_TIMEOUT);
+    let dispatch = |node| orders.dispatch(NodeId::new(node), ZERO_TIMEOUT);
     let order = |pass, cancel| vec![v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass, cancel })) }];
     let scrub = |pass| order(pass, false);
     orders.scrub(&[NodeId::new(1), NodeId::new(2)], 7);
-    assert_eq!((hand_out(1), hand_out(1), hand_out(3)), (scrub(7), vec![], vec![]));
+    assert_eq!((dispatch(1), dispatch(1), dispatch(3)), (scrub(7), vec![], vec![]));
     orders.scrub(&[NodeId::new(1)], 8);
-    orders.scrub_began(NodeId::new(1), 7);
-    assert_eq!(hand_out(1), scrub(8), "a newer pass was ordered");
-    orders.scrub_began(NodeId::new(2), 7);
+    orders.scrub_started(NodeId::new(1), 7);
+    assert_eq!(dispatch(1), scrub(8), "a newer pass was ordered");
+    orders.scrub_started(NodeId::new(2), 7);
     orders.cancel_scrubs([(NodeId::new(3), 7)]);
-    assert_eq!((hand_out(3), hand_out(3)), (order(7, true), vec![]));
-    assert_eq!(hand_out(2), vec![]);
+    assert_eq!((dispatch(3), dispatch(3)), (order(7, true), vec![]));
+    assert_eq!(dispatch(2), vec![]);
 }
 
 #[test]
 fn recovery_step_stays_until_finished_or_withdrawn() {
     let orders = DatanodeOrders::default();
-    let hand_out = || orders.hand_out(NodeId::new(1), ZERO_TIMEOUT);
+    let dispatch = || orders.dispatch(NodeId::new(1), ZERO_TIMEOUT);
     let offer = |generation| v1::task::Kind::Offer(v1::OfferReplica { generation, ..Default::default() });
     orders.order(block(1), LOCATION, offer(2));
-    assert_eq!(hand_out(), [v1::Task { kind: Some(offer(2)) }]);
-    assert!(hand_out().is_empty(), "it is not resent immediately");
+    assert_eq!(dispatch(), [v1::Task { kind: Some(offer(2)) }]);
+    assert!(dispatch().is_empty(), "the step must not be resent immediately");
     orders.order(block(1), LOCATION, offer(3));
-    assert_eq!(hand_out(), [v1::Task { kind: Some(offer(3)) }], "a later one takes its place");
+    assert_eq!(dispatch(), [v1::Task { kind: Some(offer(3)) }], "a later step replaces the earlier one");
     orders.order(block(1), LOCATION, offer(4));
     orders.order(block(2), LOCATION, offer(5));
     orders.finish_step(block(1), LOCATION.storage);
-    assert_eq!(hand_out(), [v1::Task { kind: Some(offer(5)) }]);
+    assert_eq!(dispatch(), [v1::Task { kind: Some(offer(5)) }]);
     orders.order(block(2), LOCATION, offer(6));
     orders.withdraw(block(2));
-    assert!(hand_out().is_empty());
+    assert!(dispatch().is_empty());
 }
 
 #[test]
-fn description_beyond_the_limit_is_ordered_once_another_has_ended() {
+fn description_orders_are_limited() {
     let orders = DatanodeOrders::default();
     let describe = |inode| {
         orders.describe(block(inode), LOCATION, || v1::task::Kind::DescribeStripe(Default::default()));
@@ -191,7 +191,7 @@ fn result_frees_the_budget_before_it_is_recorded() {
 }
 
 #[test]
-fn waiting_copy_moves_ahead_when_its_block_loses_another_replica() {
+fn queued_copy_is_expedited_after_another_loss() {
     let orders = DatanodeOrders::default();
     (1..=3).for_each(|inode| copy(&orders, inode, 90, 2, &[7]));
     orders.expedite(block(3), urgency(1));
@@ -199,11 +199,11 @@ fn waiting_copy_moves_ahead_when_its_block_loses_another_replica() {
 }
 
 #[test]
-fn full_queue_has_room_for_last_replicas_and_grows_with_the_cluster() {
+fn queue_limit_depends_on_urgency_and_cluster_size() {
     let orders = DatanodeOrders::default();
-    let has_room = || [Urgency::LOWEST, urgency(2), urgency(1)].map(|urgency| orders.room(urgency) > 0);
+    let has_capacity = || [Urgency::LOWEST, urgency(2), urgency(1)].map(|urgency| orders.copy_capacity(urgency) > 0);
     (0..MIN_ORDERS as u64).for_each(|inode| copy(&orders, inode, 1, 2, &[]));
-    assert_eq!(has_room(), [false, false, true]);
+    assert_eq!(has_capacity(), [false, false, true]);
     orders.set_volumes(MIN_ORDERS);
-    assert_eq!(has_room(), [false, true, true]);
+    assert_eq!(has_capacity(), [false, true, true]);
 }

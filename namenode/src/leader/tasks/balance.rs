@@ -69,7 +69,7 @@ struct RunningBalance {
     positions: SearchPositions,
     /// The volumes that the plan is for.
     participants: BTreeSet<StorageId>,
-    /// The time of the facts with which they were last compared.
+    /// The timestamp of the facts against which `participants` was last checked.
     compared_at: Timestamp,
     in_flight: BTreeMap<BlockId, BalanceMove>,
     columns: ColumnMoves,
@@ -140,7 +140,7 @@ impl Balance {
             Some((failed, result)) => {
                 JobOutcome::Ended { failed: *failed, result: result.clone(), progress: running.progress() }
             }
-            None => JobOutcome::Runs(running.progress()),
+            None => JobOutcome::Running(running.progress()),
         }
     }
 
@@ -327,8 +327,8 @@ impl RunningBalance {
         let mut moves = std::mem::take(moves);
         self.pace.throttled = ctx.datanodes.throttled();
         let facts = ctx.datanodes.repair_facts();
-        let are_new = std::mem::replace(&mut self.compared_at, facts.now) != facts.now;
-        if are_new && balance::participants(&facts) != self.participants && !moves.is_empty() {
+        let facts_changed = std::mem::replace(&mut self.compared_at, facts.now) != facts.now;
+        if facts_changed && balance::participants(&facts) != self.participants && !moves.is_empty() {
             info!(job = %self.job, "set of volumes changed; replanning the balance");
             moves.clear();
         }
@@ -351,11 +351,11 @@ impl RunningBalance {
             }
             let row = query::block(&state, step.block)?;
             let stripe = row.as_ref().map(|row| Stripe::of_block(&state, row)).transpose()?.flatten();
-            let is_sound = |row: &BlockRow| match &stripe {
+            let is_valid = |row: &BlockRow| match &stripe {
                 Some(stripe) => balance::is_sound_column(&step, stripe, &facts),
                 None => balance::is_sound(&step, row, &facts) && !ctx.status.orders.is_copying(step.block),
             };
-            let Some(row) = row.filter(is_sound) else {
+            let Some(row) = row.filter(is_valid) else {
                 debug!(block = %step.block, "replica move is obsolete");
                 self.counts.failed_in_plan += 1;
                 continue;

@@ -35,17 +35,17 @@ use crate::wire::{self, StripeFailure};
 use pass::CodingPass;
 use replacement::{Replacement, ReplacementId, ReplacementState};
 
-/// Passes over all blocks take at most this part of the time. The passes between them read only candidates.
+/// The pause after a full pass, as a multiple of its work time. The passes in between read only candidates.
 const IDLE_FACTOR: u32 = 20;
-/// Stripes in progress in a small cluster. A larger one has one for every few volumes.
+/// The limit on concurrent stripes in a small cluster. A larger one allows one per [`VOLUMES_PER_STRIPE`] volumes.
 const MIN_RUNNING: usize = 4;
 const VOLUMES_PER_STRIPE: usize = 4;
 /// The maximum number of stripes in progress. Their parity must fit into the pending blocks of one session.
 const MAX_RUNNING: usize = namespace::MAX_PENDING / types::storage_class::ErasureCode::MAX_PARITY;
-/// After this time, the check of a new stripe no longer vouches for the replicas at its homes.
+/// How long the check of a new stripe counts as a verification of its home replicas.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The erasure coding of one term.
+/// The background task that erasure-codes blocks.
 pub(super) struct Coding {
     due: Instant,
     full_pass_due: Instant,
@@ -59,7 +59,7 @@ pub(super) struct Coding {
     untrimmed: BTreeMap<StripeId, Instant>,
     /// The stripes in `untrimmed` that have received a description.
     described: BTreeSet<StripeId>,
-    /// The results of datanodes that wait for their turn.
+    /// The datanode results that have not been processed yet.
     results: BTreeMap<StripeId, StripeResult>,
     poll: IntervalTimer,
 }
@@ -79,13 +79,13 @@ impl LeaderTask for Coding {
         Some(BackgroundTask::Coding)
     }
 
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
     fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         // After a restore, blocks may still be found to have a stripe.
-        if ctx.is_held(self.kind()) || ctx.status.restore.is_reconciling() {
+        if ctx.is_suspended(self.kind()) || ctx.status.restore.is_reconciling() {
             self.stop(ctx);
             return Ok(NextStep::Wait);
         }
@@ -95,7 +95,7 @@ impl LeaderTask for Coding {
             let candidates = ctx.status.candidates.take_blocks(ctx.datanodes.health_facts().now);
             self.pass = Some(CodingPass::new((Instant::now() < self.full_pass_due).then_some(candidates)));
         }
-        let offered = if self.has_room() { replacement::take_offers(ctx) } else { Vec::new() };
+        let offered = if self.can_start_replacement() { replacement::take_offers(ctx) } else { Vec::new() };
         if self.pass.is_none() && self.is_idle() && offered.is_empty() {
             return Ok(NextStep::now_if(!self.described.is_empty()));
         }
@@ -112,7 +112,7 @@ impl LeaderTask for Coding {
         self.end_replacements(ctx, &facts, events)?;
         self.session.maintain(ctx, self.is_idle());
         // Replacements may follow each other without a gap.
-        let is_converting = self.planned.iter().any(|(_, of)| of.is_none())
+        let is_converting = self.planned.iter().any(|(_, replacement)| replacement.is_none())
             || self.running.values().any(|running| running.replacement.is_none());
         if let Some(pass) = self.pass.take_if(|pass| !is_converting && pass.is_complete()) {
             self.end_pass(ctx, pass);
@@ -144,12 +144,12 @@ impl Coding {
 
     fn end_pass(&mut self, ctx: &LeaderContext, pass: CodingPass) {
         let now = Instant::now();
-        let rested = now + pass.work_time().saturating_mul(IDLE_FACTOR);
+        let next_full_pass = now + pass.work_time().saturating_mul(IDLE_FACTOR);
         let blocks = pass.leftovers.iter().map(|block| (Timestamp::EPOCH, *block)).collect();
         ctx.status.candidates.add(WorkCandidates { blocks, ..WorkCandidates::default() });
         self.due = now + ctx.settings.coding.coding_interval;
         if pass.is_full() {
-            self.full_pass_due = rested;
+            self.full_pass_due = next_full_pass;
             ctx.status.stripes.set_obstacles(pass.into_obstacles());
         }
     }
@@ -158,14 +158,14 @@ impl Coding {
         self.planned.is_empty() && self.running.is_empty() && self.replacements.is_empty()
     }
 
-    /// Returns whether another replacement may begin. One at a time also does while a pass keeps the queue full.
-    fn has_room(&self) -> bool {
+    /// Returns whether another replacement may start. One is always allowed, even while a pass keeps the queue full.
+    fn can_start_replacement(&self) -> bool {
         self.replacements.is_empty() || (self.planned.is_empty() && self.replacements.len() < replacement::MAX_RUNNING)
     }
 
     fn report(&self, ctx: &LeaderContext) {
         ctx.status.stripes.set_has_queue(self.planned.iter().any(|(_, replacement)| replacement.is_none()));
-        ctx.status.counters.left(BackgroundTask::Coding, self.planned.len() + self.running.len());
+        ctx.status.counters.set_remaining(BackgroundTask::Coding, self.planned.len() + self.running.len());
     }
 
     fn stop(&mut self, ctx: &LeaderContext) {
@@ -190,10 +190,10 @@ impl Coding {
         Ok(true)
     }
 
-    /// Begins planned stripes while there is room. Returns whether it has stopped only for lack of time.
+    /// Starts planned stripes up to the concurrency limit. Returns whether it ran out of time for this step.
     fn begin_planned(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) -> Result<bool, ViewError> {
         let started = Instant::now();
-        while self.running.len() < most_running(facts)
+        while self.running.len() < max_running_stripes(facts)
             && let Some((plan, replacement)) = self.planned.pop_front()
         {
             if !self.begin(ctx, &plan, replacement, facts)? {
@@ -215,7 +215,7 @@ impl Coding {
         for result in events.stripes.extract_if(.., |result| self.running.contains_key(&result.stripe())) {
             let id = result.stripe();
             if self.running[&id].worker.storage == result.replica.storage {
-                // At once, or the order would be repeated while its result waits.
+                // Withdraw the order now, or it would be resent while its result is queued.
                 ctx.status.orders.withdraw(id.parity_block(0));
                 self.results.entry(id).or_insert(result);
             }
@@ -291,7 +291,8 @@ impl Coding {
             Ok(_) => self.fail(ctx, id, "the encoder returned a wrong number of checksums"),
             Err(StripeFailure { reason, is_mismatch: false }) => self.fail(ctx, id, &reason),
             Err(StripeFailure { reason, is_mismatch: true }) => {
-                let [encoder, checker] = [stripe.parity()[0].home, *worker].map(|at| ctx.datanodes.describe(at.node));
+                let [encoder, checker] =
+                    [stripe.parity()[0].home, *worker].map(|location| ctx.datanodes.describe(location.node));
                 error!(%id, encoder, checker, reason, "the parity of a new stripe is wrong; pausing erasure coding");
                 self.fail(ctx, id, &reason);
                 pause_for_wrong_parity(ctx, None);
@@ -310,14 +311,14 @@ impl Coding {
         Ok(())
     }
 
-    /// Returns whether the command was accepted. Otherwise it frees the parity.
+    /// Commits `stripes` and retires `retire`. Returns `false`, after freeing the parity, if the command fails.
     fn commit(&mut self, ctx: &LeaderContext, stripes: &[Stripe], retire: &[StripeId]) -> Result<bool, ViewError> {
         let add = stripes.iter().map(|stripe| (stripe.id, stripe.row())).collect();
         if let Err(reason) = self.session.propose(ctx, CommitStripes { add, retire: retire.to_vec() }.into()) {
             stripes.iter().for_each(|stripe| self.discard(ctx, stripe, &reason));
             return Ok(false);
         }
-        ctx.status.counters.done(BackgroundTask::Coding, stripes.len());
+        ctx.status.counters.record_done(BackgroundTask::Coding, stripes.len());
         for stripe in stripes {
             info!(id = %stripe.id, code = %stripe.code, members = stripe.members().count(), replaces = retire.len(), "stripe committed");
             self.describe_or_trim(ctx, stripe.id)?;
@@ -325,7 +326,7 @@ impl Coding {
         Ok(true)
     }
 
-    /// Continues with the new stripes that have just got a description.
+    /// Advances the new stripes whose description was just stored.
     fn trim_described(&mut self, ctx: &LeaderContext, events: &RoundEvents) -> Result<(), ViewError> {
         self.untrimmed.retain(|_, until| Instant::now() < *until);
         let changed = events.changed.iter().map(|block| StripeId::new(block.inode().get()));
@@ -341,8 +342,8 @@ impl Coding {
         Ok(())
     }
 
-    /// Removes the surplus replicas of a new stripe once its parity describes it. Repair would read the homes once more, although they have
-    /// just been read.
+    /// Removes the surplus replicas of a new stripe once its descriptions are stored. Leaving this to repair would
+    /// verify the home replicas a second time.
     fn describe_or_trim(&mut self, ctx: &LeaderContext, id: StripeId) -> Result<(), ViewError> {
         let Some(stripe) = Stripe::load(&ctx.store.state().snapshot(), id)? else { return Ok(()) };
         let facts = ctx.stripe_facts();
@@ -357,7 +358,7 @@ impl Coding {
         Ok(())
     }
 
-    /// Commits the replacements that are complete, and gives up those that have failed.
+    /// Commits the complete replacements, and discards the failed ones.
     fn end_replacements(
         &mut self,
         ctx: &LeaderContext,
@@ -374,11 +375,11 @@ impl Coding {
                     self.replacements.insert(id, replacement);
                     continue;
                 }
-                ReplacementState::Ready => self.commit(ctx, replacement.checked(), replacement.retiring())?,
+                ReplacementState::Ready => self.commit(ctx, replacement.checked_stripes(), replacement.retiring())?,
                 ReplacementState::Failed => {
                     let running = self.running.extract_if(.., |_, running| running.replacement == Some(id));
                     let running: Vec<Stripe> = running.map(|(_, running)| running.stripe).collect();
-                    for stripe in running.iter().chain(replacement.checked()) {
+                    for stripe in running.iter().chain(replacement.checked_stripes()) {
                         self.discard(ctx, stripe, "its replacement could not be completed");
                     }
                     false
@@ -391,10 +392,11 @@ impl Coding {
 
     fn expire(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) {
         let now = Instant::now();
-        let is_over = |conversion: &Conversion| now >= conversion.deadline || facts.live(&conversion.worker).is_none();
-        let over: Vec<StripeId> =
-            self.running.iter().filter(|(_, running)| is_over(running)).map(|(id, _)| *id).collect();
-        for id in over {
+        let is_expired =
+            |conversion: &Conversion| now >= conversion.deadline || facts.live(&conversion.worker).is_none();
+        let expired: Vec<StripeId> =
+            self.running.iter().filter(|(_, running)| is_expired(running)).map(|(id, _)| *id).collect();
+        for id in expired {
             self.fail(ctx, id, "its datanode did not reply in time");
         }
     }
@@ -409,7 +411,7 @@ impl Coding {
     fn abandon(&mut self, id: Option<ReplacementId>) {
         if let Some(replacement) = id.and_then(|id| self.replacements.get_mut(&id)) {
             replacement.fail();
-            self.planned.retain(|(_, of)| *of != id);
+            self.planned.retain(|(_, owner)| *owner != id);
         }
     }
 
@@ -417,7 +419,7 @@ impl Coding {
         warn!(%id, reason, "coding of a stripe failed; its blocks keep their protection");
         ctx.status.orders.withdraw(id.parity_block(0));
         ctx.metrics.task_failed("encode");
-        ctx.status.counters.failed(BackgroundTask::Coding);
+        ctx.status.counters.record_failure(BackgroundTask::Coding);
         self.session.release(ctx, (0..code.parity()).map(|index| id.parity_block(index)).collect());
     }
 }
@@ -447,23 +449,23 @@ fn data_columns(
 }
 
 /// Returns the number of stripes that are encoded or checked at a time.
-pub(super) fn most_running(facts: &ClusterFacts) -> usize {
+pub(super) fn max_running_stripes(facts: &ClusterFacts) -> usize {
     (facts.members.len() / VOLUMES_PER_STRIPE).clamp(MIN_RUNNING, MAX_RUNNING)
 }
 
-/// Returns the volume whose datanode checks a stripe: another one than the encoder's, and one that holds an input.
+/// Returns the volume whose datanode checks a stripe. It holds a column, and is not the encoder's.
 pub(super) fn checker(stripe: &Stripe) -> BlockLocation {
     stripe.parity().get(1).unwrap_or(&stripe.data()[0]).home
 }
 
-/// Counts wrong parity and pauses the task (invariant 2). If the parity belongs to a committed stripe, repair retires that.
+/// Counts a parity mismatch and pauses the task (invariant 2). A committed stripe is also marked for retirement.
 pub(super) fn pause_for_wrong_parity(ctx: &LeaderContext, committed: Option<StripeId>) {
     ctx.status.stripes.record_mismatch(committed);
     let by = "the leader, because of wrong parity".to_owned();
     ctx.propose(vec![PauseTask { task: BackgroundTask::Coding, paused: true, by }.into()]);
 }
 
-/// Returns the time at which an order is given up. Its datanode may share the rate among several stripes.
+/// Returns the deadline of an order. It allows for the datanode sharing its rate among several stripes.
 pub(super) fn deadline(ctx: &LeaderContext, stripe: &Stripe) -> Instant {
     let bytes = MIN_RUNNING as u64 * stripe.code.width() as u64 * stripe.column_length.get();
     let paced = Duration::from_secs(bytes.checked_div(ctx.settings.coding.coding_rate.get()).unwrap_or(0));

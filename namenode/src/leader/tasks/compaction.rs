@@ -61,7 +61,7 @@ pub(super) struct Compaction {
 struct RunningJoin {
     run: ExtentRun,
     generation: GenStamp,
-    least: u8,
+    min_replicas: u8,
     deadline: Instant,
     /// The checksum or error of each replica; `None` while its result is pending.
     replicas: BTreeMap<StorageId, Option<Result<u32, String>>>,
@@ -89,12 +89,12 @@ impl LeaderTask for Compaction {
         Some(BackgroundTask::Compaction)
     }
 
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
     fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
-        if ctx.is_held(self.kind()) || ctx.status.restore.is_reconciling() {
+        if ctx.is_suspended(self.kind()) || ctx.status.restore.is_reconciling() {
             ctx.status.grace.set_compacted(ctx.status.grace.reclaimed());
             for block in std::mem::take(&mut self.running).into_keys() {
                 ctx.status.orders.withdraw(block);
@@ -127,7 +127,7 @@ impl LeaderTask for Compaction {
         let can_begin = !self.waiting.is_empty() && self.running.len() < max_running();
         let is_idle = self.is_idle();
         self.session.maintain(ctx, is_idle);
-        ctx.status.counters.left(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
+        ctx.status.counters.set_remaining(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
         let can_scan =
             self.pass.as_ref().is_some_and(CompactionPass::is_scanning) && self.waiting.len() < MAX_QUEUED_RUNS;
         Ok(NextStep::now_if(can_finish || can_begin || can_scan))
@@ -148,14 +148,14 @@ impl Compaction {
         let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < MAX_QUEUED_RUNS) else { return Ok(()) };
         if pass.is_scanning() {
             let runs = pass.advance(&ctx.store.state().snapshot_for_scan())?;
-            // A run may have to wait for its writer, so the next pass looks again.
+            // A run may be blocked by a writer, so queue its file for the next pass.
             let files = runs.iter().map(|(_, run)| run.inode).collect();
             ctx.status.candidates.add(WorkCandidates { files, ..WorkCandidates::default() });
             self.waiting.extend(runs);
         } else if self.waiting.is_empty() && self.running.is_empty() {
             let expects_sparse = ctx.level >= margin::SINCE
                 && (is_requested || !pass.is_full() || ctx.status.redundancy.has_sparse_blocks());
-            if !(expects_sparse && pass.seek_sparse()) {
+            if !(expects_sparse && pass.start_sparse_search()) {
                 let interval = ctx.settings.compaction.compaction_interval;
                 self.due = pass.next_due(now, interval);
                 if pass.is_full() {
@@ -169,7 +169,7 @@ impl Compaction {
         Ok(())
     }
 
-    /// Returns the part of a run that one block takes now. The rest of a sparse run waits again.
+    /// Returns the part of a run that fits in one block. The rest of a sparse run is queued again.
     fn select(
         &mut self,
         ctx: &LeaderContext,
@@ -194,7 +194,7 @@ impl Compaction {
         let guard = ctx.store.state();
         let state = guard.snapshot();
         let file = match query::stat(&state, AccessContext::SYSTEM, &place) {
-            // A writer with a lease keeps all others from changing the file.
+            // A file that is leased to a writer cannot be changed.
             Ok(file) if file.kind == InodeKind::File && !file.writing => file,
             Ok(_) | Err(QueryError::Refused(_)) => return Ok(()),
             Err(QueryError::View(error)) => return Err(error),
@@ -207,7 +207,7 @@ impl Compaction {
         };
         drop(state);
         drop(guard);
-        let least = ctx.settings.min_replicas_of(file.replication);
+        let min_replicas = ctx.settings.min_replicas_of(file.replication);
         let Some(targets) = targets(ctx, (kind, &run), (&file, &sources), &facts) else { return Ok(()) };
         let allocated =
             self.session.allocate(ctx, file.replication, vec![targets.clone()]).and_then(|mut blocks| blocks.pop());
@@ -227,7 +227,7 @@ impl Compaction {
         let paced = Duration::from_secs(MIN_RUNNING as u64 * run.bytes().get().checked_div(rate).unwrap_or(0));
         let deadline = Instant::now() + ctx.settings.repair.copy_timeout + paced;
         let replicas = targets.iter().map(|target| (target.storage, None)).collect();
-        self.running.insert(block, RunningJoin { run, generation, least, deadline, replicas });
+        self.running.insert(block, RunningJoin { run, generation, min_replicas, deadline, replicas });
         Ok(())
     }
 
@@ -240,24 +240,23 @@ impl Compaction {
         let facts = ctx.datanodes.repair_facts();
         let is_lost =
             |storage: &StorageId| facts.members.get(storage).is_none_or(|member| member.liveness == Liveness::Dead);
-        for (storage, result) in self.running.values_mut().flat_map(|gathering| &mut gathering.replicas) {
+        for (storage, result) in self.running.values_mut().flat_map(|join| &mut join.replicas) {
             if result.is_none() && is_lost(storage) {
                 *result = Some(Err("its datanode is lost".to_owned()));
             }
         }
-        let is_finished =
-            |gathering: &RunningJoin| now >= gathering.deadline || gathering.replicas.values().all(Option::is_some);
+        let is_finished = |join: &RunningJoin| now >= join.deadline || join.replicas.values().all(Option::is_some);
         let finished: Vec<BlockId> =
-            self.running.iter().filter(|(_, gathering)| is_finished(gathering)).map(|(block, _)| *block).collect();
+            self.running.iter().filter(|(_, join)| is_finished(join)).map(|(block, _)| *block).collect();
         for block in finished {
             ctx.status.orders.withdraw(block);
-            let Some(gathering) = self.running.remove(&block) else { continue };
-            let inode = gathering.run.inode;
-            match finish_join(ctx, &mut self.session, block, gathering) {
-                Ok(()) => ctx.status.counters.done(BackgroundTask::Compaction, 1),
+            let Some(join) = self.running.remove(&block) else { continue };
+            let inode = join.run.inode;
+            match finish_join(ctx, &mut self.session, block, join) {
+                Ok(()) => ctx.status.counters.record_done(BackgroundTask::Compaction, 1),
                 Err(reason) => {
                     debug!(%block, %inode, reason, "compaction failed");
-                    ctx.status.counters.failed(BackgroundTask::Compaction);
+                    ctx.status.counters.record_failure(BackgroundTask::Compaction);
                     self.session.release(ctx, vec![block]);
                 }
             }
@@ -285,7 +284,7 @@ fn targets(
     };
     let request = PlacementRequest {
         replicas: u8::try_from(facts.copies(&row)).unwrap_or(u8::MAX),
-        least: ctx.settings.min_replicas_of(file.replication),
+        min_replicas: ctx.settings.min_replicas_of(file.replication),
         block_size: run.bytes(),
         exclude: &[],
         only_node: None,
@@ -297,7 +296,7 @@ fn targets(
     let purpose = if kind == RunKind::Sparse { Purpose::FreeingSpace } else { Purpose::Protection };
     let targets = ctx.datanodes.targets_for(purpose, &request);
     row.replicas = targets.inspect_err(|reason| debug!(%reason, "compaction postponed: no targets")).ok()?;
-    // A stripe is taken to have all the margin in hosts that the new block wants.
+    // Assume that a coded source has the full host margin that the new block requires.
     let coded = Margin { hosts: facts.wanted_margin(&row).hosts, racks: 0 };
     let margin = |source: &BlockRow| if source.stripe.is_some() { coded } else { availability::margin(source, facts) };
     let before = sources.iter().map(margin).fold(Margin::LOST, Margin::most);
@@ -347,9 +346,9 @@ fn finish_join(
     ctx: &LeaderContext,
     session: &mut LeaderSession,
     block: BlockId,
-    gathering: RunningJoin,
+    join: RunningJoin,
 ) -> Result<(), String> {
-    let RunningJoin { run, generation, least, replicas, .. } = gathering;
+    let RunningJoin { run, generation, min_replicas, replicas, .. } = join;
     let (written, failed) = partition_results(replicas);
     for (storage, reason) in &failed {
         ctx.metrics.task_failed("gather");
@@ -363,14 +362,14 @@ fn finish_join(
         error!(%block, inode = %run.inode, made = ?written, "compacted replicas of the same data differ");
         return Err("replicas of the same data differ".to_owned());
     }
-    if written.len() < usize::from(least) {
-        return Err(format!("{} replicas were written, but {least} are needed", written.len()));
+    if written.len() < usize::from(min_replicas) {
+        return Err(format!("{} replicas were written, but {min_replicas} are needed", written.len()));
     }
     let replicas = written.into_iter().map(|(storage, _)| storage).collect();
     let join = Command::JoinExtents(JoinExtents {
         inode: run.inode,
         block: BlockDone { block, generation, length: run.bytes(), replicas },
-        min_replicas: least,
+        min_replicas,
         grace_nanos: ctx.delete_grace(),
         pieces: run.pieces,
     });

@@ -33,13 +33,14 @@ impl Delegations {
         let settings = ctx.effective.current();
         let layout = (settings.files.replication, settings.files.block_size);
         match self.layout.replace(layout) {
-            Some(before) if before == layout => Ok(None),
+            Some(previous) if previous == layout => Ok(None),
             Some(_) => query::time(&*ctx.store).map(Some),
             // The previous leader may not have finished its recalls.
             None => {
                 let set = policy::set(&*ctx.store)?.into_iter();
-                let of_layout = set.filter(|value| matches!(value.policy, Policy::Replication | Policy::BlockSize));
-                Ok(of_layout.filter_map(|value| value.since).max())
+                let layout_policies =
+                    set.filter(|value| matches!(value.policy, Policy::Replication | Policy::BlockSize));
+                Ok(layout_policies.filter_map(|value| value.since).max())
             }
         }
     }
@@ -47,7 +48,7 @@ impl Delegations {
 
 impl LeaderTask for Delegations {
     /// Returns `true`, because readers are blocked until delegations are returned.
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
@@ -71,7 +72,7 @@ impl LeaderTask for Delegations {
             };
             if holder != Some(recalled.session) {
                 recalls.ended(recalled);
-            } else if age >= RECALL_TIMEOUT || age.min(ctx.sessions.silence(recalled.session)) >= SILENCE {
+            } else if age >= RECALL_TIMEOUT || age.min(ctx.sessions.idle_time(recalled.session)) >= SILENCE {
                 match journal {
                     Some(journal) => journals.push(journal.block),
                     None => drop(overdue.insert(recalled.session)),

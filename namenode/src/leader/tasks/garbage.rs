@@ -36,7 +36,7 @@ impl LeaderTask for GarbageCollection {
 fn free(ctx: &LeaderContext) -> bool {
     let step = Command::GcStep(GcStep { limit: STEP_LIMIT, grace_nanos: ctx.delete_grace() });
     let Some(Ok(Reply::Step { more })) = ctx.propose(vec![step]).into_iter().next() else { return false };
-    ctx.status.counters.done(BackgroundTask::Garbage, 1);
-    ctx.status.counters.left(BackgroundTask::Garbage, usize::from(more));
+    ctx.status.counters.record_done(BackgroundTask::Garbage, 1);
+    ctx.status.counters.set_remaining(BackgroundTask::Garbage, usize::from(more));
     more
 }

@@ -11,8 +11,8 @@ use super::{LeaderTask, NextStep};
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
-/// The blocks of one command.
-const STEP: u32 = 2000;
+/// The number of blocks indexed per command.
+const BATCH_SIZE: u32 = 2000;
 
 #[derive(Default)]
 pub(super) struct Indexing {
@@ -28,11 +28,11 @@ impl LeaderTask for Indexing {
         }
         self.is_complete = replica_index::is_complete(&*ctx.store)?;
         if !self.is_complete
-            && ctx.propose(vec![IndexReplicas { limit: STEP }.into()]) == [Ok(Reply::Step { more: false })]
+            && ctx.propose(vec![IndexReplicas { limit: BATCH_SIZE }.into()]) == [Ok(Reply::Step { more: false })]
         {
             info!("the replica index is complete");
         }
-        // Clients keep at least half of the time of the apply thread.
+        // Leave at least half of the apply thread's time to clients.
         self.paused_until = Some(Instant::now() + started.elapsed());
         Ok(NextStep::Wait)
     }

@@ -46,7 +46,8 @@ const BATCH_SIZE: usize = 1000;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The inverse of the share of time that periodic comparisons may take.
 const IDLE_FACTOR: u32 = 10;
-/// A block that is found through the replica index costs about as much as this many in a scan of all blocks, for each of three replicas.
+/// The cost of reading all blocks through the replica index, which lists each of three replicas, relative to a
+/// sequential scan.
 const INDEX_COST: usize = 12;
 /// No more digests are compared while this many buckets wait to be listed.
 const MAX_WAITING: usize = 100_000;
@@ -67,8 +68,8 @@ pub(super) struct InventoryComparison {
     waiting: BTreeMap<InventoryBucket, DifferingBucket>,
     /// The buckets with a harmless difference. They are skipped while the difference of their digests is unchanged.
     settled: BTreeMap<InventoryBucket, Digest>,
-    /// A finished pass with differences that are not among the waiting ones yet.
-    summed: Option<DigestPass>,
+    /// A finished digest pass whose differences have not all been moved to `waiting`.
+    finished_pass: Option<DigestPass>,
     postponed: Vec<(BlockLocation, Stored)>,
     poll: IntervalTimer,
     /// Whether a difference was found that could not be handled yet.
@@ -100,7 +101,7 @@ struct DigestArrivals {
 }
 
 impl DigestArrivals {
-    fn have_ended(&mut self, count: usize, now: Instant) -> bool {
+    fn have_settled(&mut self, count: usize, now: Instant) -> bool {
         if std::mem::replace(&mut self.count, count) != count {
             self.last = now;
         }
@@ -127,7 +128,7 @@ impl InventoryComparison {
             step: ComparisonPhase::Idle { ready: None },
             waiting: BTreeMap::new(),
             settled: BTreeMap::new(),
-            summed: None,
+            finished_pass: None,
             postponed: Vec::new(),
             poll: IntervalTimer(now),
             unfinished: false,
@@ -152,7 +153,7 @@ struct OrphanActions {
 }
 
 impl LeaderTask for InventoryComparison {
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
@@ -161,7 +162,7 @@ impl LeaderTask for InventoryComparison {
         let mut orphans = OrphanActions::default();
         if self.poll.is_due(POLL_INTERVAL) {
             for (location, stored) in std::mem::take(&mut self.postponed) {
-                decide(ctx, location, &Difference::Unexpected(stored), &facts, &mut orphans)?;
+                handle_difference(ctx, location, &Difference::Unexpected(stored), &facts, &mut orphans)?;
             }
         }
         for (location, delta) in std::mem::take(&mut events.changes) {
@@ -204,18 +205,19 @@ impl InventoryComparison {
         match &mut self.step {
             ComparisonPhase::Idle { ready } => {
                 let now = Instant::now();
-                // A reconciliation waits for the end of all comparisons, which regular ones could postpone for ever.
+                // Reconciliation waits until no comparison runs, so periodic ones could starve it.
                 if now >= self.due.max(self.not_before) && (self.deferred || !ctx.status.restore.is_reconciling()) {
                     self.due = now + ctx.settings.repair.digest_interval;
                     self.deferred = false;
                     ctx.status.inventories.mark_all_due();
                 }
                 let count = ctx.status.inventories.count_ready();
-                let has_room = self.waiting.len() < MAX_WAITING;
-                if has_room && self.summed.is_some() {
-                    self.summed.take_if(|summed| summed.take_differences(&mut self.settled, &mut self.waiting));
-                } else if has_room && count > 0 {
-                    if ready.get_or_insert(DigestArrivals { count, first: now, last: now }).have_ended(count, now) {
+                let has_capacity = self.waiting.len() < MAX_WAITING;
+                if has_capacity && self.finished_pass.is_some() {
+                    self.finished_pass
+                        .take_if(|finished_pass| finished_pass.take_differences(&mut self.settled, &mut self.waiting));
+                } else if has_capacity && count > 0 {
+                    if ready.get_or_insert(DigestArrivals { count, first: now, last: now }).have_settled(count, now) {
                         let disks = ctx.status.inventories.take_due();
                         let cursor = cursor_over(ctx, disks.keys().copied().collect(), facts)?;
                         self.step = ComparisonPhase::DigestPass(DigestPass::new(disks, cursor));
@@ -232,19 +234,19 @@ impl InventoryComparison {
                 }
                 Ok(())
             }
-            ComparisonPhase::DigestPass(summing) => {
-                if summing.page(&ctx.store.state().snapshot_for_scan())?
-                    && let ComparisonPhase::DigestPass(summed) =
+            ComparisonPhase::DigestPass(pass) => {
+                if pass.advance(&ctx.store.state().snapshot_for_scan())?
+                    && let ComparisonPhase::DigestPass(finished_pass) =
                         std::mem::replace(&mut self.step, ComparisonPhase::Idle { ready: None })
                 {
-                    self.summed = Some(summed);
+                    self.finished_pass = Some(finished_pass);
                 }
                 Ok(())
             }
-            ComparisonPhase::CollectionPass(collecting) => {
-                if collecting.page(&ctx.store.state().snapshot_for_scan())? {
-                    let expected = std::mem::take(&mut collecting.expected);
-                    self.step = list(ctx, expected);
+            ComparisonPhase::CollectionPass(pass) => {
+                if pass.advance(&ctx.store.state().snapshot_for_scan())? {
+                    let expected = std::mem::take(&mut pass.expected);
+                    self.step = start_listings(ctx, expected);
                 }
                 Ok(())
             }
@@ -290,7 +292,7 @@ impl InventoryComparison {
             // The task for replica reports has already recorded the damage.
             ReplicaChange::Bad { .. } => return Ok(()),
         };
-        decide(ctx, location, &difference, facts, orphans).map(drop)
+        handle_difference(ctx, location, &difference, facts, orphans).map(drop)
     }
 
     /// Compares a received page with the expected replicas, and requests the next page if there is one.
@@ -310,7 +312,7 @@ impl InventoryComparison {
         }
         let location = BlockLocation { node, storage: key.0 };
         for difference in inventory::compare(&open.collected.expected, page) {
-            open.acted |= decide(ctx, location, &difference, facts, orphans)?;
+            open.acted |= handle_difference(ctx, location, &difference, facts, orphans)?;
         }
         open.since = Instant::now();
         match page.until {
@@ -335,11 +337,11 @@ fn collect(
     facts: &ClusterFacts,
 ) -> Result<ComparisonPhase, ViewError> {
     let mut expected = BTreeMap::new();
-    let mut room = MAX_COLLECTED;
+    let mut budget = MAX_COLLECTED;
     while let Some((key, DifferingBucket { replicas, difference })) = waiting.pop_first() {
         expected.insert(key, ExpectedBucket { difference, expected: BTreeMap::new() });
-        room = room.saturating_sub(replicas);
-        if waiting.first_key_value().is_none_or(|(_, next)| next.replicas > room) {
+        budget = budget.saturating_sub(replicas);
+        if waiting.first_key_value().is_none_or(|(_, next)| next.replicas > budget) {
             break;
         }
     }
@@ -358,7 +360,7 @@ fn cursor_over(ctx: &LeaderContext, volumes: Vec<StorageId>, facts: &ClusterFact
 }
 
 /// Requests the first page of each bucket from its datanode.
-fn list(ctx: &LeaderContext, collected: BTreeMap<InventoryBucket, ExpectedBucket>) -> ComparisonPhase {
+fn start_listings(ctx: &LeaderContext, collected: BTreeMap<InventoryBucket, ExpectedBucket>) -> ComparisonPhase {
     let since = Instant::now();
     let mut open = BTreeMap::new();
     for (key, collected) in collected {
@@ -371,7 +373,7 @@ fn list(ctx: &LeaderContext, collected: BTreeMap<InventoryBucket, ExpectedBucket
 }
 
 /// Judges a difference against the current row, and acts on it. Returns `false` if the difference is harmless.
-fn decide(
+fn handle_difference(
     ctx: &LeaderContext,
     location: BlockLocation,
     difference: &Difference,

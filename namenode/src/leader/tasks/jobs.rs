@@ -46,7 +46,7 @@ struct JobHistory {
 }
 
 impl LeaderTask for JobRunner {
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
@@ -79,7 +79,7 @@ impl JobRunner {
         let mut orders = Vec::new();
         for (id, row) in &active {
             match self.poll_job(ctx, *id, row) {
-                JobOutcome::Runs(progress) => orders.extend(self.report(ctx, *id, row, progress)),
+                JobOutcome::Running(progress) => orders.extend(self.report(ctx, *id, row, progress)),
                 JobOutcome::Ended { failed, result, progress: JobProgress { done, total, .. } } => {
                     info!(job = %id, kind = row.plan.kind(), failed, result, "job ended");
                     orders.push(JobOrder::End { job: *id, failed, result, done, total });
@@ -98,12 +98,12 @@ impl JobRunner {
     fn poll_job(&mut self, ctx: &LeaderContext, id: JobId, row: &JobRow) -> JobOutcome {
         match row.plan {
             JobPlan::Decommission { node } => {
-                JobOutcome::Runs(drain_progress(row, ctx.status.redundancy.drain_tally(node)))
+                JobOutcome::Running(drain_progress(row, ctx.status.redundancy.drain_tally(node)))
             }
             JobPlan::Maintenance { until, .. } => {
                 // The job ends when `repair` returns the datanode to service.
                 let eta = until.since(wall_clock());
-                JobOutcome::Runs(JobProgress { eta: Some(eta), ..JobProgress::default() })
+                JobOutcome::Running(JobProgress { eta: Some(eta), ..JobProgress::default() })
             }
             JobPlan::Scrub { node, pass } => {
                 let status = ctx.datanodes.scrub_status(node, pass);
@@ -139,10 +139,10 @@ fn end_cancelled_scrubs(ctx: &LeaderContext, active: &[JobEntry]) -> Result<(), 
     if query::level(&ctx.store.state().snapshot())? == ClusterLevel::FIRST {
         return Ok(());
     }
-    let is_wanted = |node: NodeId, pass: u64| {
+    let has_job = |node: NodeId, pass: u64| {
         active.iter().any(|(_, row)| match row.plan {
-            JobPlan::Scrub { node: wanted, pass: of_job } => {
-                of_job == pass && wanted.is_none_or(|wanted| wanted == node)
+            JobPlan::Scrub { node: job_node, pass: job_pass } => {
+                job_pass == pass && job_node.is_none_or(|job_node| job_node == node)
             }
             JobPlan::Balance { .. }
             | JobPlan::Decommission { .. }
@@ -151,7 +151,7 @@ fn end_cancelled_scrubs(ctx: &LeaderContext, active: &[JobEntry]) -> Result<(), 
         })
     };
     let passes = ctx.datanodes.running_scrubs().into_iter();
-    ctx.status.orders.cancel_scrubs(passes.filter(|(node, pass)| !is_wanted(*node, *pass)));
+    ctx.status.orders.cancel_scrubs(passes.filter(|(node, pass)| !has_job(*node, *pass)));
     Ok(())
 }
 
@@ -161,8 +161,8 @@ fn eta(progress: &JobProgress, initial_done: u64, elapsed: Duration) -> Option<D
     if elapsed < MIN_ETA_WINDOW {
         return None;
     }
-    let left = progress.total.saturating_sub(progress.done);
-    let millis = elapsed.as_millis() * u128::from(left) / u128::from(advanced);
+    let remaining = progress.total.saturating_sub(progress.done);
+    let millis = elapsed.as_millis() * u128::from(remaining) / u128::from(advanced);
     Some(Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX)))
 }
 
@@ -172,9 +172,9 @@ fn drain_progress(row: &JobRow, tally: Option<DrainTally>) -> JobProgress {
         let note = "the leader has not scanned all blocks yet".to_owned();
         return JobProgress { done: row.done, total: row.total, note, eta: None };
     };
-    let left = tally.left();
+    let remaining = tally.left();
     // The total grows while blocks that were allocated before the drain are still being written.
-    let total = row.total.max(left).max(row.done + left);
+    let total = row.total.max(remaining).max(row.done + remaining);
     let mut parts = Vec::new();
     for (number, label) in [
         (tally.waiting, "to be copied"),
@@ -186,8 +186,9 @@ fn drain_progress(row: &JobRow, tally: Option<DrainTally>) -> JobProgress {
             parts.push(format!("{number} {label}"));
         }
     }
-    let note = if left == 0 { "no block is left; the leader is verifying this".to_owned() } else { parts.join("; ") };
-    JobProgress { done: total - left, total, note, eta: None }
+    let note =
+        if remaining == 0 { "no block is left; the leader is verifying this".to_owned() } else { parts.join("; ") };
+    JobProgress { done: total - remaining, total, note, eta: None }
 }
 
 /// Returns the progress or the result of a scrub job.
@@ -196,7 +197,7 @@ fn scrub_outcome(status: &ScrubStatus) -> JobOutcome {
     let progress = |note| JobProgress { done: *checked, total: *bytes, note, eta: None };
     let missed = match dead[..] {
         [] => String::new(),
-        _ => format!("; not checked, because dead: {}", list(dead)),
+        _ => format!("; not checked, because dead: {}", format_nodes(dead)),
     };
     let found = format!("{bad} damaged replicas found on {nodes} datanodes{missed}");
     if *nodes == 0 {
@@ -210,12 +211,12 @@ fn scrub_outcome(status: &ScrubStatus) -> JobOutcome {
         let result = format!("{} checked, {found}", ByteSize::new(*checked).human());
         return JobOutcome::Ended { failed: false, result, progress: progress(String::new()) };
     }
-    let waits = if waiting.is_empty() { String::new() } else { format!("; not begun: {}", list(waiting)) };
-    JobOutcome::Runs(progress(format!("{found}{waits}")))
+    let waits = if waiting.is_empty() { String::new() } else { format!("; not begun: {}", format_nodes(waiting)) };
+    JobOutcome::Running(progress(format!("{found}{waits}")))
 }
 
 /// Formats datanode ids, such as `101, 102`.
-fn list(nodes: &[NodeId]) -> String {
+fn format_nodes(nodes: &[NodeId]) -> String {
     let names: Vec<String> = nodes.iter().map(|node| node.get().to_string()).collect();
     names.join(", ")
 }
@@ -227,7 +228,7 @@ mod tests {
 
     use super::*;
 
-    fn leaving(done: u64, total: u64) -> JobRow {
+    fn decommission_job(done: u64, total: u64) -> JobRow {
         JobRow {
             plan: JobPlan::Decommission { node: NodeId::new(100) },
             owner: "root".to_owned(),
@@ -244,18 +245,18 @@ mod tests {
 
     #[test]
     fn decommission_progress_counts_remaining_blocks() {
-        let unknown = drain_progress(&leaving(2, 9), None);
+        let unknown = drain_progress(&decommission_job(2, 9), None);
         assert_eq!((unknown.done, unknown.total), (2, 9), "stored progress applies until the first scan");
         let tally = DrainTally { waiting: 5, no_target: 2, ..DrainTally::default() };
-        let begun = drain_progress(&leaving(0, 0), Some(tally));
-        assert_eq!((begun.done, begun.total), (0, 7));
-        assert!(begun.note.starts_with("5 to be copied; 2 stuck: no other datanode"), "{}", begun.note);
-        let later = drain_progress(&leaving(3, 9), Some(DrainTally { written: 1, ..DrainTally::default() }));
+        let started = drain_progress(&decommission_job(0, 0), Some(tally));
+        assert_eq!((started.done, started.total), (0, 7));
+        assert!(started.note.starts_with("5 to be copied; 2 stuck: no other datanode"), "{}", started.note);
+        let later = drain_progress(&decommission_job(3, 9), Some(DrainTally { written: 1, ..DrainTally::default() }));
         assert_eq!(
             (later.done, later.total, later.note.as_str()),
             (8, 9, "1 being written, or allocated for a writer")
         );
-        let ended = drain_progress(&leaving(3, 9), Some(DrainTally::default()));
+        let ended = drain_progress(&decommission_job(3, 9), Some(DrainTally::default()));
         assert_eq!((ended.done, ended.total), (9, 9));
     }
 
@@ -263,8 +264,8 @@ mod tests {
     fn eta_extrapolates_the_rate_so_far() {
         let progress = |done| JobProgress { done, total: 100, ..JobProgress::default() };
         assert_eq!(eta(&progress(50), 30, Duration::from_secs(4)), Some(Duration::from_secs(10)));
-        assert_eq!(eta(&progress(50), 50, Duration::from_secs(4)), None, "nothing was done yet");
-        assert_eq!(eta(&progress(50), 60, Duration::from_secs(4)), None, "there is more to do than there was");
+        assert_eq!(eta(&progress(50), 50, Duration::from_secs(4)), None, "no progress yet");
+        assert_eq!(eta(&progress(50), 60, Duration::from_secs(4)), None, "progress went backwards");
         assert_eq!(eta(&progress(50), 30, Duration::from_millis(1)), None);
         assert_eq!(eta(&progress(100), 30, Duration::from_secs(4)), Some(Duration::ZERO));
     }
@@ -273,12 +274,14 @@ mod tests {
     fn scrub_ends_when_all_live_datanodes_finish() {
         let running =
             ScrubStatus { nodes: 2, checked: 5, bytes: 9, waiting: vec![NodeId::new(101)], ..ScrubStatus::default() };
-        let JobOutcome::Runs(progress) = scrub_outcome(&running) else { panic!("one has not begun") };
+        let JobOutcome::Running(progress) = scrub_outcome(&running) else { panic!("expected a running job") };
         assert_eq!((progress.done, progress.total), (5, 9));
         assert!(progress.note.ends_with("not begun: 101"), "{}", progress.note);
         let finished =
             ScrubStatus { waiting: vec![], dead: vec![NodeId::new(102)], checked: 9, ended: true, ..running };
-        let JobOutcome::Ended { failed: false, result, .. } = scrub_outcome(&finished) else { panic!("it is over") };
+        let JobOutcome::Ended { failed: false, result, .. } = scrub_outcome(&finished) else {
+            panic!("expected a successful job")
+        };
         assert_eq!(result, "9B checked, 0 damaged replicas found on 2 datanodes; not checked, because dead: 102");
         let all_dead = ScrubStatus { nodes: 0, ..finished };
         assert!(matches!(scrub_outcome(&all_dead), JobOutcome::Ended { failed: true, .. }));

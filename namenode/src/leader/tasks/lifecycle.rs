@@ -14,10 +14,10 @@ use crate::clock::wall_clock;
 use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 
-/// The pause after a walk is at least this many times as long as the walk, and at least `SHORTEST_PAUSE`.
+/// The pause after a walk is at least this many times as long as the walk, and at least `MIN_PAUSE`.
 const PAUSE_FACTOR: u32 = 10;
-const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
-/// The most buckets that a walk reports as blocked.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// The maximum number of buckets that a walk reports as blocked.
 const MAX_BLOCKED: usize = 10;
 
 pub(super) struct Lifecycle {
@@ -43,7 +43,7 @@ impl Lifecycle {
             Some(Ok(Reply::Expired { removed, refused })) => {
                 self.removed += u64::from(removed);
                 self.refused += u64::from(refused);
-                ctx.status.counters.done(BackgroundTask::Lifecycle, removed as usize);
+                ctx.status.counters.record_done(BackgroundTask::Lifecycle, removed as usize);
                 if refused > 0 && self.blocked.len() < MAX_BLOCKED {
                     self.blocked.insert(command.bucket);
                 }
@@ -63,11 +63,11 @@ impl Lifecycle {
         }
         if self.refused > 0 {
             warn!(count = self.refused, buckets = ?self.blocked, "expired objects cannot be removed with the rights of their bucket's owner");
-            ctx.status.counters.failed(BackgroundTask::Lifecycle);
+            ctx.status.counters.record_failure(BackgroundTask::Lifecycle);
         }
-        ctx.status.counters.left(BackgroundTask::Lifecycle, self.refused as usize);
+        ctx.status.counters.set_remaining(BackgroundTask::Lifecycle, self.refused as usize);
         ctx.status.counters.set_blocked(BackgroundTask::Lifecycle, self.blocked.iter().cloned().collect());
-        let pause = ctx.settings.removal.ttl_interval.max(took.saturating_mul(PAUSE_FACTOR)).max(SHORTEST_PAUSE);
+        let pause = ctx.settings.removal.ttl_interval.max(took.saturating_mul(PAUSE_FACTOR)).max(MIN_PAUSE);
         *self = Self::new(Instant::now() + pause);
     }
 }

@@ -37,7 +37,7 @@ use crate::settings::NamenodeSettings;
 /// The interval at which tasks check conditions that no event announces, such as timeouts.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A task that waits for a proposal for each item takes no further item in a step after this time.
+/// The time budget per step of a task that proposes each item separately.
 const STEP_TIME: Duration = Duration::from_millis(20);
 
 /// A unit of the leader's background work. It is created at the start of a term and dropped at its end.
@@ -50,7 +50,7 @@ pub(super) trait LeaderTask {
 
     /// Returns whether the task also runs in safe mode and while paused. Such a task must restrict its own changes
     /// then.
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         false
     }
 

@@ -1,4 +1,4 @@
-//! Reconciles a restored state with the disks, which have everything that background work did after the backup.
+//! Reconciles a restored state with the disks, which reflect the background work done after the backup.
 //!
 //! 1. The descriptions of stripes on each volume are listed, and the stripes that the state lacks are adopted.
 //! 2. The disks are compared with the state, which adds the replicas that exist and removes those that do not.
@@ -32,7 +32,7 @@ pub(super) struct Reconciliation {
     is_loaded: bool,
     /// The version of the topology in which no volume was pending.
     idle_version: Option<u64>,
-    /// One volume of a datanode at a time, because the pages travel in its heartbeats.
+    /// The running listings. Each datanode lists one volume at a time, because the pages are sent in its heartbeats.
     listings: BTreeMap<StorageId, DescriptionListing>,
     listed: BTreeSet<StorageId>,
     /// Set once a comparison of all disks was requested after the last listing.
@@ -47,7 +47,7 @@ struct DescriptionListing {
 }
 
 impl LeaderTask for Reconciliation {
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
@@ -90,7 +90,7 @@ impl LeaderTask for Reconciliation {
 }
 
 impl Reconciliation {
-    /// Adopts the stripes of a page, and orders the next one. A page whose stripes were not all decided is requested again.
+    /// Adopts the stripes of a page, and orders the next one. If the proposal fails, the same page is requested again.
     fn continue_listing(&mut self, ctx: &LeaderContext, storage: StorageId, page: Result<DescriptionPage, String>) {
         let Some(listing) = self.listings.get_mut(&storage) else { return };
         ctx.status.orders.finish_step(listing.after, storage);
@@ -142,7 +142,7 @@ fn load(ctx: &LeaderContext) -> Result<(), ViewError> {
     Ok(())
 }
 
-/// Returns the unreconciled volumes that are running or may be about to. Dead and hung ones are reconciled when they return.
+/// Returns the unreconciled volumes that are live. Dead and hung ones are reconciled when they return.
 fn pending_volumes(ctx: &LeaderContext, facts: &ClusterFacts) -> BTreeMap<StorageId, BlockLocation> {
     let is_pending = |location: &BlockLocation| {
         ctx.status.restore.is_unreconciled(location.storage)

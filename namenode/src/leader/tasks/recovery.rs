@@ -8,7 +8,8 @@
 //! 1. An attempt uses only results from its own term. A new leader starts a new attempt.
 //! 2. The wait for an unresponsive datanode is limited, with two exceptions: no responding datanode has all the bytes
 //!    that were visible to readers, or no replica survives and a silent datanode may still have one.
-//! 3. A write journal waits for a replica with all syncs. It is also recovered in safe mode, because its file cannot be read before.
+//! 3. The recovery of a write journal waits for a replica that has all syncs. It also runs in safe mode, because the
+//!    file is unreadable until it completes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -58,14 +59,14 @@ struct RecoveryAttempt {
     replicas: Vec<BlockLocation>,
     since: Instant,
     /// The storages that have not replied in the current phase.
-    silent: BTreeSet<StorageId>,
+    awaiting_reply: BTreeSet<StorageId>,
     phase: RecoveryPhase,
 }
 
 #[derive(Debug)]
 enum RecoveryPhase {
     Offering(Vec<ReplicaOffer>),
-    Ending(RecoveryDecision, Vec<StorageId>),
+    Finalizing(RecoveryDecision, Vec<StorageId>),
     /// The attempt has failed. A new one starts after a delay.
     Failed,
 }
@@ -82,7 +83,7 @@ impl LeaderTask for Recovery {
         Some(BackgroundTask::Recovery)
     }
 
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
@@ -126,7 +127,7 @@ impl Recovery {
             ctx.status.orders.withdraw(block);
         }
         self.only_visible.retain(|block| blocks.contains(block));
-        ctx.status.counters.left(BackgroundTask::Recovery, waiting.len());
+        ctx.status.counters.set_remaining(BackgroundTask::Recovery, waiting.len());
         self.report_stalled(ctx, &waiting);
         let new: Vec<UnclosedFile> =
             waiting.into_iter().filter(|file| !self.attempts.contains_key(&file.block)).collect();
@@ -154,14 +155,14 @@ impl Recovery {
         };
         let mut stuck = Vec::new();
         for file in waiting {
-            let since = now - *self.first_seen.entry(file.block).or_insert(now);
-            if since < ctx.settings.sessions.recovery_patience * STALL_FACTOR {
+            let age = now - *self.first_seen.entry(file.block).or_insert(now);
+            if age < ctx.settings.sessions.recovery_patience * STALL_FACTOR {
                 continue;
             }
             let inode = file.block.inode();
             let report = v1::StuckFile {
                 inode: inode.get(),
-                silent_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+                silent_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX),
                 recovering: true,
                 journal: file.journal.is_some(),
                 nodes: file.row.replicas.iter().filter(is_dead).map(|location| location.node.get()).collect(),
@@ -190,7 +191,7 @@ impl Recovery {
             kept_inline,
             journal,
             tail: JournalTail::default(),
-            silent: row.replicas.iter().map(|location| location.storage).collect(),
+            awaiting_reply: row.replicas.iter().map(|location| location.storage).collect(),
             replicas: row.replicas,
             since: Instant::now(),
             phase: RecoveryPhase::Offering(Vec::new()),
@@ -226,10 +227,10 @@ impl Recovery {
             match outcome {
                 Ok(_) => {
                     info!(%block, %length, replicas = replicas.len(), "block recovered");
-                    ctx.status.counters.done(BackgroundTask::Recovery, 1);
+                    ctx.status.counters.record_done(BackgroundTask::Recovery, 1);
                 }
                 Err(error) => {
-                    ctx.status.counters.failed(BackgroundTask::Recovery);
+                    ctx.status.counters.record_failure(BackgroundTask::Recovery);
                     warn!(%block, %length, %error, "block recovery refused");
                     if matches!(error, Error::QuotaExceeded { .. }) {
                         self.only_visible.insert(*block);
@@ -246,22 +247,24 @@ impl RecoveryAttempt {
     /// Moves to the next phase once all replicas have replied or the current phase has timed out.
     fn advance(&mut self, ctx: &LeaderContext, block: BlockId) -> RecoveryAction {
         let timed_out = self.since.elapsed() >= ctx.settings.sessions.recovery_patience;
-        if !self.silent.is_empty() && !timed_out {
+        if !self.awaiting_reply.is_empty() && !timed_out {
             return RecoveryAction::Wait;
         }
         let generation = self.generation;
         let commit = |length, replicas| RecoveryAction::Commit(BlockDone { block, generation, length, replicas });
         match &self.phase {
-            RecoveryPhase::Offering(offers) => match self.ending(offers) {
+            RecoveryPhase::Offering(offers) => match self.decide(offers) {
                 // A datanode that is silent but not dead may have the data that the others lack.
-                Some(RecoveryDecision { survivors, .. }) if survivors.is_empty() && is_any_alive(ctx, &self.silent) => {
+                Some(RecoveryDecision { survivors, .. })
+                    if survivors.is_empty() && is_any_alive(ctx, &self.awaiting_reply) =>
+                {
                     RecoveryAction::Wait
                 }
                 Some(RecoveryDecision { length, survivors }) if survivors.is_empty() || length <= self.kept_inline => {
                     commit(length, Vec::new())
                 }
-                Some(ending) => {
-                    self.order_end(ctx, block, ending);
+                Some(decision) => {
+                    self.order_end(ctx, block, decision);
                     RecoveryAction::Wait
                 }
                 None => {
@@ -273,17 +276,17 @@ impl RecoveryAttempt {
                     RecoveryAction::Wait
                 }
             },
-            RecoveryPhase::Ending(_, ended) if ended.is_empty() => {
+            RecoveryPhase::Finalizing(_, finalized) if finalized.is_empty() => {
                 self.fail();
                 RecoveryAction::Wait
             }
-            RecoveryPhase::Ending(ending, ended) => commit(ending.length, ended.clone()),
+            RecoveryPhase::Finalizing(decision, finalized) => commit(decision.length, finalized.clone()),
             RecoveryPhase::Failed if timed_out => RecoveryAction::Restart,
             RecoveryPhase::Failed => RecoveryAction::Wait,
         }
     }
 
-    fn ending(&self, offers: &[ReplicaOffer]) -> Option<RecoveryDecision> {
+    fn decide(&self, offers: &[ReplicaOffer]) -> Option<RecoveryDecision> {
         match self.journal {
             Some(journal) => recovery::journal_ending(offers, self.bounds, journal.accepts_loss),
             None => recovery::ending(offers, self.bounds),
@@ -301,29 +304,29 @@ impl RecoveryAttempt {
         ReplayJournal { recovered, records, mtime, grace_nanos }.into()
     }
 
-    fn order_end(&mut self, ctx: &LeaderContext, block: BlockId, ending: RecoveryDecision) {
+    fn order_end(&mut self, ctx: &LeaderContext, block: BlockId, decision: RecoveryDecision) {
         ctx.status.orders.withdraw(block);
-        let survives = |location: &&BlockLocation| ending.survivors.contains(&location.storage);
+        let survives = |location: &&BlockLocation| decision.survivors.contains(&location.storage);
         for location in self.replicas.iter().filter(survives) {
             let end = v1::EndReplica {
                 storage: location.storage.as_bytes().to_vec(),
                 block: Some(block.into()),
                 generation: self.generation.get(),
-                length: ending.length.get(),
+                length: decision.length.get(),
                 journal_checkpoint: self.journal.map(|journal| journal.checkpoint),
             };
             ctx.status.orders.order(block, *location, Order::End(end));
         }
-        self.silent = ending.survivors.iter().copied().collect();
+        self.awaiting_reply = decision.survivors.iter().copied().collect();
         self.since = Instant::now();
-        self.phase = RecoveryPhase::Ending(ending, Vec::new());
+        self.phase = RecoveryPhase::Finalizing(decision, Vec::new());
     }
 
     /// Records the result of one replica. Returns `false` if it is a duplicate or does not match this attempt and
     /// phase.
     fn record_result(&mut self, replica: &ReportedReplica, outcome: Result<StepOutcome, String>) -> bool {
         let ReportedReplica { storage, block, generation } = *replica;
-        if generation != self.generation || !self.silent.contains(&storage) {
+        if generation != self.generation || !self.awaiting_reply.contains(&storage) {
             return false;
         }
         match (outcome, &mut self.phase) {
@@ -332,28 +335,28 @@ impl RecoveryAttempt {
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
                 offers.push(ReplicaOffer { storage, length, intact, reaches_sync_mark, has_all_syncs });
             }
-            (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Ending(ending, ended))
-                if length == ending.length && tail.is_some() == self.journal.is_some() =>
+            (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Finalizing(decision, finalized))
+                if length == decision.length && tail.is_some() == self.journal.is_some() =>
             {
-                if ended.is_empty() {
+                if finalized.is_empty() {
                     self.tail = tail.unwrap_or_default();
                 }
-                ended.push(storage);
+                finalized.push(storage);
             }
-            (Err(error), RecoveryPhase::Offering(_) | RecoveryPhase::Ending(..)) => {
+            (Err(error), RecoveryPhase::Offering(_) | RecoveryPhase::Finalizing(..)) => {
                 info!(%block, %storage, error, "replica unusable for recovery");
             }
             (Ok(StepOutcome::Offered(_) | StepOutcome::Ended(..)), _) | (Err(_), RecoveryPhase::Failed) => {
                 return false;
             }
         }
-        self.silent.remove(&storage)
+        self.awaiting_reply.remove(&storage)
     }
 
     /// Marks the attempt as failed. It restarts after `recovery_patience`.
     fn fail(&mut self) {
         self.since = Instant::now();
-        self.silent.clear();
+        self.awaiting_reply.clear();
         self.phase = RecoveryPhase::Failed;
     }
 }
@@ -383,7 +386,7 @@ mod tests {
             tail: JournalTail::default(),
             replicas: Vec::new(),
             since: Instant::now(),
-            silent: BTreeSet::from([storage(1), storage(2)]),
+            awaiting_reply: BTreeSet::from([storage(1), storage(2)]),
             phase: RecoveryPhase::Offering(Vec::new()),
         }
     }
@@ -405,14 +408,14 @@ mod tests {
                 has_all_syncs: false,
             }))
         };
-        assert!(!attempt.record_result(&replica(1, 4), offered()), "from an earlier attempt");
-        assert!(!attempt.record_result(&replica(3, 5), offered()), "from an unknown storage");
+        assert!(!attempt.record_result(&replica(1, 4), offered()), "a stale generation must be ignored");
+        assert!(!attempt.record_result(&replica(3, 5), offered()), "an unknown storage must be ignored");
         assert!(
             !attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))),
-            "of another step"
+            "a result of another phase must be ignored"
         );
         assert!(attempt.record_result(&replica(1, 5), offered()));
-        assert!(!attempt.record_result(&replica(1, 5), offered()), "twice");
+        assert!(!attempt.record_result(&replica(1, 5), offered()), "a duplicate must be ignored");
         assert!(attempt.record_result(&replica(2, 5), Err("gone".to_owned())));
         let RecoveryPhase::Offering(offers) = &attempt.phase else { panic!("{:?}", attempt.phase) };
         assert_eq!(
@@ -425,15 +428,15 @@ mod tests {
                 has_all_syncs: false
             }]
         );
-        assert!(attempt.silent.is_empty());
+        assert!(attempt.awaiting_reply.is_empty());
 
-        attempt.silent = BTreeSet::from([storage(1)]);
-        attempt.phase = RecoveryPhase::Ending(
+        attempt.awaiting_reply = BTreeSet::from([storage(1)]);
+        attempt.phase = RecoveryPhase::Finalizing(
             RecoveryDecision { length: ByteSize::new(7), survivors: vec![storage(1)] },
             Vec::new(),
         );
         assert!(!attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8), None))));
         assert!(attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))));
-        assert!(matches!(&attempt.phase, RecoveryPhase::Ending(_, ended) if ended == &[storage(1)]));
+        assert!(matches!(&attempt.phase, RecoveryPhase::Finalizing(_, finalized) if finalized == &[storage(1)]));
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps blocks and stripes at their wanted protection, counts those that are not, and finds out when a datanode may leave.
+//! Restores the redundancy of blocks and stripes, counts the degraded ones, and detects when a datanode is drained.
 //!
 //! Work comes from three sources:
 //!
@@ -46,11 +46,11 @@ pub(super) struct Repair {
     conditions: ScanConditions,
     audit: ScanSchedule,
     survey: ScanSchedule,
-    /// The affected volumes, and those that were until a survey finds all their data settled.
+    /// The volumes to survey. A volume that is no longer affected stays until a survey finds all its data settled.
     surveyed: BTreeSet<StorageId>,
     /// The volumes whose blocks the last complete survey has counted as affected.
     counted: BTreeSet<StorageId>,
-    /// The volumes that were lost last. Only they can have new last replicas.
+    /// The most recently lost volumes. Only their blocks can have newly dropped to a single replica.
     newly_lost: BTreeSet<StorageId>,
 }
 
@@ -59,20 +59,20 @@ impl LeaderTask for Repair {
         Some(BackgroundTask::Repair)
     }
 
-    /// Returns `true`, because blocks are still counted while repair is held.
-    fn runs_while_held(&self) -> bool {
+    /// Returns `true`, because blocks are still counted while repair is suspended.
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
     fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
-        let is_held = ctx.is_held(self.kind());
-        if is_held {
+        let is_suspended = ctx.is_suspended(self.kind());
+        if is_suspended {
             ctx.status.orders.withdraw_copies();
         }
         let now = Instant::now();
         let is_survey_due = self.conditions.cluster.has_index && self.survey.is_due(now);
         if self.poll.is_due(POLL_INTERVAL) || self.audit.is_due(now) || is_survey_due {
-            events.short.extend(self.planner.expire(ctx));
+            events.under_replicated.extend(self.planner.expire(ctx));
             self.update_conditions(ctx)?;
             self.begin_scans(ctx)?;
         }
@@ -80,7 +80,7 @@ impl LeaderTask for Repair {
         let mut round = RepairRound {
             ctx,
             facts: ctx.stripe_facts(),
-            is_held,
+            is_suspended,
             is_braked,
             keeps_lost: self.conditions.cluster.is_large && self.planner.is_replacing(),
             commands: Vec::new(),
@@ -90,7 +90,7 @@ impl LeaderTask for Repair {
         // The state is released before the proposals, which may wait for the installation of a snapshot.
         let has_backlog = self.plan(&mut round, &ctx.store.state().snapshot_for_scan())?;
         let pending = self.pending(ctx);
-        ctx.status.counters.left(BackgroundTask::Repair, pending);
+        ctx.status.counters.set_remaining(BackgroundTask::Repair, pending);
         if pending == 0 {
             self.survey.end_copies();
         }
@@ -102,7 +102,7 @@ impl LeaderTask for Repair {
         }
         for outcome in ctx.propose_in_batches(&round.commands) {
             match outcome {
-                Ok(_) => ctx.status.counters.done(BackgroundTask::Repair, 1),
+                Ok(_) => ctx.status.counters.record_done(BackgroundTask::Repair, 1),
                 Err(error) => debug!(%error, "command of the repair refused"),
             }
         }
@@ -207,7 +207,7 @@ impl Repair {
             ctx.status.stripes.set_survey(stripes);
             ctx.status.redundancy.set_survey(blocks, self.pending(ctx));
         }
-        release(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
+        mark_decommissioned(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
         // After a change during the survey, the next one reads the same volumes again.
         if !self.survey.is_requested {
             self.surveyed = &volumes.affected | &unsettled;
@@ -228,7 +228,7 @@ impl Repair {
         ctx.status.redundancy.set_audit(blocks, nodes.tallies.clone(), !cluster.is_large, self.pending(ctx));
         ctx.status.grace.set_scanned(cluster.reclaimed);
         if !self.conditions.cluster.has_index {
-            release(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
+            mark_decommissioned(ctx, ctx.status.redundancy.set_drains(nodes, &volumes.leaving, &volumes.draining));
         }
         self.audit.end_audit(Instant::now(), work_time, ctx.settings.repair.scan_interval);
     }
@@ -250,7 +250,7 @@ fn end_maintenance(ctx: &LeaderContext) -> BTreeSet<NodeId> {
 }
 
 /// Records that datanodes are drained.
-fn release(ctx: &LeaderContext, nodes: Vec<NodeId>) {
+fn mark_decommissioned(ctx: &LeaderContext, nodes: Vec<NodeId>) {
     let leave = |node| {
         info!(%node, "datanode drained");
         let only_if = Some(ServiceState::Decommissioning);

@@ -31,7 +31,7 @@ struct ReportBatch {
 }
 
 impl LeaderTask for ReplicaReports {
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 
@@ -83,7 +83,7 @@ impl ReportBatch {
             }
             TaskOutcome::Checked { replica, error } => {
                 let ReportedReplica { storage, block, generation } = replica;
-                orders.checked(storage, block, generation, error);
+                orders.finish_check(storage, block, generation, error);
                 self.handle_verification(ctx, replica, error)?;
             }
             TaskOutcome::Described { replica: ReportedReplica { storage, block, generation }, error } => {
@@ -97,7 +97,7 @@ impl ReportBatch {
                 }
             }
             TaskOutcome::Listed { storage, page, .. } => events.descriptions.push((storage, page)),
-            TaskOutcome::Scrubs { pass } => orders.scrub_began(node, pass),
+            TaskOutcome::Scrubs { pass } => orders.scrub_started(node, pass),
             TaskOutcome::Offered { replica, offered } => {
                 events.recovery.push(StepResult { replica, outcome: offered.map(StepOutcome::Offered) });
             }
@@ -132,14 +132,14 @@ impl ReportBatch {
                     (None, None) => {
                         debug!(%node, %block, "replica copied");
                         events.changed.insert(block);
-                        ctx.status.counters.done(BackgroundTask::Repair, 1);
+                        ctx.status.counters.record_done(BackgroundTask::Repair, 1);
                         self.commands.push(Command::AddReplica(AddReplica { block, generation, location }));
                     }
                     (Some(error), _) => {
                         events.failed_copies.push(block);
                         ctx.metrics.task_failed("copy");
                         warn!(%node, %block, error, "replica copy failed; will retry");
-                        ctx.status.counters.failed(BackgroundTask::Repair);
+                        ctx.status.counters.record_failure(BackgroundTask::Repair);
                     }
                 }
             }
@@ -184,8 +184,8 @@ impl ReportBatch {
         for (command, outcome) in commands.iter().zip(ctx.propose_in_batches(&commands)) {
             match (command, outcome) {
                 (Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }), Ok(_)) => {
-                    ctx.status.orders.deleted(*storage, replicas);
-                    ctx.status.counters.done(BackgroundTask::Deletion, replicas.len());
+                    ctx.status.orders.finish_deletions(*storage, replicas);
+                    ctx.status.counters.record_done(BackgroundTask::Deletion, replicas.len());
                 }
                 (_, Ok(_)) => {}
                 (_, Err(error)) => debug!(%error, "datanode report refused"),

@@ -36,26 +36,26 @@ fn expire(ctx: &LeaderContext) -> Result<(), ViewError> {
     let guard = ctx.store.state();
     let state = guard.snapshot();
     let mut existing = Vec::new();
-    let mut silent = Vec::new();
+    let mut timed_out = Vec::new();
     let mut overdue = Vec::new();
     loop {
         let page = query::sessions(&state, existing.last().copied(), PAGE)?;
-        silent.extend(ctx.sessions.silent(&page, ctx.settings.sessions.session_timeout));
-        overdue.extend(ctx.sessions.silent(&page, ctx.settings.sessions.lease_hard_limit));
+        timed_out.extend(ctx.sessions.timed_out(&page, ctx.settings.sessions.session_timeout));
+        overdue.extend(ctx.sessions.timed_out(&page, ctx.settings.sessions.lease_hard_limit));
         existing.extend_from_slice(&page);
         if page.len() < PAGE {
             break;
         }
     }
     let mut expired = Vec::new();
-    for session in silent {
+    for session in timed_out {
         // A named writer has no connection that keeps its session, and renews its leases less often.
         if overdue.binary_search(&session).is_ok() || !query::is_named_writer(&state, session)? {
             expired.push(session);
         }
     }
-    let mut silent = expired;
-    overdue.retain(|session| silent.binary_search(session).is_err());
+    let mut timed_out = expired;
+    overdue.retain(|session| timed_out.binary_search(session).is_err());
     let mut leases = Vec::new();
     for session in overdue {
         let files = query::open_files(&state, session, None, MAX_LEASES as usize)?;
@@ -65,12 +65,12 @@ fn expire(ctx: &LeaderContext) -> Result<(), ViewError> {
     drop(guard);
     ctx.sessions.retain(&existing);
     end_leases(ctx, leases);
-    silent.truncate(BATCH_SIZE);
+    timed_out.truncate(BATCH_SIZE);
     let expire = |session| {
         info!(%session, "session expired");
         Command::ExpireSession(ExpireSession { session, limit: MAX_LEASES })
     };
-    for outcome in ctx.propose(silent.into_iter().map(expire).collect()) {
+    for outcome in ctx.propose(timed_out.into_iter().map(expire).collect()) {
         if let Err(error) = outcome {
             debug!(%error, "cannot expire a session");
         }

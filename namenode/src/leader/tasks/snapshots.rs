@@ -57,7 +57,7 @@ impl LeaderTask for SnapshotSchedules {
             match outcome {
                 Ok(Reply::Snapshot { snapshot }) => {
                     debug!(directory = %run.directory, name = snapshot.name, "scheduled snapshot taken");
-                    ctx.status.counters.done(BackgroundTask::Snapshots, 1);
+                    ctx.status.counters.record_done(BackgroundTask::Snapshots, 1);
                     self.failing.remove(&schedule);
                 }
                 Ok(_) => {}
@@ -67,12 +67,12 @@ impl LeaderTask for SnapshotSchedules {
                 }
                 Err(error) if self.failing.insert(schedule) => {
                     warn!(directory = %run.directory, %error, "cannot take a scheduled snapshot");
-                    ctx.status.counters.failed(BackgroundTask::Snapshots);
+                    ctx.status.counters.record_failure(BackgroundTask::Snapshots);
                 }
                 Err(_) => {}
             }
         }
-        ctx.status.counters.left(BackgroundTask::Snapshots, self.failing.len() + self.waiting.len());
+        ctx.status.counters.set_remaining(BackgroundTask::Snapshots, self.failing.len() + self.waiting.len());
         Ok(NextStep::Wait)
     }
 }

@@ -1,4 +1,4 @@
-//! The job that repeats the check of the parity for all stripes. A new leader begins it again.
+//! The job that verifies the parity of all stripes. A new leader restarts it from the beginning.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -12,7 +12,7 @@ use namespace::view::ViewError;
 use tracing::{error, warn};
 use types::{BlockId, ByteSize, JobId, StripeId, count};
 
-use super::coding::{checker, deadline, most_running, pause_for_wrong_parity};
+use super::coding::{checker, deadline, max_running_stripes, pause_for_wrong_parity};
 use crate::leader::context::LeaderContext;
 use crate::leader::events::{RoundEvents, StripeResult};
 use crate::leader::job_progress::{JobOutcome, JobProgress};
@@ -31,7 +31,7 @@ pub(super) struct StripeScrub {
     /// The bytes of the members of all stripes whose check has ended.
     bytes: u64,
     good: u64,
-    wrong: u64,
+    mismatched: u64,
     unchecked: u64,
 }
 
@@ -45,7 +45,7 @@ struct RunningCheck {
 impl StripeScrub {
     pub(super) fn new(job: JobId) -> Self {
         let (queued, running) = Default::default();
-        Self { job, after: None, is_scanned: false, queued, running, bytes: 0, good: 0, wrong: 0, unchecked: 0 }
+        Self { job, after: None, is_scanned: false, queued, running, bytes: 0, good: 0, mismatched: 0, unchecked: 0 }
     }
 
     /// Records results and orders further checks. Returns whether it can continue without waiting.
@@ -55,9 +55,11 @@ impl StripeScrub {
             self.finish(ctx, result.stripe(), result.outcome.map(drop))?;
         }
         let facts = ctx.datanodes.health_facts();
-        let is_over = |check: &RunningCheck| Instant::now() >= check.deadline || facts.live(&check.checker).is_none();
-        let over: Vec<StripeId> = self.running.iter().filter(|(_, check)| is_over(check)).map(|(id, _)| *id).collect();
-        for id in over {
+        let is_expired =
+            |check: &RunningCheck| Instant::now() >= check.deadline || facts.live(&check.checker).is_none();
+        let expired: Vec<StripeId> =
+            self.running.iter().filter(|(_, check)| is_expired(check)).map(|(id, _)| *id).collect();
+        for id in expired {
             let reason = "its datanode did not reply in time".to_owned();
             self.finish(ctx, id, Err(StripeFailure { reason, is_mismatch: false }))?;
         }
@@ -71,7 +73,7 @@ impl StripeScrub {
                 ProtectedData::Block(..) => None,
             }));
         }
-        while self.running.len() < most_running(&facts)
+        while self.running.len() < max_running_stripes(&facts)
             && let Some(id) = self.queued.pop_front()
         {
             Stripe::load(&state, id)?.inspect(|stripe| self.begin(ctx, stripe, &facts));
@@ -112,7 +114,7 @@ impl StripeScrub {
             Err(StripeFailure { reason, is_mismatch: true }) => {
                 error!(%id, checker = ctx.datanodes.describe(checker.node), reason, "the parity of a stripe is wrong; retiring it");
                 pause_for_wrong_parity(ctx, Some(id));
-                self.wrong += 1;
+                self.mismatched += 1;
             }
             Err(StripeFailure { reason, is_mismatch: false }) => {
                 warn!(%id, reason, "a stripe could not be checked");
@@ -123,17 +125,18 @@ impl StripeScrub {
     }
 
     pub(super) fn outcome(&self, ctx: &LeaderContext) -> JobOutcome {
-        let Self { bytes, good, wrong, unchecked, .. } = *self;
-        let mut note = format!("{} with correct parity, {wrong} with wrong parity", count(good, "stripe", "stripes"));
+        let Self { bytes, good, mismatched, unchecked, .. } = *self;
+        let mut note =
+            format!("{} with correct parity, {mismatched} with wrong parity", count(good, "stripe", "stripes"));
         if unchecked > 0 {
             note += &format!(", {unchecked} not checked because blocks are unavailable");
         }
         if !self.is_scanned || !self.queued.is_empty() || !self.running.is_empty() {
             let summary = ctx.status.stripes.summary();
             let total = bytes.max(summary.live_bytes + summary.dead_bytes);
-            return JobOutcome::Runs(JobProgress { done: bytes, total, note, eta: None });
+            return JobOutcome::Running(JobProgress { done: bytes, total, note, eta: None });
         }
-        let failed = wrong + unchecked > 0;
+        let failed = mismatched + unchecked > 0;
         let advice = if failed { "; run ashlar admin doctor" } else { "" };
         let result = format!("{} in {note}{advice}", ByteSize::new(bytes).human());
         JobOutcome::Ended {

@@ -16,7 +16,7 @@ pub(super) struct TokenKeys {
 }
 
 impl LeaderTask for TokenKeys {
-    fn runs_while_held(&self) -> bool {
+    fn runs_while_suspended(&self) -> bool {
         true
     }
 

@@ -40,8 +40,8 @@ impl LeaderTask for TrashExpiry {
 fn remove(ctx: &LeaderContext) -> bool {
     let step = Command::ExpireTrash(ExpireTrash { limit: BATCH_SIZE });
     let Some(Ok(Reply::Step { more })) = ctx.propose(vec![step]).into_iter().next() else { return false };
-    ctx.status.counters.done(BackgroundTask::Trash, 1);
-    ctx.status.counters.left(BackgroundTask::Trash, usize::from(more));
+    ctx.status.counters.record_done(BackgroundTask::Trash, 1);
+    ctx.status.counters.set_remaining(BackgroundTask::Trash, usize::from(more));
     more
 }
 

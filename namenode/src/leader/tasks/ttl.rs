@@ -60,7 +60,7 @@ impl LeaderTask for TtlExpiry {
         let step = running.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
         if !step.aged.is_empty() {
             running.removed += step.aged.len();
-            ctx.status.counters.done(BackgroundTask::Ttl, step.aged.len());
+            ctx.status.counters.record_done(BackgroundTask::Ttl, step.aged.len());
             self.waiting = remove(ctx, RemoveAged { aged: step.aged });
         }
         if step.is_done {

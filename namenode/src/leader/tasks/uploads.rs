@@ -60,10 +60,10 @@ impl LeaderTask for UploadExpiry {
             };
             for outcome in ctx.propose(batch.iter().map(abort).collect()) {
                 match outcome {
-                    Ok(_) => ctx.status.counters.done(BackgroundTask::Uploads, 1),
+                    Ok(_) => ctx.status.counters.record_done(BackgroundTask::Uploads, 1),
                     Err(error) => {
                         debug!(%error, "cannot abort an abandoned upload");
-                        ctx.status.counters.failed(BackgroundTask::Uploads);
+                        ctx.status.counters.record_failure(BackgroundTask::Uploads);
                     }
                 }
             }

@@ -44,21 +44,23 @@ fn only_the_recorded_directory_is_the_member() {
     let roster = roster();
     let now = Instant::now();
     assert_eq!(roster.admit(&hello(2), now), Ok(()));
-    assert_eq!(roster.admit(&hello(4), now), Ok(()), "this one may be behind");
+    assert_eq!(roster.admit(&hello(4), now), Ok(()), "an unknown member must be admitted");
     let refusals = [
         (PeerHello { cluster: vec![2; 16], ..hello(2) }, PeerRefusal::Cluster(CLUSTER), false),
         (PeerHello { cluster: vec![], ..hello(2) }, PeerRefusal::Cluster(CLUSTER), false),
-        (hello(1), PeerRefusal::SameNumber(1), false),
+        (hello(1), PeerRefusal::SameNodeId(1), false),
         (PeerHello { to: 3, ..hello(2) }, PeerRefusal::Misdirected(1), false),
         (hello(9), PeerRefusal::Removed(9), true),
     ];
-    for (hello, refused, is_final) in refusals {
-        assert_eq!(roster.admit(&hello, now), Err(refused.clone()));
-        assert_eq!(refused.is_final(), is_final, "{refused}");
+    for (hello, refusal, is_final) in refusals {
+        assert_eq!(roster.admit(&hello, now), Err(refusal.clone()));
+        assert_eq!(refusal.is_final(), is_final, "{refusal}");
     }
     for reported in [Some(disk(5)), None] {
-        let refused = roster.admit(&PeerHello { disk: reported, ..hello(2) }, now).expect_err("another directory");
-        assert!(matches!(refused, PeerRefusal::OtherDisk { node: 2, .. }) && refused.is_final(), "{refused}");
+        let refusal = roster
+            .admit(&PeerHello { disk: reported, ..hello(2) }, now)
+            .expect_err("a foreign disk id must be refused");
+        assert!(matches!(refusal, PeerRefusal::DiskMismatch { node: 2, .. }) && refusal.is_final(), "{refusal}");
     }
 }
 
@@ -71,10 +73,14 @@ fn second_process_is_refused_while_first_is_active() {
     assert_eq!(roster.admit(&hello(2), now), Ok(()));
     assert_eq!(roster.admit(&copy, now + CONTACT_TIMEOUT / 2), Err(PeerRefusal::SecondProcess(2)));
     roster.record_disconnect(2, 71);
-    assert_eq!(roster.admit(&copy, now + CONTACT_TIMEOUT / 2), Err(PeerRefusal::SecondProcess(2)), "it was never in");
+    assert_eq!(
+        roster.admit(&copy, now + CONTACT_TIMEOUT / 2),
+        Err(PeerRefusal::SecondProcess(2)),
+        "the disconnect of a refused process must have no effect"
+    );
     roster.record_disconnect(2, 70);
     assert_eq!(roster.admit(&copy, now + CONTACT_TIMEOUT / 2), Ok(()));
-    assert_eq!(roster.admit(&hello(2), now + 2 * CONTACT_TIMEOUT), Ok(()), "silent for long");
+    assert_eq!(roster.admit(&hello(2), now + 2 * CONTACT_TIMEOUT), Ok(()), "the previous process has timed out");
 }
 
 /// Checks invariant 4.
@@ -86,9 +92,9 @@ fn member_restored_from_old_copy_is_refused_permanently() {
     assert_eq!(roster.admit(&PeerHello { persisted: 12, ..hello(2) }, now), Ok(()));
     assert_eq!(roster.persisted(2), 12);
     roster.record_disconnect(2, 70);
-    let refused = roster.admit(&PeerHello { instance: 71, persisted: 11, ..hello(2) }, now);
-    assert_eq!(refused, Err(PeerRefusal::WentBack { node: 2, recorded: 12, reported: 11 }));
-    assert!(refused.is_err_and(|refused| refused.is_final()));
+    let refusal = roster.admit(&PeerHello { instance: 71, persisted: 11, ..hello(2) }, now);
+    assert_eq!(refusal, Err(PeerRefusal::PersistedIndexRegressed { node: 2, recorded: 12, reported: 11 }));
+    assert!(refusal.is_err_and(|refusal| refusal.is_final()));
 }
 
 /// A reported address is the most recent, and a configured one the oldest.
@@ -104,8 +110,8 @@ fn addresses_are_ordered_reported_recorded_configured() {
     assert_eq!(roster.admit(&moved, now), Ok(()));
     assert_eq!(roster.addresses(3), [address(333), address(33), address(3)]);
     assert_eq!(roster.unrecorded(), [(3, "127.0.0.1:333".to_owned())]);
-    assert_eq!(roster.all(), [address(1), address(2), address(333)]);
-    assert!(roster.knows(2) && !roster.knows(9) && !roster.knows(8));
+    assert_eq!(roster.member_addresses(), [address(1), address(2), address(333)]);
+    assert!(roster.is_known(2) && !roster.is_known(9) && !roster.is_known(8));
 }
 
 #[test]
@@ -114,10 +120,10 @@ fn stop_reason_is_kept_until_member_returns() {
     let now = Instant::now();
     roster.record_stop(2, "never heard", now);
     assert_eq!(roster.stopped(now), []);
-    roster.admit(&hello(2), now).expect("a member");
+    roster.admit(&hello(2), now).expect("admitted");
     roster.record_stop(2, &"é".repeat(MAX_REASON), now);
     let later = now + Duration::from_secs(9);
     assert_eq!(roster.stopped(later), [(2, "é".repeat(MAX_REASON / 2), Duration::from_secs(9))]);
-    roster.admit(&hello(2), later).expect("it is back");
+    roster.admit(&hello(2), later).expect("readmitted");
     assert_eq!(roster.stopped(later), []);
 }

@@ -19,7 +19,7 @@ const MAX_PEERS: usize = 10_000;
 pub(in crate::rpc) struct ConnectionGuard(Arc<()>);
 
 impl ConnectionGuard {
-    fn is_held(&self) -> bool {
+    fn is_open(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 }
@@ -54,7 +54,7 @@ impl AccessControl {
         let mut peers = old.peers();
         let peer = (host.to_canonical(), client);
         if peers.len() >= MAX_PEERS {
-            peers.retain(|_, (_, guard)| guard.is_held());
+            peers.retain(|_, (_, guard)| guard.is_open());
         }
         let guard = peers.remove(&peer).map(|(_, guard)| guard).unwrap_or_default();
         peers.insert(peer, (Instant::now(), guard.clone()));
@@ -63,7 +63,7 @@ impl AccessControl {
 
     pub(in crate::rpc) fn old_key_peers(&self) -> Vec<v1::OldKeyPeer> {
         let Some(old) = &self.old_key else { return Vec::new() };
-        let peers: Vec<_> = old.peers().iter().map(|(peer, (since, guard))| (*peer, *since, guard.is_held())).collect();
+        let peers: Vec<_> = old.peers().iter().map(|(peer, (since, guard))| (*peer, *since, guard.is_open())).collect();
         let listed = peers.into_iter().filter_map(|((host, key), since, connected)| {
             let holder = match self.holder(key).ok()? {
                 Requester::Trusted(_) => "a holder of the cluster key".to_owned(),

@@ -30,7 +30,7 @@ pub(in crate::rpc) enum Requester {
 impl Requester {
     /// Returns the sender of a request. It is unidentified unless the request has passed
     /// [`AccessGuard`](super::AccessGuard).
-    pub(in crate::rpc) fn of<T>(request: &Request<T>) -> Self {
+    pub(in crate::rpc) fn from_request<T>(request: &Request<T>) -> Self {
         let unknown = || Self::Unidentified("the request was not checked".into());
         request.extensions().get().cloned().unwrap_or_else(unknown)
     }
@@ -73,8 +73,8 @@ impl Requester {
     }
 
     /// Checks that the requester has a permission. The error is the message for the caller.
-    pub(super) fn check(&self, needed: Permission, supergroup: Option<u32>) -> Result<(), String> {
-        match (self, needed) {
+    pub(super) fn check(&self, required: Permission, supergroup: Option<u32>) -> Result<(), String> {
+        match (self, required) {
             (Self::Trusted(_), _)
             | (_, Permission::EachOperation)
             | (Self::User(_), Permission::User)
@@ -111,7 +111,7 @@ impl Requester {
     /// Returns the error message for a requester that is not a user.
     fn not_a_user_message(&self) -> String {
         let (key, remedy) = match self {
-            Self::Trusted(_) | Self::User(_) => unreachable!("these are users"),
+            Self::Trusted(_) | Self::User(_) => unreachable!("the requester is a user"),
             Self::Unidentified(reason) => return reason.to_string(),
             Self::Datanode { name, .. } => (format!("the key of the datanode {name}"), "is not for clients"),
             Self::Invited { name, .. } => (format!("an invitation for the node {name}"), "can only register its key"),

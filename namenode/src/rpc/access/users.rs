@@ -127,8 +127,8 @@ impl UserKey {
         !self.acts_for.is_empty()
     }
 
-    /// Returns another user as whom the key may act. That is never uid 0, and never a member of the supergroup; only a key
-    /// whose `owner` is root grants root's group.
+    /// Returns the claimed principal if the key may act for it, which excludes uid 0. The supergroup is removed from
+    /// its groups, and so is root's group unless `owner` is root.
     pub(super) fn principal_of(&self, claimed: Principal, owner: u32) -> Option<Principal> {
         if claimed.uid == 0 || !self.acts_for.iter().any(|range| range.contains(claimed.uid)) {
             let is_squashed = claimed.uid == NOBODY && self.acts_for_others();
@@ -169,10 +169,10 @@ mod tests {
     #[tokio::test]
     async fn local_user_has_its_system_groups() {
         let users = LocalUsers::default();
-        let root = users.find(0).await.expect("the system answers");
+        let root = users.find(0).await.expect("user lookup succeeds");
         assert_eq!((root.principal.uid, root.principal.gid, root.to_string().as_str()), (0, 0, "root (uid 0)"));
         assert!(root.principal.groups.contains(&0));
-        let unlisted = users.find(3_999_999_999).await.expect("the system answers");
+        let unlisted = users.find(3_999_999_999).await.expect("user lookup succeeds");
         assert_eq!((unlisted.principal.gid, unlisted.principal.groups.len()), (3_999_999_999, 0));
         assert!(unlisted.remedy().contains("3999999999"));
         assert_eq!(uid_of("root"), Ok(0));

@@ -12,9 +12,9 @@ use namespace::view::{View, ViewError};
 use types::BlockId;
 
 /// The text reported in place of a path for blocks outside the tree.
-const PLACE: &[u8] = b"(a removed file or an upload; ashlar admin reclaim deletes removed files)";
-const DELETED_SNAPSHOT: &[u8] = b"(a snapshot that is being deleted)";
-/// The blocks of snapshots that are named with one search.
+const REMOVED_FILE_LABEL: &[u8] = b"(a removed file or an upload; ashlar admin reclaim deletes removed files)";
+const DELETED_SNAPSHOT_LABEL: &[u8] = b"(a snapshot that is being deleted)";
+/// The maximum number of snapshot blocks whose paths are resolved in one search.
 const MAX_PRESERVED: usize = 100_000;
 
 #[derive(Debug, Default)]
@@ -28,8 +28,8 @@ pub(super) struct OutsideBlocks {
 
 impl OutsideBlocks {
     /// Records findings of the walk over the tree.
-    pub(super) fn note(&mut self, found: &[PathFinding]) {
-        self.reported.extend(found.iter().filter_map(|finding| match &finding.kind {
+    pub(super) fn record_findings(&mut self, findings: &[PathFinding]) {
+        self.reported.extend(findings.iter().filter_map(|finding| match &finding.kind {
             FindingKind::Block { block, health, .. } if health.missing() => Some(*block),
             FindingKind::Block { .. } | FindingKind::Broken(_) => None,
         }));
@@ -41,7 +41,7 @@ impl OutsideBlocks {
         state: &impl View,
         facts: &ClusterFacts,
         rows: usize,
-        found: &mut Vec<PathFinding>,
+        findings: &mut Vec<PathFinding>,
     ) -> Result<bool, ViewError> {
         let (page, next) = query::protected_data(state, self.after, rows)?;
         self.after = next;
@@ -49,24 +49,24 @@ impl OutsideBlocks {
             match row.preserved {
                 _ if self.reported.contains(&block) => {}
                 Some(_) => drop(self.preserved.insert(block, row)),
-                None => found.push(finding(PLACE.to_vec(), (block, row), facts)),
+                None => findings.push(finding(REMOVED_FILE_LABEL.to_vec(), (block, row), facts)),
             }
         }
-        found.extend(self.name_preserved(state, facts)?);
+        findings.extend(self.resolve_preserved(state, facts)?);
         Ok(next.is_none())
     }
 
     /// Returns the findings for the blocks of snapshots, once the scan has ended or has collected enough of them for a search.
-    fn name_preserved(&mut self, state: &impl View, facts: &ClusterFacts) -> Result<Vec<PathFinding>, ViewError> {
+    fn resolve_preserved(&mut self, state: &impl View, facts: &ClusterFacts) -> Result<Vec<PathFinding>, ViewError> {
         if self.after.is_some() && self.preserved.len() < MAX_PRESERVED {
             return Ok(Vec::new());
         }
         let mut paths = query::paths_in_snapshots(state, &self.preserved.keys().copied().collect())?;
-        let named = |(block, row)| {
-            let path = paths.remove(&block).unwrap_or_else(|| DELETED_SNAPSHOT.to_vec());
+        let resolved = |(block, row)| {
+            let path = paths.remove(&block).unwrap_or_else(|| DELETED_SNAPSHOT_LABEL.to_vec());
             finding(path, (block, row), facts)
         };
-        Ok(std::mem::take(&mut self.preserved).into_iter().map(named).collect())
+        Ok(std::mem::take(&mut self.preserved).into_iter().map(resolved).collect())
     }
 }
 
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_beyond_the_limit_are_named_by_a_second_search() {
+    fn blocks_beyond_limit_use_second_search() {
         let mut outside = OutsideBlocks::default();
         let facts = ClusterFacts::default();
         let mut searches = Vec::new();
@@ -110,8 +110,8 @@ mod tests {
             let block = BlockId::new(InodeId::ROOT, number as u32);
             outside.preserved.insert(block, BlockRow::new(GenStamp::FIRST, BlockState::Committed, 1, Vec::new()));
             outside.after = (number < MAX_PRESERVED).then_some(block);
-            let named = outside.name_preserved(&MemoryView::new(), &facts).expect("readable").len();
-            searches.extend((named > 0).then_some(named));
+            let resolved = outside.resolve_preserved(&MemoryView::new(), &facts).expect("readable").len();
+            searches.extend((resolved > 0).then_some(resolved));
         }
         assert_eq!(searches, [MAX_PRESERVED, 1]);
     }

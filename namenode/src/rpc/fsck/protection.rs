@@ -1,4 +1,4 @@
-//! Adds its margin, and the state of its stripe, to the finding of a block.
+//! Computes the margin and the stripe state for the findings of blocks.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use namespace::view::{View, ViewError};
 use proto::v1;
 use types::{BlockId, StripeId};
 
-/// The blocks of neighboring files share few stripes.
+/// The maximum number of cached stripes. Neighboring files tend to share a few stripes.
 const MAX_CACHED: usize = 1024;
 
 /// The protection of a committed block.
@@ -38,13 +38,13 @@ impl<'a, V: View> ProtectionCache<'a, V> {
         Self { state, facts, cached: BTreeMap::new(), visited: BTreeSet::new() }
     }
 
-    pub(super) fn of(&mut self, finding: &PathFinding) -> Result<Option<BlockProtection>, ViewError> {
+    pub(super) fn lookup(&mut self, finding: &PathFinding) -> Result<Option<BlockProtection>, ViewError> {
         let FindingKind::Block { block, row, .. } = &finding.kind else { return Ok(None) };
         let margin = availability::margin(row, self.facts);
         match row.stripe {
             _ if row.state != BlockState::Committed || is_unreferenced(*block, row) => Ok(None),
             None => Ok(Some(BlockProtection { margin, is_exposed: self.is_exposed(row), stripe: None })),
-            Some(id) => Ok(self.of_stripe(id)?.map(|(coded, erasures)| {
+            Some(id) => Ok(self.lookup_stripe(id)?.map(|(coded, erasures)| {
                 let decodable = erasures.contains(*block) && !erasures.is_lost(*block);
                 let stripe = coded.stripe.map(|stripe| v1::FsckStripe { decodable, ..stripe });
                 BlockProtection { margin: margin.most(coded.margin), stripe, ..*coded }
@@ -56,11 +56,11 @@ impl<'a, V: View> ProtectionCache<'a, V> {
         let working = row.replicas.iter().filter(|location| !self.facts.hung_volumes.contains(&location.storage));
         let has_hung = working.count() < row.replicas.len().min(self.facts.copies(row));
         let is_default_policy = row.spread.is_none() && self.facts.policy == Default::default();
-        // Racks that the cluster does not have are a notice of `doctor`, and no fault of the file.
+        // A cluster with too few racks is reported by `doctor`, not as a defect of the file.
         has_hung || (is_default_policy && repair::is_crowded(row, self.facts))
     }
 
-    fn of_stripe(&mut self, id: StripeId) -> Result<Option<&(BlockProtection, Erasures)>, ViewError> {
+    fn lookup_stripe(&mut self, id: StripeId) -> Result<Option<&(BlockProtection, Erasures)>, ViewError> {
         if !self.cached.contains_key(&id) {
             let Some(stripe) = Stripe::load(self.state, id)? else { return Ok(None) };
             if self.cached.len() == MAX_CACHED {
@@ -78,7 +78,8 @@ impl<'a, V: View> ProtectionCache<'a, V> {
         Ok(self.cached.get(&id))
     }
 
-    /// Returns the parity and the dead members of the stripe of a finding, once for each stripe. No file leads to them.
+    /// Returns the parity blocks and dead members of a finding's stripe, which no file references. Each stripe is
+    /// returned only once.
     pub(super) fn unreferenced(&mut self, finding: &PathFinding) -> Result<Vec<PathFinding>, ViewError> {
         let FindingKind::Block { row: BlockRow { stripe: Some(id), .. }, .. } = finding.kind else {
             return Ok(Vec::new());
@@ -89,8 +90,8 @@ impl<'a, V: View> ProtectionCache<'a, V> {
             let role = if id.has_parity(*block) { "parity" } else { "a dead block" };
             let path = [format!("({role} of {id}, which protects ").as_bytes(), &finding.path, b")"].concat();
             let health = repair::health(row, self.facts);
-            let what = FindingKind::Block { offset: 0, length: row.length, block: *block, row: row.clone(), health };
-            PathFinding { path, inode: block.inode(), kind: what }
+            let kind = FindingKind::Block { offset: 0, length: row.length, block: *block, row: row.clone(), health };
+            PathFinding { path, inode: block.inode(), kind }
         });
         Ok(findings.collect())
     }

@@ -99,11 +99,11 @@ impl BlockVerifier {
         last_sent: &mut Instant,
     ) -> Result<(), Status> {
         require_leader(service)?;
-        let Some((number, (receiver, left))) = self.receivers.first_key_value() else { return Ok(()) };
+        let Some((number, (receiver, remaining))) = self.receivers.first_key_value() else { return Ok(()) };
         let number = *number;
-        let left = *left;
+        let remaining = *remaining;
         let received =
-            if left == 0 { Err(RecvTimeoutError::Disconnected) } else { receiver.recv_timeout(POLL_INTERVAL) };
+            if remaining == 0 { Err(RecvTimeoutError::Disconnected) } else { receiver.recv_timeout(POLL_INTERVAL) };
         match received {
             Ok(verified) => self.record(number, verified),
             Err(RecvTimeoutError::Timeout) => {}
@@ -118,10 +118,10 @@ impl BlockVerifier {
 
     fn record(&mut self, number: u64, verified: VerificationResult) {
         let Some(pending) = self.waiting.get_mut(&number) else { return };
-        let Some(at) = pending.outstanding.iter().position(|location| location.storage == verified.storage) else {
+        let Some(index) = pending.outstanding.iter().position(|location| location.storage == verified.storage) else {
             return;
         };
-        let location = pending.outstanding.swap_remove(at);
+        let location = pending.outstanding.swap_remove(index);
         match verified.error.map(types::Code::kind) {
             None => {}
             Some(ErrorKind::Corrupt | ErrorKind::NotFound) => pending.verdict.bad.push(location),

@@ -39,7 +39,7 @@ mod tests {
 
     use super::*;
 
-    /// An empty message may be refused, but only by the decoder of its kind.
+    /// An empty message may be invalid, but must never be refused as an unknown kind.
     #[test]
     fn every_kind_of_operation_has_a_decoder() {
         let mut kinds = 0;

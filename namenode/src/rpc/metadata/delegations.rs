@@ -19,7 +19,8 @@ impl ClientStream {
         Err(RequestRefusal { class: Code::LeaseHeld.into(), message })
     }
 
-    /// Refuses a write journal for a file that another client has just needed. A retry gets the stored result.
+    /// Refuses a write journal for a file that was recently recalled. A retry of an applied command still gets its
+    /// stored result.
     pub(super) fn check_not_recalled(&self, file: InodeId, origin: CommandOrigin) -> Result<(), RequestRefusal> {
         if !self.service.leader.recalls.is_paused(file, origin.session, self.service.clients.sessions.clock.now())
             || matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
@@ -32,7 +33,7 @@ impl ClientStream {
 
     /// Recalls a new delegation if another client started to watch the directory during its commit. A later watch sees
     /// the delegation's row.
-    pub(super) fn granted(&self, directory: InodeId) {
+    pub(super) fn recall_if_watched(&self, directory: InodeId) {
         if let Some(session) = self.identity.session
             && self.service.clients.watches.request_unwatch(directory, session)
         {
@@ -44,14 +45,14 @@ impl ClientStream {
     }
 
     /// Returns the reply that makes the client repeat an operation, at the member that can recall these delegations.
-    pub(super) fn blocked(&mut self, tag: u64, delegations: Vec<Delegation>) -> v1::Reply {
+    pub(super) fn blocked_reply(&mut self, tag: u64, delegations: Vec<Delegation>) -> v1::Reply {
         // Only its last attempt is audited.
         self.work.pending.remove(&tag);
         self.work.renewals.remove(&tag);
-        self.service.metrics.refuse_as("delegated", 1);
+        self.service.metrics.record_refusal_kind("delegated", 1);
         let busy = wire::refusal(&Error::Delegated { delegations: Vec::new() });
         let error = if self.reads_only && self.level > ClusterLevel::FIRST {
-            // The client may be the holder, which only the stream of its session shows.
+            // The client itself may be the holder, which can only be determined on its session's stream.
             v1::Error { delegated: true, ..busy }
         } else if self.leadership.borrow().serving {
             self.service.leader.recalls.recall(&delegations, self.service.clients.sessions.clock.now());

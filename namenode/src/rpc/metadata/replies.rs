@@ -9,7 +9,7 @@ use proto::v1;
 use tracing::warn;
 use types::Code;
 
-use super::{ClientStream, StreamCompletion, StreamEnd, UnansweredOperation};
+use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
 use crate::audit::AuditRecord;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::state::raft::{ProposalResults, RaftRefusal};
@@ -49,15 +49,16 @@ impl ClientStream {
         match completion {
             StreamCompletion::Reads(results) => {
                 replies.extend(results.replies);
-                replies.extend(results.blocked.into_iter().map(|(tag, delegations)| self.blocked(tag, delegations)));
+                replies
+                    .extend(results.blocked.into_iter().map(|(tag, delegations)| self.blocked_reply(tag, delegations)));
             }
             StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes }) } => {
                 for (tag, outcome) in tags.into_iter().zip(outcomes) {
                     match outcome {
                         Ok(Reply::Session { session }) => self.adopt(session),
-                        Ok(Reply::Granted { ref grant }) => self.granted(grant.attributes.inode),
+                        Ok(Reply::Granted { ref grant }) => self.recall_if_watched(grant.attributes.inode),
                         Err(Error::Delegated { delegations }) => {
-                            replies.push(self.blocked(tag, delegations));
+                            replies.push(self.blocked_reply(tag, delegations));
                             continue;
                         }
                         _ => {}
@@ -73,7 +74,7 @@ impl ClientStream {
             }
             StreamCompletion::Updates { tags, result: Err(refusal) }
             | StreamCompletion::ReadsRefused { tags, refusal } => {
-                self.service.metrics.refuse(refusal, tags.len());
+                self.service.metrics.record_refusal(refusal, tags.len());
                 let (code, message) = match refusal {
                     RaftRefusal::NotLeader if self.reads_only => {
                         (Code::NotLeader, "this namenode cannot determine how stale its state is; try another namenode")
@@ -94,9 +95,9 @@ impl ClientStream {
         Ok(())
     }
 
-    /// Writes the audit lines of the changes that were still in the log when their client left.
-    pub(super) async fn audit_unanswered(&mut self) {
-        // The channel ends with the last proposal once this sender is gone.
+    /// Audits the changes that were still in flight when the client disconnected.
+    pub(super) async fn audit_pending(&mut self) {
+        // Drop this sender, so that the channel closes after the last proposal completes.
         self.channel.completion_tx = tokio::sync::mpsc::unbounded_channel().0;
         let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
         while !self.work.pending.is_empty()
@@ -108,45 +109,53 @@ impl ClientStream {
                 continue;
             };
             for (tag, outcome) in tags.into_iter().zip(outcomes) {
-                self.account(&v1::Reply { tag, applied, result: Some(wire::reply(outcome, &self.service.datanodes)) });
+                self.record_reply(&v1::Reply {
+                    tag,
+                    applied,
+                    result: Some(wire::reply(outcome, &self.service.datanodes)),
+                });
             }
         }
         self.service.clients.audit.write(std::mem::take(&mut self.work.audited)).await;
     }
 
     /// Records a reply in the metrics, and prepares its audit entries.
-    fn account(&mut self, reply: &v1::Reply) {
+    fn record_reply(&mut self, reply: &v1::Reply) {
         let changes = self.work.deferred.remove(&reply.tag).unwrap_or_default();
         // An operation that could not be decoded has no entry.
         let Some(pending) = self.work.pending.remove(&reply.tag) else { return };
-        let refused = match &reply.result {
+        let error_code = match &reply.result {
             Some(v1::reply::Result::Error(error)) => Some(error.typed_code()),
             _ => None,
         };
         if let Some(v1::reply::Result::Committed(committed)) = &reply.result {
             let refusal = committed.refusal.as_ref().map(|error| Some(error.typed_code()));
             let results = std::iter::repeat_n(None, committed.applied as usize).chain(refusal);
-            for ((operation, principal), refused) in changes.into_iter().zip(results) {
+            for ((operation, principal), error_code) in changes.into_iter().zip(results) {
                 self.record(
-                    UnansweredOperation { operation, since: pending.since, principal: Some(principal) },
-                    refused,
+                    PendingOperation { operation, since: pending.since, principal: Some(principal) },
+                    error_code,
                 );
             }
         }
-        self.record(pending, refused);
+        self.record(pending, error_code);
     }
 
-    fn record(
-        &mut self,
-        UnansweredOperation { operation, since, principal }: UnansweredOperation,
-        refused: Option<Code>,
-    ) {
-        self.service.metrics.record_reply(&operation, refused, since.elapsed());
-        if self.service.clients.audit.should_log(operation.class, refused) {
+    fn record(&mut self, PendingOperation { operation, since, principal }: PendingOperation, error_code: Option<Code>) {
+        self.service.metrics.record_reply(&operation, error_code, since.elapsed());
+        if self.service.clients.audit.should_log(operation.class, error_code) {
             let at = SystemTime::now();
             let from = self.identity.from.clone();
             let session = self.identity.session;
-            self.work.audited.push(AuditRecord { at, operation, principal, by: String::new(), from, session, refused });
+            self.work.audited.push(AuditRecord {
+                at,
+                operation,
+                principal,
+                by: String::new(),
+                from,
+                session,
+                error_code,
+            });
         }
     }
 
@@ -165,7 +174,7 @@ impl ClientStream {
         let mut bytes = 0;
         let mut sent = Ok(());
         for reply in replies {
-            self.account(&reply);
+            self.record_reply(&reply);
             let size = reply.encoded_len();
             if bytes + size > BATCH_BYTES && !batch.replies.is_empty() {
                 let full = std::mem::take(&mut batch);
@@ -189,10 +198,10 @@ impl ClientStream {
     pub(super) async fn send(&self, batch: v1::ReplyBatch) -> Result<(), StreamEnd> {
         match tokio::time::timeout(SEND_TIMEOUT, self.channel.replies.send(Ok(batch))).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(_)) => Err(StreamEnd::Gone),
+            Ok(Err(_)) => Err(StreamEnd::Disconnected),
             Err(_) => {
                 warn!(session = ?self.identity.session, "disconnecting a client that does not read its replies");
-                Err(StreamEnd::Gone)
+                Err(StreamEnd::Disconnected)
             }
         }
     }

@@ -19,7 +19,7 @@ use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
 use super::decode::DecodedOp;
-use super::{ClientStream, StreamCompletion, StreamEnd, UnansweredOperation};
+use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
 use crate::clients::locks::{self, LockWait, LockWaitOutcome};
 use crate::clients::watches::MAX_WATCHES_PER_STREAM;
 use crate::clock::wall_clock;
@@ -59,7 +59,7 @@ impl ClientStream {
         for op in ops {
             let tag = op.tag;
             let mut kind = op.kind;
-            let found = self.inherited(kind.as_ref(), op.principal.as_ref());
+            let found = self.inherited_policy(kind.as_ref(), op.principal.as_ref());
             let (inherited, class) = match found.and_then(|found| Ok((found, self.requested_class(kind.as_ref())?))) {
                 Ok(found) => found,
                 Err(refusal) => {
@@ -84,13 +84,13 @@ impl ClientStream {
                 }
                 let operation = request.audit();
                 let principal = self.identity.principal.clone();
-                self.work.pending.insert(tag, UnansweredOperation { operation, since: Instant::now(), principal });
+                self.work.pending.insert(tag, PendingOperation { operation, since: Instant::now(), principal });
                 let principal = self.resolve_principal(op.principal)?;
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
                     pending.principal.clone_from(&principal);
                 }
                 if class.is_some() && self.service.state.progress.level.get() < class::SINCE {
-                    return Err(refused(Code::NotSupported, NOT_FINALIZED));
+                    return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                 }
                 self.dispatch(tag, (op.sequence, op.relay), request, principal, &mut batch)
             });
@@ -133,7 +133,7 @@ impl ClientStream {
 
     /// Returns the directory policy for the file that an operation creates, or `None` if it creates none. The local
     /// state includes every policy that was set before the operation was sent.
-    fn inherited(
+    fn inherited_policy(
         &self,
         kind: Option<&Kind>,
         claimed: Option<&v1::Principal>,
@@ -171,7 +171,7 @@ impl ClientStream {
         let claimed = wire::principal(claimed)?;
         let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == claimed.uid);
         if !may_name && self.identity.requester.acts_for().is_empty() {
-            return Err(refused(
+            return Err(refusal_with(
                 Code::NotPermitted,
                 "only a stream of uid 0 may send requests on behalf of other users",
             ));
@@ -199,7 +199,7 @@ impl ClientStream {
             && !self.service.clients.watches.watch(self.number, watch.inode)
         {
             let message = format!("{MAX_WATCHES_PER_STREAM} inodes are already watched; unwatch some");
-            return Err(refused(Code::NoSpace, message));
+            return Err(refusal_with(Code::NoSpace, message));
         }
         batch.reads.push((tag, query, principal));
         Ok(())
@@ -213,9 +213,9 @@ impl ClientStream {
         principal: Option<Arc<Principal>>,
         batch: &mut RequestBatch,
     ) -> Result<(), RequestRefusal> {
-        if self.reads_only && !matches!(&op, DecodedOp::Query(query) if !query.is_for_leader()) {
+        if self.reads_only && !matches!(&op, DecodedOp::Query(query) if !query.requires_leader()) {
             let message = "a read-only stream accepts only queries; send updates to the leader on another stream";
-            return Err(refused(Code::NotSupported, message));
+            return Err(refusal_with(Code::NotSupported, message));
         }
         let request = match op {
             DecodedOp::Query(query) => return self.dispatch_query(tag, query, principal, batch),
@@ -226,10 +226,13 @@ impl ClientStream {
             ClientRequest::Unwatch(inode) => {
                 self.service.clients.watches.unwatch(self.number, inode);
                 let applied = self.service.state.progress.applied.get();
-                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::done()) });
+                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::empty_reply()) });
             }
             ClientRequest::WaitForLock { .. } if sequence != 0 => {
-                return Err(refused(Code::InvalidArgument, "a blocking lock request must not have a sequence number"));
+                return Err(refusal_with(
+                    Code::InvalidArgument,
+                    "a blocking lock request must not have a sequence number",
+                ));
             }
             ClientRequest::WaitForLock { inode, lock, kind } => {
                 self.wait_for_lock(tag, inode, lock, kind, self.require_principal(principal.as_ref())?.clone())?;
@@ -239,14 +242,14 @@ impl ClientStream {
                 let owner = LockOwner { session: self.require_session()?, owner };
                 self.service.clients.locks.cancel(owner, inode);
                 let applied = self.service.state.progress.applied.get();
-                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::done()) });
+                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::empty_reply()) });
             }
             ClientRequest::ReportSuspect(replica) => {
                 self.require_principal(principal.as_ref())?;
                 // If the queue is full the report is dropped; the next reader or the scrubber finds the damage again.
                 let _ = self.service.events.try_send(LeaderEvent::Suspected(replica));
                 let applied = self.service.state.progress.applied.get();
-                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::done()) });
+                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::empty_reply()) });
             }
             ClientRequest::OpenSession { client } => {
                 self.identity.requester.check_is_client()?;
@@ -266,19 +269,19 @@ impl ClientStream {
                 let level = self.service.state.progress.level.get();
                 let relay = relay.map(|relay| wire::relay::relay(relay, &command, level)).transpose()?;
                 if relay.as_ref().is_some_and(|relay| relay.since() > level) {
-                    return Err(refused(Code::NotSupported, NOT_FINALIZED));
+                    return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                 }
                 if let Some(writer) = relay.as_ref().and_then(|relay| relay.writer.as_ref()) {
                     self.renew(principal.uid, writer);
                 }
                 if sequence == 0 {
-                    return Err(refused(Code::InvalidArgument, "an update needs a sequence number"));
+                    return Err(refusal_with(Code::InvalidArgument, "an update needs a sequence number"));
                 }
                 // Check the level here, because a refused proposal would also fail the other operations of the batch.
                 if command.since() > level {
                     drop_hints(&mut command);
                     if command.since() > level {
-                        return Err(refused(Code::NotSupported, NOT_FINALIZED));
+                        return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                     }
                 }
                 let origin = CommandOrigin { session, sequence: Sequence::new(sequence) };
@@ -292,7 +295,7 @@ impl ClientStream {
                     && !is_allowed_in_safe_mode(&command)
                     && !matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
                 {
-                    return Err(refused(Reason::SafeMode, SAFE_MODE));
+                    return Err(refusal_with(Reason::SafeMode, SAFE_MODE));
                 }
                 if let Command::RecoverLease(RecoverLease { place, holder, .. })
                 | Command::Append(Append { place, holder }) = &mut command
@@ -305,7 +308,7 @@ impl ClientStream {
                     // A retry gets its stored result, even if there are too few datanodes now.
                     let known = query::known_result(&*self.service.state.store, origin);
                     if !matches!(known, Ok(Some(_))) {
-                        return Err(refused(Code::NoDatanodes, too_few));
+                        return Err(refusal_with(Code::NoDatanodes, too_few));
                     }
                 }
                 batch
@@ -368,23 +371,24 @@ impl ClientStream {
     }
 
     fn no_principal(&self) -> RequestRefusal {
-        let missing = || refused(Code::InvalidArgument, "the hello specified no principal; specify one in the request");
+        let missing =
+            || refusal_with(Code::InvalidArgument, "the hello specified no principal; specify one in the request");
         self.identity.refused.clone().unwrap_or_else(missing)
     }
 
     fn require_session(&self) -> Result<SessionId, RequestRefusal> {
         self.identity.session.ok_or_else(|| {
             if self.identity.is_foreign {
-                return refused(Code::SessionExpired, "the session has ended, or belongs to another user");
+                return refusal_with(Code::SessionExpired, "the session has ended, or belongs to another user");
             }
-            refused(Code::InvalidArgument, "an update needs a session; open one first")
+            refusal_with(Code::InvalidArgument, "an update needs a session; open one first")
         })
     }
 
     /// Returns the session that holds the lease of a file, and the time until which the lease cannot be taken from it.
     fn holder(&self, place: &PathRef, time: Timestamp) -> Option<ObservedLeaseHolder> {
         let state = &*self.service.state.store;
-        // The command will not have an earlier time than this: the clock of this machine may be behind that of the cluster.
+        // Use the later of the two times, as `apply` does, because the local clock may be behind the cluster's.
         let found = query::holder(state, AccessContext::SYSTEM, place)
             .and_then(|session| Ok((session, query::time(state)?.max(time))));
         let (session, now) = match found {
@@ -403,15 +407,15 @@ impl ClientStream {
             .settings
             .sessions
             .lease_soft_limit
-            .saturating_sub(self.service.clients.sessions.silence(session));
+            .saturating_sub(self.service.clients.sessions.idle_time(session));
         Some(ObservedLeaseHolder { session, soft_limit: now.saturating_add(remaining) })
     }
 
     /// Places the blocks that a command allocates, and stores their targets in it.
-    fn assign_targets(&self, command: &mut Command, wanted: &TargetConstraints) -> Result<(), NotEnoughDatanodes> {
+    fn assign_targets(&self, command: &mut Command, constraints: &TargetConstraints) -> Result<(), NotEnoughDatanodes> {
         let block_size = self.service.member.settings.current().files.block_size;
-        let mut spread = wanted.spread;
-        let mut class = wanted.class;
+        let mut spread = constraints.spread;
+        let mut class = constraints.class;
         let (replicas, block_size, pipelines) = match command {
             Command::Create(Create { layout, targets, .. }) => {
                 spread = layout.spread;
@@ -446,11 +450,11 @@ impl ClientStream {
         for targets in pipelines {
             *targets = self.service.datanodes.targets(&PlacementRequest {
                 replicas,
-                least: self.service.member.config.settings.min_replicas_of(replicas),
+                min_replicas: self.service.member.config.settings.min_replicas_of(replicas),
                 block_size,
-                exclude: &wanted.exclude,
-                only_node: wanted.only_node,
-                writer_host: Some(wanted.client_host.as_str()).filter(|host| !host.is_empty()),
+                exclude: &constraints.exclude,
+                only_node: constraints.only_node,
+                writer_host: Some(constraints.client_host.as_str()).filter(|host| !host.is_empty()),
                 spread,
                 medium,
                 seed: self.service.datanodes.next_seed(),
@@ -460,7 +464,7 @@ impl ClientStream {
     }
 }
 
-/// Removes the fields that older leaders ignore, too. These operations must keep working during an upgrade.
+/// Removes the optional fields that older leaders ignore, so that these operations keep working during an upgrade.
 fn drop_hints(command: &mut Command) {
     match command {
         Command::SoftDelete(removal) => removal.is_directory = None,
@@ -493,6 +497,6 @@ const fn is_allowed_in_safe_mode(command: &Command) -> bool {
     }
 }
 
-fn refused(class: impl Into<ErrorClass>, message: impl std::fmt::Display) -> RequestRefusal {
+fn refusal_with(class: impl Into<ErrorClass>, message: impl std::fmt::Display) -> RequestRefusal {
     RequestRefusal { class: class.into(), message: message.to_string() }
 }

@@ -66,7 +66,7 @@ pub(super) struct Applier {
     pub(super) flush: FlushTrigger,
     pub(super) state: AppliedState,
     pub(super) observer: Box<dyn StateObserver>,
-    pub(super) home: MemberDirectory,
+    pub(super) member_dir: MemberDirectory,
     pub(super) log: Arc<dyn LogStore>,
     pub(super) disk: Arc<DiskActivity>,
     pub(super) failures: FailureReporter,
@@ -85,13 +85,13 @@ impl Applier {
                     continue;
                 }
             };
-            let mut bytes = length(&entries);
+            let mut bytes = total_bytes(&entries);
             while bytes < BATCH_BYTES
                 && let Ok(task) = self.tasks.try_recv()
             {
                 match task {
                     ApplyTask::Entries(more) => {
-                        bytes += length(&more);
+                        bytes += total_bytes(&more);
                         entries.extend(more);
                     }
                     install @ ApplyTask::Install { .. } => {
@@ -163,7 +163,7 @@ impl Applier {
             for outcome in &outcomes {
                 // A writer may be waiting for a copy that a former leader had planned. An audit would find it only after hours.
                 if let Err(namespace::Error::NotEnoughReplicas { block, .. }) = outcome {
-                    self.observer.replication_short(*block);
+                    self.observer.under_replicated(*block);
                 }
             }
             ticket(Ok(ProposalResults { applied: self.state.index, outcomes }));
@@ -180,7 +180,7 @@ impl Applier {
     /// Replaces the state with the staged snapshot, and reloads everything derived from it.
     fn install(&mut self, manifest: &Manifest) -> Result<(), String> {
         let replaced = self.store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-            Ok(snapshot::install(&self.home, manifest, &*self.log)?)
+            Ok(snapshot::install(&self.member_dir, manifest, &*self.log)?)
         });
         if let Err(error) = replaced {
             self.failures.abort("apply thread", error);
@@ -215,7 +215,7 @@ impl Applier {
         for effect in effects {
             match effect {
                 Effect::GarbageAdded => garbage = true,
-                Effect::ReplicationShort(block) => self.observer.replication_short(block),
+                Effect::ReplicationShort(block) => self.observer.under_replicated(block),
                 // The leader polls for due deletions.
                 Effect::ReplicasToDelete(_) => {}
                 Effect::LocksReleased(inode) => self.observer.locks_released(inode),
@@ -227,7 +227,7 @@ impl Applier {
     }
 }
 
-fn length(entries: &[Committed<ProposalCallback>]) -> usize {
+fn total_bytes(entries: &[Committed<ProposalCallback>]) -> usize {
     entries.iter().map(|committed| committed.entry.data.len()).sum()
 }
 

@@ -28,7 +28,7 @@ use crate::member::roster::Roster;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::{Receiver, Sender};
 
-/// A member keeps a byte of log for this many bytes of state, because a snapshot costs more the larger the state is.
+/// The ratio of state size to retained log. A larger state keeps more log, because its snapshot costs more.
 const STATE_PER_LOG: u64 = 20;
 /// The interval at which changed addresses of members are recorded.
 const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -79,7 +79,7 @@ impl BootClock {
 /// Returns the time since boot, including suspension, so that a leader that resumes knows how much time has passed.
 fn boot_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("less than a second"))
+    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("nanoseconds fit in u32"))
 }
 
 impl RaftDriver {
@@ -181,7 +181,7 @@ impl RaftDriver {
             RaftInput::Change(change, callback) => self.change(&change, callback),
             RaftInput::Truncate => {
                 let roster = &self.channels.roster;
-                self.core.truncate_now(self.progressed(), |node| roster.persisted(node));
+                self.core.truncate_now(self.stage_progress(), |node| roster.persisted(node));
             }
             RaftInput::Wake => {}
             RaftInput::Transfer(to) => self.core.transfer(self.clock.now(), to),
@@ -209,7 +209,7 @@ impl RaftDriver {
         }
     }
 
-    fn progressed(&self) -> StageProgress {
+    fn stage_progress(&self) -> StageProgress {
         let progress = &self.progress;
         StageProgress {
             written: progress.written.get(),
@@ -221,8 +221,8 @@ impl RaftDriver {
     }
 
     fn advance(&mut self) {
-        let progressed = self.progressed();
-        self.applied = progressed.applied;
+        let stage_progress = self.stage_progress();
+        self.applied = stage_progress.applied;
         let now = self.clock.now();
         let roster = &self.channels.roster;
         self.core.set_stalled(now, self.channels.disk.stalled());
@@ -231,7 +231,7 @@ impl RaftDriver {
             self.core.record(now, roster.unrecorded());
         }
         self.core.raise_log_keep(self.progress.state_bytes.get() / STATE_PER_LOG);
-        self.core.advance(now, progressed, |node| roster.persisted(node));
+        self.core.advance(now, stage_progress, |node| roster.persisted(node));
     }
 
     fn format(&mut self) {

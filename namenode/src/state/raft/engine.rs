@@ -40,7 +40,7 @@ impl MessageExt for EntryCodec {
     }
 }
 
-fn failed(action: &'static str) -> impl FnOnce(raft_engine::Error) -> LogError {
+fn engine_error(action: &'static str) -> impl FnOnce(raft_engine::Error) -> LogError {
     move |error| LogError::Engine { action, reason: error.to_string() }
 }
 
@@ -61,7 +61,7 @@ impl EngineLog {
             purge_threshold: ReadableSize::mb(256),
             ..Config::default()
         };
-        let engine = Engine::open(config).map_err(failed("open"))?;
+        let engine = Engine::open(config).map_err(engine_error("open"))?;
         let watermark = Mutex::new(WatermarkFile::open(&dir.join("watermark"))?);
         Ok(Self { engine, watermark })
     }
@@ -81,7 +81,7 @@ impl EngineLog {
 
 impl LogStore for EngineLog {
     fn contents(&self) -> Result<LogContents, LogError> {
-        let hard_state: Option<HardState> = self.engine.get_message(GROUP, HARD_STATE).map_err(failed("read"))?;
+        let hard_state: Option<HardState> = self.engine.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?;
         let truncated = self.truncated()?;
         let last = match (self.engine.first_index(GROUP), self.engine.last_index(GROUP)) {
             (Some(first), Some(last)) => {
@@ -113,17 +113,17 @@ impl LogStore for EngineLog {
         let budget = usize::try_from(budget).unwrap_or(usize::MAX);
         self.engine
             .fetch_entries_to::<EntryCodec>(GROUP, low, high, Some(budget), &mut entries)
-            .map_err(failed("read"))?;
+            .map_err(engine_error("read"))?;
         Ok(entries)
     }
 
     fn append(&self, append: &LogAppend) -> Result<u64, LogError> {
         let mut batch = LogBatch::with_capacity(2);
-        batch.add_entries::<EntryCodec>(GROUP, &append.entries).map_err(failed("store the entries"))?;
+        batch.add_entries::<EntryCodec>(GROUP, &append.entries).map_err(engine_error("store the entries"))?;
         if let Some(hard_state) = &append.hard_state {
-            batch.put_message(GROUP, HARD_STATE.to_vec(), hard_state).map_err(failed("store the vote"))?;
+            batch.put_message(GROUP, HARD_STATE.to_vec(), hard_state).map_err(engine_error("store the vote"))?;
         }
-        let bytes = self.engine.write(&mut batch, true).map_err(failed("write"))?;
+        let bytes = self.engine.write(&mut batch, true).map_err(engine_error("write"))?;
         self.watermark().raise(&append.entries, append.hard_state.as_ref())?;
         Ok(bytes as u64)
     }
@@ -131,10 +131,10 @@ impl LogStore for EngineLog {
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError> {
         let mut batch = LogBatch::with_capacity(2);
         let mark = [index.to_be_bytes(), term.to_be_bytes()].concat();
-        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(failed("store the truncation mark"))?;
+        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(engine_error("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
-        self.engine.write(&mut batch, true).map_err(failed("write"))?;
-        self.engine.purge_expired_files().map_err(failed("purge"))?;
+        self.engine.write(&mut batch, true).map_err(engine_error("write"))?;
+        self.engine.purge_expired_files().map_err(engine_error("purge"))?;
         Ok(())
     }
 
@@ -145,22 +145,22 @@ impl LogStore for EngineLog {
             // Entries after `index` may be from another leader. Appending a placeholder discards them, and the
             // compaction below removes the placeholder.
             let entry = Entry { index, term, ..Entry::default() };
-            batch.add_entries::<EntryCodec>(GROUP, &[entry]).map_err(failed("be reset"))?;
+            batch.add_entries::<EntryCodec>(GROUP, &[entry]).map_err(engine_error("be reset"))?;
         }
         let mut hard_state: HardState =
-            self.engine.get_message(GROUP, HARD_STATE).map_err(failed("read"))?.unwrap_or_default();
+            self.engine.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?.unwrap_or_default();
         if hard_state.term < term {
             // This member cannot have voted in that term, or the term would be stored.
             hard_state.term = term;
             hard_state.vote = 0;
         }
         hard_state.commit = hard_state.commit.max(index);
-        batch.put_message(GROUP, HARD_STATE.to_vec(), &hard_state).map_err(failed("store the vote"))?;
+        batch.put_message(GROUP, HARD_STATE.to_vec(), &hard_state).map_err(engine_error("store the vote"))?;
         let mark = [index.to_be_bytes(), term.to_be_bytes()].concat();
-        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(failed("store the truncation mark"))?;
+        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(engine_error("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
-        self.engine.write(&mut batch, true).map_err(failed("be reset"))?;
-        self.engine.purge_expired_files().map_err(failed("purge"))?;
+        self.engine.write(&mut batch, true).map_err(engine_error("be reset"))?;
+        self.engine.purge_expired_files().map_err(engine_error("purge"))?;
         self.watermark().reset(index, term, &hard_state)
     }
 }
@@ -189,13 +189,13 @@ mod tests {
     #[test]
     fn entries_and_vote_survive_a_restart() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         assert_eq!(log.contents(), Ok(LogContents::default()));
         append(&log, &[entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")]);
         // A new leader's entries replace the log from their first index on.
         append(&log, &[entry(2, 3, "B")]);
         drop(log);
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         let contents = log.contents().expect("intact");
         assert_eq!((contents.hard_state.vote, contents.truncated, contents.last), (2, (0, 0), 2));
         assert_eq!(log.entries(1, 3, u64::MAX), Ok(vec![entry(1, 1, "a"), entry(2, 3, "B")]));
@@ -213,20 +213,20 @@ mod tests {
 
     fn reset_at(index: u64) {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         let entries: Vec<Entry> = (1..=9).map(|index| entry(index, 1, "old")).collect();
         append(&log, &entries);
         log.truncate(2, 1).expect("stored");
         log.reset(index, 4).expect("stored");
         log.reset(index, 4).expect("stored again");
         drop(log);
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         let contents = log.contents().expect("intact");
         assert_eq!((contents.truncated, contents.last), ((index, 4), index), "at {index}");
         assert_eq!((contents.hard_state.term, contents.hard_state.vote, contents.hard_state.commit), (4, 0, index));
         log.append(&LogAppend { entries: vec![entry(index + 1, 4, "new")], hard_state: None }).expect("stored");
         drop(log);
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         assert_eq!(log.contents().map(|contents| contents.last), Ok(index + 1));
         assert_eq!(log.entries(index + 1, index + 2, u64::MAX), Ok(vec![entry(index + 1, 4, "new")]));
     }
@@ -236,23 +236,23 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("log");
         let moved = dir.path().join("away");
-        let log = EngineLog::open(&path).expect("opens");
+        let log = EngineLog::open(&path).expect("opened");
         append(&log, &[entry(1, 1, "a")]);
         fs::rename(&path, &moved).expect("renamed");
         fs::create_dir(&path).expect("created");
-        let refused = log.append(&LogAppend { entries: vec![entry(2, 1, "b")], hard_state: None });
-        let reason = refused.expect_err("it would be lost").to_string();
+        let result = log.append(&LogAppend { entries: vec![entry(2, 1, "b")], hard_state: None });
+        let reason = result.expect_err("an append to a moved log must fail").to_string();
         assert!(reason.contains("was deleted, moved or unmounted"), "{reason}");
     }
 
     #[test]
     fn truncation_survives_restart() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         append(&log, &[entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")]);
         log.truncate(2, 1).expect("truncated");
         drop(log);
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         assert_eq!(log.contents().map(|contents| (contents.truncated, contents.last)), Ok(((2, 1), 3)));
         log.truncate(3, 1).expect("truncated");
         assert_eq!(log.contents().map(|contents| (contents.truncated, contents.last)), Ok(((3, 1), 3)));
@@ -262,22 +262,22 @@ mod tests {
     #[test]
     fn torn_tail_is_discarded() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         append(&log, &[entry(1, 1, "a")]);
         drop(log);
         let intact_length = fs::metadata(log_file(dir.path())).expect("exists").len();
         let mark = fs::read(dir.path().join("watermark")).expect("exists");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         append(&log, &[entry(2, 1, &"torn".repeat(100))]);
         drop(log);
-        let file = OpenOptions::new().write(true).open(log_file(dir.path())).expect("opens");
+        let file = OpenOptions::new().write(true).open(log_file(dir.path())).expect("opened");
         let length = file.metadata().expect("exists").len();
         assert!(length > intact_length, "the second record is in the same file");
-        file.set_len(length - 20).expect("cut");
+        file.set_len(length - 20).expect("truncated");
         drop(file);
         // A torn record was never synced, so the watermark does not cover it.
         fs::write(dir.path().join("watermark"), mark).expect("written");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         assert_eq!(log.contents().map(|contents| contents.last), Ok(1));
         append(&log, &[entry(2, 3, "again")]);
         assert_eq!(log.entries(1, 3, u64::MAX), Ok(vec![entry(1, 1, "a"), entry(2, 3, "again")]));
@@ -288,26 +288,26 @@ mod tests {
     #[test]
     fn flipped_bit_never_changes_the_log_silently() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let log = EngineLog::open(dir.path()).expect("opens");
+        let log = EngineLog::open(dir.path()).expect("opened");
         let entries: Vec<Entry> = (1..=9).map(|index| entry(index, 1, &"text".repeat(50))).collect();
         entries.chunks(2).for_each(|chunk| append(&log, chunk));
         drop(log);
         let path = log_file(dir.path());
         let original = fs::read(&path).expect("readable");
-        let mut refused = 0;
-        for at in (0..original.len()).step_by(29) {
+        let mut detected = 0;
+        for offset in (0..original.len()).step_by(29) {
             let mut bytes = original.clone();
-            bytes[at] ^= 0x04;
+            bytes[offset] ^= 0x04;
             fs::write(&path, bytes).expect("writable");
             let read = EngineLog::open(dir.path()).and_then(|log| {
                 let contents = log.contents()?;
                 Ok((contents.last, log.entries(1, 10, u64::MAX)?))
             });
             match read {
-                Err(_) => refused += 1,
-                Ok(read) => assert_eq!(read, (9, entries.clone()), "byte {at}"),
+                Err(_) => detected += 1,
+                Ok(read) => assert_eq!(read, (9, entries.clone()), "byte {offset}"),
             }
         }
-        assert!(refused > 10, "{refused} were noticed");
+        assert!(detected > 10, "only {detected} corruptions were detected");
     }
 }

@@ -100,8 +100,8 @@ impl Outbox {
                 }
             };
             let length = bytes.len();
-            let has_room = peer.bytes.fetch_add(length, Ordering::AcqRel) + length <= QUEUE_BYTES;
-            if !has_room || peer.queue.try_send(bytes).is_err() {
+            let fits = peer.bytes.fetch_add(length, Ordering::AcqRel) + length <= QUEUE_BYTES;
+            if !fits || peer.queue.try_send(bytes).is_err() {
                 peer.bytes.fetch_sub(length, Ordering::AcqRel);
                 self.lost.inc();
                 self.unreachable(node);

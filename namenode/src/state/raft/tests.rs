@@ -28,7 +28,7 @@ impl StateObserver for NoopObserver {
         false
     }
     fn changed(&mut self, _: Option<SessionId>, _: Vec<namespace::changes::InodeChange>) {}
-    fn replication_short(&mut self, _: BlockId) {}
+    fn under_replicated(&mut self, _: BlockId) {}
 }
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -83,9 +83,9 @@ impl RaftFixture {
             quarantine,
             metrics: Arc::default(),
         };
-        let home = MemberDirectory::new(dir);
-        let log = open_log(&home)?;
-        let raft = RaftThreads::start(&home, log, membership, parts, NoopObserver, &FailureReporter::new())?;
+        let member_dir = MemberDirectory::new(dir);
+        let log = open_log(&member_dir)?;
+        let raft = RaftThreads::start(&member_dir, log, membership, parts, NoopObserver, &FailureReporter::new())?;
         Ok(Self { raft, progress })
     }
 
@@ -94,19 +94,19 @@ impl RaftFixture {
         let request =
             Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
         self.raft.handle().propose(vec![request; commands], Box::new(move |result| drop(sender.send(result))));
-        receiver.recv_timeout(TIMEOUT).expect("every proposal is answered")
+        receiver.recv_timeout(TIMEOUT).expect("the proposal completes")
     }
 
     fn read(&self) -> Result<u64, RaftRefusal> {
         let (sender, receiver) = mpsc::channel();
-        self.raft.handle().read(Box::new(move |result| sender.send(result).expect("awaited")));
-        receiver.recv_timeout(TIMEOUT).expect("every read is answered")
+        self.raft.handle().read(Box::new(move |result| sender.send(result).expect("the receiver is alive")));
+        receiver.recv_timeout(TIMEOUT).expect("the read completes")
     }
 
     fn wait_until_serving(&self) {
         let deadline = std::time::Instant::now() + TIMEOUT;
         while !self.raft.handle().leadership().serving {
-            assert!(std::time::Instant::now() < deadline, "a single member leads");
+            assert!(std::time::Instant::now() < deadline, "timed out waiting for leadership");
             std::thread::yield_now();
         }
     }
@@ -116,21 +116,21 @@ impl RaftFixture {
 #[test]
 fn single_member_leads_and_serves() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
     member.wait_until_serving();
-    let results = member.propose(3).expect("it leads");
+    let results = member.propose(3).expect("the member is the leader");
     assert_eq!(results.outcomes, vec![Ok(Reply::Done); 3]);
-    assert!(member.read().expect("it leads") >= results.applied);
+    assert!(member.read().expect("the member is the leader") >= results.applied);
     // Concurrent proposals share entries and syncs.
     let (sender, receiver) = mpsc::channel();
     for _ in 0..2000 {
         let sender = sender.clone();
         let request =
             Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
-        member
-            .raft
-            .handle()
-            .propose(vec![request], Box::new(move |result| sender.send(result.is_ok()).expect("awaited")));
+        member.raft.handle().propose(
+            vec![request],
+            Box::new(move |result| sender.send(result.is_ok()).expect("the receiver is alive")),
+        );
     }
     assert!((0..2000).all(|_| receiver.recv_timeout(TIMEOUT) == Ok(true)));
     let entries = member.progress.counters.entries.get();
@@ -144,9 +144,9 @@ fn restart_resumes_at_the_applied_index() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut last = 0;
     for _ in 0..3 {
-        let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+        let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
         member.wait_until_serving();
-        let applied = member.propose(1).expect("it leads").applied;
+        let applied = member.propose(1).expect("the member is the leader").applied;
         assert!(applied > last);
         last = applied;
         member.raft.stop();
@@ -157,21 +157,21 @@ fn restart_resumes_at_the_applied_index() {
 #[test]
 fn log_is_truncated_up_to_the_persisted_index() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("starts");
+    let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("started");
     member.wait_until_serving();
-    let applied = member.propose(1).expect("it leads").applied;
+    let applied = member.propose(1).expect("the member is the leader").applied;
     let truncated =
         || -> Result<u64, LogError> { Ok(engine::EngineLog::open(&dir.path().join("log"))?.contents()?.truncated.0) };
     let deadline = std::time::Instant::now() + TIMEOUT;
     while member.progress.truncatable.get() < applied {
-        assert!(std::time::Instant::now() < deadline, "the state reaches the disk");
+        assert!(std::time::Instant::now() < deadline, "timed out waiting for a flush");
         std::thread::yield_now();
     }
     member.raft.stop();
     assert!(truncated().expect("intact") >= applied);
-    let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("starts");
+    let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("started");
     member.wait_until_serving();
-    assert!(member.propose(1).expect("it leads").applied > applied);
+    assert!(member.propose(1).expect("the member is the leader").applied > applied);
     member.raft.stop();
 }
 
@@ -179,15 +179,15 @@ fn log_is_truncated_up_to_the_persisted_index() {
 #[test]
 fn lost_state_is_replayed_from_the_log() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
     member.wait_until_serving();
-    let before = member.propose(1).expect("it leads").applied;
+    let before = member.propose(1).expect("the member is the leader").applied;
     member.raft.stop();
     std::fs::remove_dir_all(dir.path().join("state")).expect("removed");
-    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
     member.wait_until_serving();
     assert!(member.progress.applied.get() > before);
-    assert!(member.progress.formatted.load(Ordering::Acquire), "the format was in the log");
+    assert!(member.progress.formatted.load(Ordering::Acquire), "the format command must be replayed");
     member.raft.stop();
 }
 
@@ -195,9 +195,9 @@ fn lost_state_is_replayed_from_the_log() {
 #[test]
 fn log_shorter_than_the_state_is_refused() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
     member.wait_until_serving();
-    member.propose(1).expect("it leads");
+    member.propose(1).expect("the member is the leader");
     member.raft.stop();
     std::fs::remove_dir_all(dir.path().join("log")).expect("removed");
     assert!(matches!(
@@ -211,7 +211,7 @@ fn log_shorter_than_the_state_is_refused() {
 fn follower_refuses_proposals_and_reads() {
     use protobuf::Message as _;
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("starts");
+    let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("started");
     assert_eq!(member.propose(1).expect_err("there is no leader"), RaftRefusal::NotLeader);
     assert_eq!(member.read(), Err(RaftRefusal::NotLeader));
     let forwarded = ::raft::eraftpb::Message {
@@ -220,12 +220,12 @@ fn follower_refuses_proposals_and_reads() {
         to: 1,
         ..Default::default()
     };
-    let messages = vec![forwarded.write_to_bytes().expect("encodes"), vec![0xff; 9]];
-    member.raft.handle().messages(messages).expect("room");
+    let messages = vec![forwarded.write_to_bytes().expect("encoded"), vec![0xff; 9]];
+    member.raft.handle().messages(messages).expect("the inbox has capacity");
     assert_eq!(member.propose(1).expect_err("there is no leader"), RaftRefusal::NotLeader);
     assert_eq!(member.progress.applied.get(), 0);
     member.raft.stop();
-    let others = RaftFixture::start(dir.path(), vec![1]);
-    assert!(others.is_ok(), "nothing was applied, so the group can still change");
-    others.expect("checked above").raft.stop();
+    let restarted = RaftFixture::start(dir.path(), vec![1]);
+    assert!(restarted.is_ok(), "nothing was applied, so the group can still change");
+    restarted.expect("checked above").raft.stop();
 }

@@ -40,7 +40,7 @@ pub(super) struct WatermarkFile {
     mark: Watermark,
 }
 
-fn failed(action: &'static str) -> impl FnOnce(std::io::Error) -> LogError {
+fn io_error(action: &'static str) -> impl FnOnce(std::io::Error) -> LogError {
     move |error| LogError::Engine { action, reason: error.to_string() }
 }
 
@@ -49,8 +49,8 @@ impl Watermark {
         let mut bytes = [0; LENGTH];
         bytes[..4].copy_from_slice(MAGIC);
         let numbers = [self.term, self.vote, self.last_index, self.last_term];
-        for (to, number) in bytes[4..36].chunks_exact_mut(8).zip(numbers) {
-            to.copy_from_slice(&number.to_be_bytes());
+        for (field, number) in bytes[4..36].chunks_exact_mut(8).zip(numbers) {
+            field.copy_from_slice(&number.to_be_bytes());
         }
         let crc = crc32fast::hash(&bytes[..36]);
         bytes[36..].copy_from_slice(&crc.to_be_bytes());
@@ -63,7 +63,7 @@ impl Watermark {
             return None;
         }
         let mut numbers = head[4..].chunks_exact(8).map(|part| u64::from_be_bytes(part.try_into().expect("8 bytes")));
-        let mut next = || numbers.next().expect("32 bytes hold four");
+        let mut next = || numbers.next().expect("four fields");
         Some(Self { term: next(), vote: next(), last_index: next(), last_term: next() })
     }
 
@@ -81,21 +81,22 @@ impl WatermarkFile {
     pub(super) fn open(path: &Path) -> Result<Self, LogError> {
         let mut options = OpenOptions::new();
         let opened = options.read(true).write(true).create(true).truncate(false).open(path);
-        let file = opened.map_err(failed("open its watermark"))?;
-        let bytes = std::fs::read(path).map_err(failed("read its watermark"))?;
+        let file = opened.map_err(io_error("open its watermark"))?;
+        let bytes = std::fs::read(path).map_err(io_error("read its watermark"))?;
         let mark = if bytes.iter().all(|byte| *byte == 0) {
             Watermark::default()
         } else {
             Watermark::decode(&bytes).ok_or_else(|| LogError::Damaged("its watermark cannot be read".to_owned()))?
         };
-        let id = file.metadata().map(|found| (found.dev(), found.ino())).map_err(failed("read its watermark"))?;
+        let id =
+            file.metadata().map(|metadata| (metadata.dev(), metadata.ino())).map_err(io_error("read its watermark"))?;
         Ok(Self { path: path.to_owned(), file, id, mark })
     }
 
     fn write(&self) -> Result<(), LogError> {
-        self.file.write_all_at(&self.mark.encode(), 0).map_err(failed("write its watermark"))?;
-        let found = std::fs::metadata(&self.path).map(|found| (found.dev(), found.ino()));
-        if found.ok() == Some(self.id) {
+        self.file.write_all_at(&self.mark.encode(), 0).map_err(io_error("write its watermark"))?;
+        let metadata = std::fs::metadata(&self.path).map(|metadata| (metadata.dev(), metadata.ino()));
+        if metadata.ok() == Some(self.id) {
             return Ok(());
         }
         let reason = format!("{} was deleted, moved or unmounted while it was in use", self.path.display());

@@ -119,7 +119,7 @@ mod tests {
         };
         let cache = RowCache::new(&state);
         for _ in 0..2 {
-            assert_eq!(cache.get(b"large").expect("it is there").map(|value| value.len()), Some(MAX_ROW_BYTES + 1));
+            assert_eq!(cache.get(b"large").expect("readable").map(|value| value.len()), Some(MAX_ROW_BYTES + 1));
         }
         assert_eq!(state.reads.get(), 2);
     }

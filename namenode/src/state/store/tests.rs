@@ -4,14 +4,14 @@ use tempfile::TempDir;
 use super::*;
 
 fn open(dir: &Path) -> StateStore {
-    StateStore::open(dir, ByteSize::mib(8)).expect("opens")
+    StateStore::open(dir, ByteSize::mib(8)).expect("opened")
 }
 
 fn put(key: &[u8], value: &[u8]) -> RowWrite {
     RowWrite { key: key.to_vec(), value: Some(value.to_vec()) }
 }
 
-fn at(index: u64) -> AppliedState {
+fn applied_at(index: u64) -> AppliedState {
     AppliedState { index, term: 1, ..AppliedState::new(consensus::Group::of(&[1])) }
 }
 
@@ -33,19 +33,19 @@ fn crash_before_flush_loses_rows_and_index_together() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
     assert_eq!(store.applied(), Ok(None));
-    store.commit(&[put(b"a", b"1")], &at(1)).expect("stored");
+    store.commit(&[put(b"a", b"1")], &applied_at(1)).expect("stored");
     store.flush().expect("flushed");
-    store.commit(&[put(b"a", b"2"), put(b"b", b"2")], &at(2)).expect("stored");
-    assert_eq!(store.applied(), Ok(Some(at(2))));
+    store.commit(&[put(b"a", b"2"), put(b"b", b"2")], &applied_at(2)).expect("stored");
+    assert_eq!(store.applied(), Ok(Some(applied_at(2))));
     assert_eq!(store.persisted(), Ok(1));
 
     let copy = crash_copy(dir.path());
     let reopened = open(copy.path());
-    assert_eq!(reopened.applied(), Ok(Some(at(1))));
+    assert_eq!(reopened.applied(), Ok(Some(applied_at(1))));
     assert_eq!(reopened.scan(b"a", b"z", 9), Ok(vec![(b"a".to_vec(), b"1".to_vec())]));
 
     // The replay brings back the rest.
-    reopened.commit(&[put(b"a", b"2"), put(b"b", b"2")], &at(2)).expect("stored");
+    reopened.commit(&[put(b"a", b"2"), put(b"b", b"2")], &applied_at(2)).expect("stored");
     assert_eq!(reopened.scan(b"a", b"z", 9), store.scan(b"a", b"z", 9));
 }
 
@@ -53,10 +53,10 @@ fn crash_before_flush_loses_rows_and_index_together() {
 fn snapshot_ignores_later_commits() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
-    store.commit(&[put(b"a", b"1"), put(b"b", b"1")], &at(1)).expect("stored");
+    store.commit(&[put(b"a", b"1"), put(b"b", b"1")], &applied_at(1)).expect("stored");
     let state = store.state();
     let before = state.snapshot();
-    store.commit(&[put(b"a", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &at(2)).expect("stored");
+    store.commit(&[put(b"a", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &applied_at(2)).expect("stored");
     assert_eq!(before.get(b"a"), Ok(Some(b"1".to_vec())));
     assert_eq!(before.scan(b"a", b"c", 9).map(|rows| rows.len()), Ok(2));
     assert_eq!(store.scan(b"a", b"c", 9), Ok(vec![(b"a".to_vec(), b"2".to_vec())]));
@@ -68,9 +68,9 @@ fn snapshot_ignores_later_commits() {
 fn last_row_of_a_range_is_found_on_disk_and_in_memory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
-    store.commit(&[put(b"a", b"1"), put(b"b", b"1"), put(b"d", b"1")], &at(1)).expect("stored");
+    store.commit(&[put(b"a", b"1"), put(b"b", b"1"), put(b"d", b"1")], &applied_at(1)).expect("stored");
     store.flush().expect("flushed");
-    store.commit(&[put(b"c", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &at(2)).expect("stored");
+    store.commit(&[put(b"c", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &applied_at(2)).expect("stored");
     let state = store.state();
     let snapshot = state.snapshot();
     for (from, to, last) in [("a", "d", Some("c")), ("a", "c", Some("a")), ("b", "c", None), ("d", "e", Some("d"))] {
@@ -84,11 +84,11 @@ fn last_row_of_a_range_is_found_on_disk_and_in_memory() {
 
 /// Checks invariant 5.
 #[test]
-fn damaged_file_is_an_error_and_not_a_short_listing() {
+fn damaged_file_fails_the_scan() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
     let rows: Vec<RowWrite> = (0..20_000_u32).map(|n| put(&n.to_be_bytes(), &n.to_le_bytes().repeat(9))).collect();
-    store.commit(&rows, &at(1)).expect("stored");
+    store.commit(&rows, &applied_at(1)).expect("stored");
     store.flush().expect("flushed");
     drop(store);
     let files = std::fs::read_dir(dir.path()).expect("readable").map(|entry| entry.expect("readable").path());

@@ -17,14 +17,14 @@ impl std::fmt::Debug for StoreSnapshot<'_> {
     }
 }
 
-fn failed(error: rocksdb::Error) -> ViewError {
+fn view_error(error: rocksdb::Error) -> ViewError {
     ViewError::Store(error.into_string())
 }
 
 /// Reads the latest state. Successive reads are only consistent on the thread that writes it.
 impl View for StateStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
-        self.state().db().get(key).map_err(failed)
+        self.state().db().get(key).map_err(view_error)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
@@ -40,7 +40,7 @@ impl View for StateStore {
 
 impl View for StoreSnapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
-        self.rows.get(key).map_err(failed)
+        self.rows.get(key).map_err(view_error)
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
@@ -76,7 +76,7 @@ fn page<'a>(
         rows.push((key.to_vec(), value.to_vec()));
         iterator.next();
     }
-    iterator.status().map_err(failed)?;
+    iterator.status().map_err(view_error)?;
     Ok(rows)
 }
 
@@ -94,6 +94,6 @@ fn last<'a>(
     let mut iterator = open(options);
     iterator.seek_to_last();
     let row = iterator.item().map(|(key, value)| (key.to_vec(), value.to_vec()));
-    iterator.status().map_err(failed)?;
+    iterator.status().map_err(view_error)?;
     Ok(row)
 }

@@ -42,14 +42,11 @@ impl MovePacer {
             return String::new();
         };
         let percent = foreground.share() * 100 / foreground::FULL_SHARE;
-        let reason = foreground.reason().map_or_else(
-            String::new,
-            |ThrottleReason { kind, latency: takes, baseline: usually }| {
-                let takes = millis(takes);
-                let usually = millis(usually);
-                format!(": {} on datanode {} take {takes}, {usually} usually", kind.name(), node.get())
-            },
-        );
+        let reason = foreground.reason().map_or_else(String::new, |ThrottleReason { kind, latency, baseline }| {
+            let latency = millis(latency);
+            let baseline = millis(baseline);
+            format!(": {} on datanode {} take {latency}, {baseline} usually", kind.name(), node.get())
+        });
         format!("; at {percent}% of its bandwidth{reason}")
     }
 
@@ -109,10 +106,10 @@ mod tests {
         let mut pace = MovePacer::new(ByteSize::new(1000));
         let now = Instant::now();
         let admitted = (0..100).filter(|_| pace.admit(&step(100, 1, 2), now)).count();
-        assert_eq!(admitted, 11, "one second ahead, and one block");
-        assert!(!pace.admit(&step(1, 3, 2), now), "the target has enough");
-        assert!(!pace.admit(&step(1, 1, 4), now), "the source has enough");
-        assert!(pace.admit(&step(1, 3, 4), now), "others go on");
+        assert_eq!(admitted, 11, "expected one second of lookahead plus one block");
+        assert!(!pace.admit(&step(1, 3, 2), now), "the target's bandwidth is exhausted");
+        assert!(!pace.admit(&step(1, 1, 4), now), "the source's bandwidth is exhausted");
+        assert!(pace.admit(&step(1, 3, 4), now), "other datanodes must not be limited");
         let later = now + Duration::from_secs(10);
         let admitted = (0..100).filter(|_| pace.admit(&step(100, 1, 2), later)).count();
         assert_eq!(admitted, 11, "unused bandwidth does not accumulate");
@@ -130,7 +127,7 @@ mod tests {
         assert_eq!([rate(&pace, 1, 2), rate(&pace, 3, 2), rate(&pace, 1, 3)], [1_000_000, 250_000, 250_000]);
         let now = Instant::now();
         let admitted = (0..100).filter(|_| pace.admit(&step(100_000, 3, 2), now)).count();
-        assert_eq!(admitted, 3, "a second ahead at a quarter of the bandwidth, and one block");
+        assert_eq!(admitted, 3, "expected one second at a quarter of the bandwidth, plus one block");
         let note = pace.throttle_note([step(1, 1, 3)].iter());
         assert_eq!(note, "; at 25% of its bandwidth: reads on datanode 3 take 40 ms, 5.1 ms usually");
         assert_eq!(pace.throttle_note([step(1, 1, 2)].iter()), "", "uninvolved datanodes are ignored");

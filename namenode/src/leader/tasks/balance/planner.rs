@@ -1,4 +1,4 @@
-//! Finds the next batch of moves. The volumes above their share take turns, so that all of them send at the same time.
+//! Plans the next batch of moves. Overfull volumes are visited round-robin, so that all of them send concurrently.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -11,29 +11,30 @@ use types::{BlockId, StorageId};
 
 use crate::datanodes::DatanodeRegistry;
 
-/// The moves of one batch.
+/// The maximum number of moves in a batch.
 const BATCH: usize = 10_000;
-/// The rows of one step, and of one turn of a volume.
+/// The number of rows read per step, and per visit to a volume.
 const PAGE: usize = 1000;
-const TURN: usize = 8;
-/// A volume within the threshold loses its turn after this many without a move. Its surplus is probably smaller than its blocks.
-const MAX_FRUITLESS_TURNS: u32 = 128;
+const ROWS_PER_VISIT: usize = 8;
+/// A volume within the threshold is skipped after this many visits without a move. Its surplus is probably smaller than
+/// its blocks.
+const MAX_EMPTY_VISITS: u32 = 128;
 
 /// The position of the search in each volume. `None` stands for all volumes while the replica index is incomplete.
 pub(super) type SearchPositions = BTreeMap<Option<StorageId>, BlockCursor>;
 
 #[derive(Debug, Default)]
 pub(crate) struct MovePlanner {
-    /// Without the replica index, the bytes of the volumes are added up from all blocks.
-    weighing: BlockCursor,
+    /// The scan that sums the usage of the volumes while the replica index is incomplete.
+    usage_cursor: BlockCursor,
     used: BTreeMap<StorageId, u64>,
     plan: Option<BalancePlanner>,
-    /// The sources to search, each with its number of consecutive turns without a move.
+    /// The sources to search, each with its number of consecutive visits without a move.
     sources: VecDeque<(Option<StorageId>, u32)>,
     positions: SearchPositions,
     is_resumed: bool,
     moves: VecDeque<BalanceMove>,
-    /// The first block of all data that has a move.
+    /// The blocks and stripes that already have a move. A stripe is identified by its first block.
     planned: BTreeSet<BlockId>,
 }
 
@@ -63,16 +64,16 @@ impl MovePlanner {
         threshold_permille: u32,
     ) -> Result<Option<MoveBatch>, ViewError> {
         let Some(plan) = &mut self.plan else {
-            return self.weigh(state, datanodes, threshold_permille).map(|()| None);
+            return self.compute_usage(state, datanodes, threshold_permille).map(|()| None);
         };
         let facts = datanodes.repair_facts();
         let mut rows = 0;
         while rows < PAGE
             && self.moves.len() < BATCH
-            && let Some((storage, fruitless)) = self.sources.pop_front()
+            && let Some((storage, empty_visits)) = self.sources.pop_front()
         {
             let is_useful = match storage.and_then(|storage| plan.volume(storage)) {
-                Some(volume) => plan.is_source(volume) && (fruitless < MAX_FRUITLESS_TURNS || plan.is_outside(volume)),
+                Some(volume) => plan.is_source(volume) && (empty_visits < MAX_EMPTY_VISITS || plan.is_outside(volume)),
                 None => !plan.is_even(),
             };
             if !is_useful {
@@ -85,7 +86,7 @@ impl MovePlanner {
             };
             let before = self.moves.len();
             rows += 1;
-            for data in cursor.next_data(state, if storage.is_some() { TURN } else { PAGE })? {
+            for data in cursor.next_data(state, if storage.is_some() { ROWS_PER_VISIT } else { PAGE })? {
                 rows += data.blocks().count();
                 let Some((first, _)) = data.blocks().next().filter(|(first, _)| !self.planned.contains(first)) else {
                     continue;
@@ -99,13 +100,13 @@ impl MovePlanner {
             }
             if !cursor.is_finished() {
                 self.positions.insert(storage, cursor);
-                self.sources.push_back((storage, if self.moves.len() > before { 0 } else { fruitless + 1 }));
+                self.sources.push_back((storage, if self.moves.len() > before { 0 } else { empty_visits + 1 }));
             }
         }
         Ok(if self.sources.is_empty() || self.moves.len() >= BATCH { self.finish() } else { None })
     }
 
-    /// Ends the search, and estimates what it has not planned. Returns `None` while the volumes are being weighed.
+    /// Ends the search, and estimates the remaining bytes. Returns `None` while volume usage is still being computed.
     pub(crate) fn finish(&mut self) -> Option<MoveBatch> {
         let mut plan = self.plan.take()?;
         let Self { sources, positions, is_resumed, moves, .. } = std::mem::take(self);
@@ -114,7 +115,7 @@ impl MovePlanner {
         Some(MoveBatch { plan, moves, later_bytes, positions, is_resumed })
     }
 
-    fn weigh(
+    fn compute_usage(
         &mut self,
         state: &impl View,
         datanodes: &DatanodeRegistry,
@@ -122,11 +123,11 @@ impl MovePlanner {
     ) -> Result<(), ViewError> {
         let indexed = replica_index::volume_bytes(state)?;
         if indexed.is_none() {
-            self.weighing
+            self.usage_cursor
                 .next_blocks(state, PAGE)?
                 .iter()
                 .for_each(|(_, row)| balance::add_block_usage(row, &mut self.used));
-            if !self.weighing.is_finished() {
+            if !self.usage_cursor.is_finished() {
                 return Ok(());
             }
         }

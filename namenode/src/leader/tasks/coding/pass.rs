@@ -17,13 +17,13 @@ use crate::leader::stripe_status::Obstacles;
 
 /// The number of blocks read per step.
 const PAGE: usize = 1000;
-/// Blocks with the same goal that are grouped together.
+/// The number of blocks with the same goal that are grouped at a time.
 const WINDOW: usize = 8192;
-/// Blocks that fit into no stripe and are tried again in the next window.
-const CARRIED: usize = WINDOW / 4;
+/// The maximum number of ungrouped blocks carried over to the next window.
+const MAX_CARRIED: usize = WINDOW / 4;
 
 pub(super) struct CodingPass {
-    /// The blocks that are still to be read, unless the pass reads all.
+    /// The remaining candidates, or `None` in a full pass.
     candidates: Option<BTreeSet<BlockId>>,
     /// Blocks that wait for others to fill a stripe.
     pub(super) leftovers: Vec<BlockId>,
@@ -111,11 +111,11 @@ impl CodingPass {
             |_: &(ClassId, Duration, u8), window: &mut Window| self.is_complete || window.candidates.len() >= WINDOW;
         for (key, Window { goal, code, candidates }) in self.windows.extract_if(.., is_ready).collect::<Vec<_>>() {
             let Ok(code) = code else { continue };
-            let (planned, mut left) = stripes::group(candidates, (goal, code), facts, wall_clock().nanos());
+            let (planned, mut ungrouped) = stripes::group(candidates, (goal, code), facts, wall_clock().nanos());
             plans.extend(planned);
-            let carried = if self.is_complete { 0 } else { left.len().min(CARRIED) };
-            for candidate in left.split_off(carried) {
-                self.leftovers.extend((self.leftovers.len() < CARRIED).then_some(candidate.block));
+            let carried = if self.is_complete { 0 } else { ungrouped.len().min(MAX_CARRIED) };
+            for candidate in ungrouped.split_off(carried) {
+                self.leftovers.extend((self.leftovers.len() < MAX_CARRIED).then_some(candidate.block));
                 self.obstacles
                     .entry((goal.class, CodingObstacle::TooFewBlocks))
                     .or_default()
@@ -123,7 +123,7 @@ impl CodingPass {
             }
             // The code is chosen again for each window, because a pass can take days.
             let code = goal.stage.code.map_or(Ok(code), |choice| stripes::choose_code(choice, &goal, facts));
-            self.windows.insert(key, Window { goal, code, candidates: left });
+            self.windows.insert(key, Window { goal, code, candidates: ungrouped });
         }
         self.work_time += started.elapsed();
         Ok(plans)

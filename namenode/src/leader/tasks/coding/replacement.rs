@@ -15,9 +15,9 @@ use crate::leader::context::LeaderContext;
 use crate::leader::events::RoundEvents;
 use crate::leader::successions::Succession;
 
-/// The most stripes that one command retires.
+/// The maximum number of stripes that one command retires.
 const BATCH: usize = 8;
-/// Replacements in progress at a time.
+/// The maximum number of concurrent replacements.
 pub(super) const MAX_RUNNING: usize = 8;
 
 pub(super) type ReplacementId = u64;
@@ -26,9 +26,9 @@ pub(super) struct Replacement {
     retiring: Vec<StripeId>,
     /// The members of the new stripes. The other live members get their replicas back.
     covered: Arc<BTreeSet<BlockId>>,
-    checked: Vec<Stripe>,
+    checked_stripes: Vec<Stripe>,
     unchecked: usize,
-    /// The time at which it is given up. Absent while stripes are being coded, which have their own deadlines.
+    /// The deadline, or `None` while stripes are being coded, because those have their own.
     deadline: Option<Instant>,
 }
 
@@ -47,7 +47,7 @@ pub(super) fn take_offers(ctx: &LeaderContext) -> Vec<StripeId> {
 }
 
 impl Replacement {
-    /// Plans the successors of offered stripes. Those of which no member gets one are left to repair.
+    /// Plans the successors of the offered stripes. A stripe with no member in any successor is left to repair.
     pub(super) fn plan(
         ctx: &LeaderContext,
         offered: Vec<StripeId>,
@@ -68,10 +68,11 @@ impl Replacement {
             let has_successor = stripe.members().any(|(block, _)| covered.contains(block));
             let succession =
                 if has_successor { Succession::Running(Arc::clone(&covered)) } else { Succession::Declined };
-            hand_over(ctx, stripe.id, succession, events);
+            notify_repair(ctx, stripe.id, succession, events);
             retiring.extend(has_successor.then_some(stripe.id));
         }
-        let replacement = Self { retiring, covered, checked: Vec::new(), unchecked: plans.len(), deadline: None };
+        let replacement =
+            Self { retiring, covered, checked_stripes: Vec::new(), unchecked: plans.len(), deadline: None };
         Ok((!plans.is_empty()).then_some((replacement, plans)))
     }
 
@@ -79,12 +80,12 @@ impl Replacement {
         &self.retiring
     }
 
-    pub(super) fn checked(&self) -> &[Stripe] {
-        &self.checked
+    pub(super) fn checked_stripes(&self) -> &[Stripe] {
+        &self.checked_stripes
     }
 
     pub(super) fn add_checked(&mut self, ctx: &LeaderContext, stripe: Stripe) {
-        self.checked.push(stripe);
+        self.checked_stripes.push(stripe);
         self.unchecked -= 1;
         if self.unchecked == 0 {
             self.deadline = Some(Instant::now() + ctx.settings.repair.copy_timeout);
@@ -116,14 +117,14 @@ impl Replacement {
             if is_committed {
                 ctx.status.successions.forget(id);
             } else {
-                hand_over(ctx, id, Succession::Declined, events);
+                notify_repair(ctx, id, Succession::Declined, events);
             }
         }
     }
 }
 
 /// Records the progress of a stripe, and makes repair plan it again in this round.
-fn hand_over(ctx: &LeaderContext, stripe: StripeId, succession: Succession, events: &mut RoundEvents) {
+fn notify_repair(ctx: &LeaderContext, stripe: StripeId, succession: Succession, events: &mut RoundEvents) {
     ctx.status.successions.set(stripe, succession);
     events.changed.insert(stripe.parity_block(0));
 }

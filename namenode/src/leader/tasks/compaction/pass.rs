@@ -34,12 +34,12 @@ pub(super) struct CompactionPass {
     pub(super) reclaimed: Option<Timestamp>,
     /// The time spent reading extents, without the waits for datanodes.
     scan_time: Duration,
-    /// The files to read, unless the pass reads all, and the position among them.
+    /// The files to read, or `None` in a full pass.
     files: Option<Vec<InodeId>>,
     next_file: usize,
     after: Option<(InodeId, u64)>,
     selection: Selection,
-    has_sought_sparse: bool,
+    sparse_search_started: bool,
 }
 
 impl CompactionPass {
@@ -53,7 +53,7 @@ impl CompactionPass {
             next_file: 0,
             after: None,
             selection,
-            has_sought_sparse: false,
+            sparse_search_started: false,
         }
     }
 
@@ -65,9 +65,10 @@ impl CompactionPass {
         !matches!(self.selection, Selection::Done)
     }
 
-    /// Begins the search for sparse blocks, unless it was made. It comes second, because joins free many of them.
-    pub(super) fn seek_sparse(&mut self) -> bool {
-        let is_new = !std::mem::replace(&mut self.has_sought_sparse, true);
+    /// Starts the search for sparse blocks. Returns `false` if it has already run. It runs last, because joins free
+    /// many such blocks.
+    pub(super) fn start_sparse_search(&mut self) -> bool {
+        let is_new = !std::mem::replace(&mut self.sparse_search_started, true);
         if is_new {
             self.after = None;
             self.next_file = 0;
@@ -107,10 +108,10 @@ impl CompactionPass {
                 RunKind::Short
             }
             Selection::Sparse(planner) => {
-                let mut known = BTreeMap::new();
+                let mut cache = BTreeMap::new();
                 for (inode, extent) in page {
-                    let is_sparse = match known.entry(extent.block) {
-                        Entry::Occupied(known) => *known.get(),
+                    let is_sparse = match cache.entry(extent.block) {
+                        Entry::Occupied(cache) => *cache.get(),
                         Entry::Vacant(new) => {
                             *new.insert(query::block(state, extent.block)?.as_ref().is_some_and(compaction::is_sparse))
                         }
@@ -147,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pass_over_some_files_finds_their_runs_of_a_full_pass() {
+    fn partial_pass_finds_same_runs_as_full_pass() {
         let command = Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }.into();
         let format = Request { time: Timestamp::EPOCH, origin: None, command, principal: None, relay: None };
         let mut state = MemoryView::new();
@@ -156,7 +157,8 @@ mod tests {
         let replicas =
             [1, 2, 3].map(|id| BlockLocation { node: NodeId::new(1), storage: StorageId::from_bytes([id; 16]) });
         let files = [PAGE, 20, PAGE + 30, 1, 40].map(|extents| {
-            let blocks = generator.add_file(&format!("/{extents}"), &vec![replicas; extents]).expect("a new name");
+            let blocks =
+                generator.add_file(&format!("/{extents}"), &vec![replicas; extents]).expect("the file name is unique");
             let rows = blocks.iter().flat_map(|(_, rows)| rows.clone());
             state.store(rows.map(|(key, value)| RowWrite { key, value: Some(value) }).collect());
             blocks[0].0.inode()

@@ -1,4 +1,5 @@
-//! The two passes over the blocks of some volumes: one adds up digests, the other collects what the state expects in some buckets.
+//! The two passes of an inventory comparison: one computes digests, and the other collects the expected replicas of
+//! differing buckets.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
@@ -49,7 +50,7 @@ impl DigestPass {
     }
 
     /// Subtracts one page of blocks from the digests. Returns whether the pass is finished.
-    pub(super) fn page(&mut self, state: &impl View) -> Result<bool, ViewError> {
+    pub(super) fn advance(&mut self, state: &impl View) -> Result<bool, ViewError> {
         let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let stored = Stored { block: *block, generation: row.generation, length: row.length };
@@ -63,15 +64,15 @@ impl DigestPass {
         Ok(self.cursor.is_finished())
     }
 
-    /// Adds the differing buckets of some volumes to `waiting`, while it has room. Returns whether those of all volumes are added.
+    /// Moves differing buckets to `waiting`, up to its limit. Returns whether all volumes have been processed.
     pub(super) fn take_differences(
         &mut self,
         settled: &mut BTreeMap<InventoryBucket, Digest>,
         waiting: &mut BTreeMap<InventoryBucket, DifferingBucket>,
     ) -> bool {
         for (storage, VolumeDifference { buckets, replicas }) in self.volumes.extract_if(|_, _| true).take(PAGE) {
-            let first = Bucket::all().next().expect("there are buckets");
-            let known = settled.range((storage, first)..).take_while(|((of, _), _)| *of == storage);
+            let first = Bucket::all().next().expect("at least one bucket exists");
+            let known = settled.range((storage, first)..).take_while(|((owner, _), _)| *owner == storage);
             let outdated: Vec<_> =
                 known.filter(|((_, bucket), known)| buckets[bucket.index()] != **known).map(|(key, _)| *key).collect();
             for key in outdated {
@@ -100,16 +101,16 @@ fn stored_replicas(row: &BlockRow) -> impl Iterator<Item = &BlockLocation> {
 
 impl CollectionPass {
     /// Reads one page of blocks or pending deletions. Returns whether the pass is finished.
-    pub(super) fn page(&mut self, state: &impl View) -> Result<bool, ViewError> {
+    pub(super) fn advance(&mut self, state: &impl View) -> Result<bool, ViewError> {
         if !self.cursor.is_finished() {
-            self.blocks(state)?;
+            self.read_blocks(state)?;
         } else if let Some(storage) = self.removals.last().copied() {
-            self.removals_of(state, storage)?;
+            self.read_removals(state, storage)?;
         }
         Ok(self.cursor.is_finished() && self.removals.is_empty())
     }
 
-    fn blocks(&mut self, state: &impl View) -> Result<(), ViewError> {
+    fn read_blocks(&mut self, state: &impl View) -> Result<(), ViewError> {
         let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let bucket = Bucket::of(*block);
@@ -126,7 +127,7 @@ impl CollectionPass {
 
     /// Reads one page of pending deletions. This must follow the blocks: a replica that was listed then may since have
     /// been scheduled for deletion and left the disk.
-    fn removals_of(&mut self, state: &impl View, storage: StorageId) -> Result<(), ViewError> {
+    fn read_removals(&mut self, state: &impl View, storage: StorageId) -> Result<(), ViewError> {
         let page = query::removals(state, storage, self.last_removal.as_ref(), PAGE)?;
         for removal in &page {
             if let Some(collected) = self.expected.get_mut(&(storage, Bucket::of(removal.block))) {
@@ -151,11 +152,11 @@ mod tests {
         let volumes = MAX_WAITING / BUCKETS + 3;
         let storage = |number: usize| StorageId::from_bytes([number as u8; 16]);
         let disks = (0..volumes).map(|number| (storage(number), vec![Digest::new(1); BUCKETS]));
-        let mut summing = DigestPass::new(disks.collect(), BlockCursor::all());
+        let mut pass = DigestPass::new(disks.collect(), BlockCursor::all());
         let mut settled =
             Bucket::all().zip([1, 2]).map(|(bucket, known)| ((storage(0), bucket), Digest::new(known))).collect();
         let mut batches = [BTreeMap::new(), BTreeMap::new()];
-        assert_eq!(batches.each_mut().map(|waiting| summing.take_differences(&mut settled, waiting)), [false, true]);
+        assert_eq!(batches.each_mut().map(|waiting| pass.take_differences(&mut settled, waiting)), [false, true]);
         assert_eq!((batches[0].len() + batches[1].len(), settled.len()), (volumes * BUCKETS - 1, 1));
     }
 }

@@ -1,4 +1,4 @@
-//! The repairs that wait for room among the orders.
+//! The repairs that wait for capacity in the order queue.
 
 use std::collections::BTreeSet;
 
@@ -34,9 +34,9 @@ impl RepairBacklog {
         self.blocks.first().is_some_and(|(first, _)| *first < urgency)
     }
 
-    /// Removes the most urgent block, if there is room for it.
-    pub(super) fn pop_if(&mut self, has_room: impl FnOnce(Urgency) -> bool) -> Option<BlockId> {
-        self.blocks.first().filter(|(urgency, _)| has_room(*urgency))?;
+    /// Removes the most urgent block if `has_capacity` accepts its urgency.
+    pub(super) fn pop_if(&mut self, has_capacity: impl FnOnce(Urgency) -> bool) -> Option<BlockId> {
+        self.blocks.first().filter(|(urgency, _)| has_capacity(*urgency))?;
         self.blocks.pop_first().map(|(_, block)| block)
     }
 
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn full_backlog_keeps_the_most_urgent_and_requests_a_scan_when_half_empty() {
+    fn full_backlog_keeps_most_urgent_and_requests_refill() {
         let block = |number| BlockId::new(InodeId::ROOT, number as u32);
         let urgency = |live| Urgency { tidying: false, live, racks: 1 };
         let mut backlog = RepairBacklog::default();

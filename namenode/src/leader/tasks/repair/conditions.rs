@@ -1,4 +1,4 @@
-//! The circumstances whose change outdates the results of a scan.
+//! The cluster conditions on which the results of a scan depend.
 
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub(super) struct ClusterConditions {
     pub(super) is_reconciling: bool,
     /// The last request to reclaim space for which compaction has finished.
     pub(super) reclaimed: Option<Timestamp>,
-    is_held: bool,
+    is_suspended: bool,
 }
 
 /// The conditions that concern only the blocks of some volumes.
@@ -56,12 +56,12 @@ pub(super) fn is_affected(member: &VolumeFacts, facts: &ClusterFacts) -> bool {
         || facts.hung_volumes.contains(&location.storage)
 }
 
-/// Determines the conditions.
+/// Computes the current [`ScanConditions`].
 #[derive(Debug, Default)]
 pub(super) struct ConditionMonitor {
     /// The volumes that have blocks and are not in the topology.
     unknown: BTreeSet<StorageId>,
-    /// The version of the topology for which they were read.
+    /// The topology version for which `unknown` was computed.
     version: Option<u64>,
 }
 
@@ -94,7 +94,7 @@ impl ConditionMonitor {
             lost,
             draining: health.draining_volumes.clone(),
             leaving,
-            is_braked: ctx.status.brake.update(&ctx.datanodes.silences(), ctx.settings.repair.mass_failure_share),
+            is_braked: ctx.status.brake.update(&ctx.datanodes.heartbeat_ages(), ctx.settings.repair.mass_failure_share),
             overdue: dead_volumes(delayed).count(),
         };
         let has_index = self.version.is_some();
@@ -103,7 +103,7 @@ impl ConditionMonitor {
             is_large: has_index && query::totals(state)?.blocks > MAX_QUICK_AUDIT,
             is_reconciling: ctx.status.restore.is_reconciling(),
             reclaimed: ctx.status.grace.compacted(),
-            is_held: ctx.is_held(Some(BackgroundTask::Repair)),
+            is_suspended: ctx.is_suspended(Some(BackgroundTask::Repair)),
         };
         Ok(ScanConditions { outages: outages.clone(), cluster, volumes })
     }

@@ -14,7 +14,7 @@ use crate::leader::orders::PlannedCopy;
 
 /// A move begins only while fewer copies than this are pending for each volume of the cluster.
 const COPIES_PER_VOLUME: usize = 8;
-/// Blocks that wait to be moved. More are found again by the next scan.
+/// The maximum number of blocks queued for a move. The next scan finds the rest.
 const MAX_WAITING: usize = 100_000;
 
 pub(in crate::leader) struct CopyOrder<'a> {
@@ -44,18 +44,18 @@ impl CopyOrder<'_> {
     }
 }
 
-/// Orders a copy from the best of the sources, if there is room for another order.
+/// Orders a copy from the best source, unless the order queue is full.
 pub(in crate::leader) fn order_copy(ctx: &LeaderContext, order: &CopyOrder<'_>, facts: &ClusterFacts) {
     if !ctx.may_copy(order.urgency) {
         return;
     }
     let CopyOrder { block, row, sources, target, urgency, reads, .. } = *order;
     info!(%block, node = %target.node, live = urgency.live, wanted = row.copies(), "replica copy planned");
-    let is_lively = |source: &&BlockLocation| {
+    let is_good_source = |source: &&BlockLocation| {
         let is_alive = facts.live(source).is_some_and(|member| member.liveness == Liveness::Alive);
         source.storage.is_decoder() || (is_alive && !row.bad.contains(source))
     };
-    let good_sources = sources.iter().take_while(is_lively).count();
+    let good_sources = sources.iter().take_while(is_good_source).count();
     ctx.status.orders.copy(block, PlannedCopy { target, urgency, good_sources, reads, task: order.task(ctx) });
 }
 
@@ -63,29 +63,29 @@ pub(in crate::leader) fn order_copy(ctx: &LeaderContext, order: &CopyOrder<'_>, 
 #[derive(Default)]
 pub(super) struct MediumMoves {
     waiting: BTreeSet<BlockId>,
-    /// The pending copies up to which moves begin.
+    /// The number of pending copies at which no further move starts.
     limit: usize,
 }
 
 impl MediumMoves {
-    /// Returns the blocks whose turn it is.
+    /// Removes and returns the queued blocks that can be moved now.
     pub(super) fn advance(&mut self, ctx: &LeaderContext) -> Vec<BlockId> {
-        let room = self.room(ctx);
-        std::iter::from_fn(|| self.waiting.pop_first()).take(room).collect()
+        let capacity = self.copy_capacity(ctx);
+        std::iter::from_fn(|| self.waiting.pop_first()).take(capacity).collect()
     }
 
-    fn room(&self, ctx: &LeaderContext) -> usize {
-        self.limit.saturating_sub(ctx.status.orders.copies()).min(ctx.status.orders.room(Urgency::LOWEST))
+    fn copy_capacity(&self, ctx: &LeaderContext) -> usize {
+        self.limit.saturating_sub(ctx.status.orders.copies()).min(ctx.status.orders.copy_capacity(Urgency::LOWEST))
     }
 
-    /// Orders a move, or lets it wait. The task of the balance lists the new replica and gives up the old one.
+    /// Orders or queues a move. The job runner later commits the new replica and removes the old one.
     pub(super) fn order(&mut self, ctx: &LeaderContext, step: &BalanceMove, row: &BlockRow, facts: &ClusterFacts) {
         let BalanceMove { block, source, target, .. } = *step;
         self.limit = COPIES_PER_VOLUME * facts.members.len();
         if !ctx.may_delete() {
             return;
         }
-        if self.room(ctx) == 0 {
+        if self.copy_capacity(ctx) == 0 {
             self.waiting.extend((self.waiting.len() < MAX_WAITING).then_some(block));
             return;
         }

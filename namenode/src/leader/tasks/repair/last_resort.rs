@@ -1,4 +1,4 @@
-//! Work on blocks that only damaged replicas could restore. It may fail each time, so it is repeated rarely.
+//! Rate-limits attempts to restore blocks from damaged replicas, because they may fail every time.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,15 +11,16 @@ use crate::leader::context::LeaderContext;
 
 /// An attempt is repeated after this many intervals of the scan.
 const RETRY_SCANS: u32 = 60;
-/// Blocks whose attempts are remembered. Others wait until these expire.
+/// The maximum number of recorded attempts. Further blocks wait until these expire.
 const MAX_ATTEMPTS: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct LastResort {
     attempts: BTreeMap<BlockId, Instant>,
-    /// The first block of this scan for which there was no room.
+    /// The first block that this scan refused because of the limit.
     first_refused: Option<BlockId>,
-    /// The same for the previous scan. Earlier blocks wait, or they would take all the room again whenever their attempts expire.
+    /// The first block that the previous scan refused. Earlier blocks are skipped, so that they cannot starve later
+    /// ones.
     resume_at: Option<BlockId>,
 }
 
@@ -37,7 +38,7 @@ impl LastResort {
         true
     }
 
-    /// Makes the attempts due that are old enough to be repeated.
+    /// Starts a scan, and expires the attempts that are old enough to be repeated.
     pub(super) fn begin_scan(&mut self, scan_interval: Duration) {
         let retry = scan_interval.saturating_mul(RETRY_SCANS);
         self.resume_at = self.first_refused.take();
@@ -50,7 +51,7 @@ impl LastResort {
     }
 }
 
-/// Orders the verification of the damaged replicas of a block. One that has become intact then counts again.
+/// Orders the verification of the damaged replicas of a block. A replica that passes is reinstated.
 pub(super) fn verify_damaged(ctx: &LeaderContext, block: BlockId, row: &BlockRow, facts: &ClusterFacts) {
     for location in facts.sources(&row.bad) {
         ctx.status.orders.check(location, block, row.generation, row.length);
@@ -64,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blocks_beyond_the_limit_get_their_turn() {
+    fn blocks_beyond_limit_are_not_starved() {
         let mut last_resort = LastResort::default();
         let mut scan = |interval| {
             last_resort.begin_scan(Duration::from_secs(interval));

@@ -37,7 +37,7 @@ pub(super) struct RepairRound<'a> {
     pub(super) ctx: &'a LeaderContext,
     pub(super) facts: StripeFacts,
     /// Whether blocks are only counted, and not repaired.
-    pub(super) is_held: bool,
+    pub(super) is_suspended: bool,
     /// Whether copies that replace lost datanodes are limited to last replicas.
     pub(super) is_braked: bool,
     /// Whether the removal of lost replicas is left to a later survey.
@@ -48,7 +48,7 @@ pub(super) struct RepairRound<'a> {
 }
 
 impl RepairRound<'_> {
-    fn brake_holds(&self, row: &BlockRow, urgency: Urgency) -> bool {
+    fn is_blocked_by_brake(&self, row: &BlockRow, urgency: Urgency) -> bool {
         self.is_braked && urgency.live > 1 && repair::health(row, &self.facts.facts).unreachable > 0
     }
 }
@@ -81,7 +81,7 @@ impl RepairPlanner {
         ctx.status.orders.abandon(ctx.settings.repair.copy_timeout, is_alive)
     }
 
-    /// Plans the data that has changed or whose turn it is.
+    /// Plans the blocks and stripes that have changed or are due.
     pub(super) fn plan_events(
         &mut self,
         round: &mut RepairRound<'_>,
@@ -90,7 +90,7 @@ impl RepairPlanner {
         let now = Instant::now();
         let failed = events.failed_copies.drain(..).take(MAX_RETRIES - self.retries.len());
         self.retries.extend(failed.map(|block| (now + RETRY_DELAY, block)));
-        let mut blocks: BTreeSet<BlockId> = &events.short | &events.changed;
+        let mut blocks: BTreeSet<BlockId> = &events.under_replicated | &events.changed;
         let due = self.retries.partition_point(|(due, _)| *due <= now);
         blocks.extend(self.retries.drain(..due).map(|(_, block)| block));
         blocks.extend(self.verifications.advance());
@@ -101,11 +101,11 @@ impl RepairPlanner {
         self.plan_all(round, &ctx.store.state().snapshot(), blocks, stripes)
     }
 
-    /// Orders waiting repairs while there is room. Returns whether it has stopped only for lack of time.
+    /// Orders repairs from the backlog until the queue is full. Returns whether it ran out of time for this step.
     pub(super) fn serve_backlog(&mut self, round: &mut RepairRound<'_>, state: &impl View) -> Result<bool, ViewError> {
         let deadline = Instant::now() + BACKLOG_TIME;
-        while let Some(block) = self.backlog.pop_if(|urgency| !round.is_held && round.ctx.may_copy(urgency)) {
-            // If it has only just joined the backlog, its plan had no effect.
+        while let Some(block) = self.backlog.pop_if(|urgency| !round.is_suspended && round.ctx.may_copy(urgency)) {
+            // The block may have been deferred earlier in this round, so allow it to be planned again.
             round.planned.remove(&block);
             self.plan_all(round, state, [block], BTreeSet::new())?;
             if Instant::now() >= deadline {
@@ -151,7 +151,7 @@ impl RepairPlanner {
     pub(super) fn plan_block(&mut self, round: &mut RepairRound<'_>, block: BlockId, row: &BlockRow) {
         let ctx = round.ctx;
         let facts = &round.facts.facts;
-        if round.is_held || !round.planned.insert(block) {
+        if round.is_suspended || !round.planned.insert(block) {
             return;
         }
         if ctx.status.orders.is_copying(block) {
@@ -172,7 +172,7 @@ impl RepairPlanner {
             return;
         };
         match work {
-            RepairStep::Copy { .. } if round.brake_holds(row, urgency) || !self.admit(ctx, block, urgency) => {}
+            RepairStep::Copy { .. } if round.is_blocked_by_brake(row, urgency) || !self.admit(ctx, block, urgency) => {}
             RepairStep::Copy { sources, target } => {
                 if sources.len() < row.replicas.len() {
                     self.replaced_at = Some(Instant::now());
@@ -186,8 +186,9 @@ impl RepairPlanner {
             RepairStep::RemoveExcess { .. } | RepairStep::DropBad { .. } if !ctx.may_delete() => {}
             RepairStep::RemoveExcess { replica } if round.keeps_lost && facts.live(&replica).is_none() => {}
             RepairStep::RemoveExcess { replica }
-                if repair::to_verify(row, facts, replica)
-                    .is_some_and(|staying| !self.verifications.confirm(&ctx.status.orders, block, row, &staying)) => {}
+                if repair::to_verify(row, facts, replica).is_some_and(|remaining| {
+                    !self.verifications.confirm(&ctx.status.orders, block, row, &remaining)
+                }) => {}
             RepairStep::RemoveExcess { replica } | RepairStep::DropBad { replica } => {
                 info!(%block, storage = %replica.storage, "replica is no longer needed");
                 round
@@ -202,23 +203,24 @@ impl RepairPlanner {
         let ctx = round.ctx;
         let facts = &round.facts.facts;
         // The rows of a stripe that was just adopted do not list its replicas yet.
-        if round.is_held || ctx.status.restore.is_reconciling() || !round.planned.insert(stripe.id.parity_block(0)) {
+        if round.is_suspended || ctx.status.restore.is_reconciling() || !round.planned.insert(stripe.id.parity_block(0))
+        {
             return work;
         }
         if round.facts.describes && stripe.live_members().next().is_some() {
             order_descriptions(ctx, stripe, facts);
         }
-        if stripe.blocks().any(|(_, row)| round.brake_holds(row, work.urgency))
+        if stripe.blocks().any(|(_, row)| round.is_blocked_by_brake(row, work.urgency))
             || (work.has_steps() && !self.admit(ctx, stripe.id.parity_block(0), work.urgency))
         {
             return work;
         }
         let has_damage = stripe.blocks().any(|(_, row)| !row.bad.is_empty());
-        let salvages = has_damage && work.urgency.live <= 1 && self.last_resort.begin(stripe.id.parity_block(0));
-        if salvages {
+        let try_salvage = has_damage && work.urgency.live <= 1 && self.last_resort.begin(stripe.id.parity_block(0));
+        if try_salvage {
             stripe.blocks().for_each(|(block, row)| verify_damaged(ctx, *block, row, facts));
         }
-        let commands = self.stripes.carry_out(ctx, &mut self.verifications, (stripe, &work), salvages, facts);
+        let commands = self.stripes.execute(ctx, &mut self.verifications, (stripe, &work), try_salvage, facts);
         round.commands.extend(commands);
         work
     }

@@ -16,14 +16,14 @@ use super::planner::{RepairPlanner, RepairRound};
 use crate::leader::redundancy::BlockCounts;
 use crate::leader::stripe_status::StripeCounts;
 
-/// The rows of one step.
+/// The number of rows read per step.
 const PAGE: usize = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ScanKind {
     /// Reads all blocks.
     Audit,
-    /// Reads the blocks of the volumes that are in trouble, or have been.
+    /// Reads the blocks of volumes that are or were recently affected.
     Survey,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Scan {
     pub(super) nodes: DrainCounts,
     /// The surveyed volumes with data that has too few, too many or misplaced replicas.
     pub(super) unsettled: BTreeSet<StorageId>,
-    /// Set if an audit has counted a passing outage that no survey will correct.
+    /// Whether an audit has counted a transient outage that no survey will correct.
     pub(super) is_provisional: bool,
 }
 
@@ -122,7 +122,8 @@ impl Scan {
     }
 }
 
-/// The counts of an audit stand for hours, so they must not record a passing outage. A suspect datanode soon returns, or is surveyed.
+/// Returns whether an audit leaves the counting of this data to the survey. Audit counts last for hours, so they must
+/// not record a transient outage: a suspect datanode soon returns or is surveyed.
 fn is_left_to_survey(data: &ProtectedData, facts: &ClusterFacts, surveyed: &BTreeSet<StorageId>) -> bool {
     let is_surveyed = |storage| {
         surveyed.contains(&storage) || facts.members.get(&storage).is_none_or(|member| is_affected(member, facts))

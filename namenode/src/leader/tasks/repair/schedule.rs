@@ -1,4 +1,4 @@
-//! The times at which scans begin, which limit their share of the leader's time.
+//! Schedules scans so that they take a bounded share of the leader's time.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ pub(super) struct ScanSchedule {
     due: Instant,
     /// The time at which the next scan may begin if it is requested.
     earliest: Instant,
-    /// The time at which it is due once the copies that the last one has ordered are finished.
+    /// The earlier due time that applies once the copies ordered by the last scan have finished.
     due_after_copies: Option<Instant>,
 }
 
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn long_survey_is_repeated_early_only_after_its_copies_have_ended() {
+    fn survey_repeats_early_only_after_its_copies_finish() {
         let now = Instant::now();
         let minute = Duration::from_secs(60);
         for (has_copies, have_ended, minutes) in [(true, true, 1), (true, false, 4), (false, true, 4)] {

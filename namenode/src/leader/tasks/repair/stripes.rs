@@ -1,8 +1,8 @@
-//! Carries out the steps that `namespace::stripes` plans for a stripe.
+//! Executes the steps that `namespace::stripes` plans for a stripe.
 //!
-//! Rebuilds begin at once. Retirements and moves between racks or media take turns, a few stripes at a time, because they are not urgent
-//! and a retirement needs space until its blocks are coded again. An intact stripe is first offered to the coding task, which can replace
-//! it without copying its members.
+//! Rebuilds start immediately. Retirements and moves between racks or media share a few slots, because they are not
+//! urgent and a retirement needs space until its blocks are coded again. An intact stripe is first offered to the
+//! coding task, which can replace it without copying its members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -24,22 +24,22 @@ use crate::leader::tasks::BackgroundTask;
 use crate::leader::tasks::coding::pause_for_wrong_parity;
 use crate::wire::{self, StripeFailure};
 
-/// Stripes that have a turn at a time in a small cluster. A larger one has one for every few volumes.
-const MIN_TURNS: usize = 4;
-const VOLUMES_PER_TURN: usize = 8;
-/// Stripes that wait for a turn or for an encoder. More are found again by the next scan.
+/// The number of slots in a small cluster. A larger one has one per [`VOLUMES_PER_SLOT`] volumes.
+const MIN_SLOTS: usize = 4;
+const VOLUMES_PER_SLOT: usize = 8;
+/// The maximum number of stripes that wait for a slot or an encoder. The next scan finds the rest.
 const MAX_WAITING: usize = 100_000;
-/// Parity blocks that one datanode rebuilds at a time.
+/// The maximum number of parity blocks that one datanode rebuilds concurrently.
 const ENCODINGS_PER_NODE: usize = 2;
 
 #[derive(Default)]
 pub(super) struct StripeRepair {
-    /// The stripes that have a turn, with the time at which it began.
-    turns: BTreeMap<StripeId, Instant>,
-    awaiting_turn: BTreeSet<StripeId>,
-    last_turn: StripeId,
+    /// The stripes that hold a slot, and when they acquired it.
+    slots: BTreeMap<StripeId, Instant>,
+    awaiting_slot: BTreeSet<StripeId>,
+    last_admitted: StripeId,
     encodings: BTreeMap<BlockId, ParityRebuild>,
-    /// The number of those on each datanode.
+    /// The number of running encodings on each datanode.
     encoders: BTreeMap<NodeId, usize>,
     awaiting_encoder: BTreeSet<(NodeId, StripeId)>,
 }
@@ -47,7 +47,7 @@ pub(super) struct StripeRepair {
 struct ParityRebuild {
     target: BlockLocation,
     generation: GenStamp,
-    /// The checksum in the stripe's row. A result with another one does not count.
+    /// The checksum in the stripe's row, which the rebuilt parity must match.
     checksum: u32,
     started: Instant,
 }
@@ -59,9 +59,9 @@ impl StripeRepair {
         let mut rebuilt = Vec::new();
         for result in results {
             if let Some(node) = self.encodings.get(&result.replica.block).map(|rebuild| rebuild.target.node) {
-                let of_node = (node, StripeId::new(0))..=(node, StripeId::new(u64::MAX));
+                let node_range = (node, StripeId::new(0))..=(node, StripeId::new(u64::MAX));
                 due.extend(
-                    self.awaiting_encoder.extract_if(of_node, |_| true).take(ENCODINGS_PER_NODE).map(|(_, id)| id),
+                    self.awaiting_encoder.extract_if(node_range, |_| true).take(ENCODINGS_PER_NODE).map(|(_, id)| id),
                 );
             }
             if let Some(command) = self.finish_encoding(ctx, &result) {
@@ -70,58 +70,59 @@ impl StripeRepair {
             }
         }
         ctx.propose_in_batches(&rebuilt);
-        if self.turns.len() < MIN_TURNS && !ctx.status.stripes.has_queue() {
-            // In rotation, so that stripes that make no progress do not keep the others waiting.
-            let next = self.awaiting_turn.range(self.last_turn.next()..).chain(&self.awaiting_turn).next().copied();
+        if self.slots.len() < MIN_SLOTS && !ctx.status.stripes.has_queue() {
+            // Round-robin, so that stripes that make no progress do not starve the others.
+            let next = self.awaiting_slot.range(self.last_admitted.next()..).chain(&self.awaiting_slot).next().copied();
             if let Some(next) = next {
-                self.awaiting_turn.remove(&next);
-                self.last_turn = next;
+                self.awaiting_slot.remove(&next);
+                self.last_admitted = next;
                 due.insert(next);
             }
         }
         due
     }
 
-    /// Gives up the turns and encodings that take too long, or whose volume is lost.
+    /// Releases the slots and encodings that have timed out or whose volume is lost.
     pub(super) fn expire(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) {
         let timeout = ctx.settings.repair.copy_timeout;
-        self.turns.retain(|_, began| began.elapsed() < timeout);
+        self.slots.retain(|_, acquired_at| acquired_at.elapsed() < timeout);
         self.encodings.retain(|block, rebuild| {
-            let stays = rebuild.started.elapsed() < timeout && facts.live(&rebuild.target).is_some();
-            if !stays {
+            let keep = rebuild.started.elapsed() < timeout && facts.live(&rebuild.target).is_some();
+            if !keep {
                 ctx.status.orders.withdraw(*block);
                 *self.encoders.entry(rebuild.target.node).or_default() -= 1;
             }
-            stays
+            keep
         });
-        // No result would end their wait. The next scan finds them again.
+        // An idle encoder sends no result that would wake its waiters. The next scan finds them again.
         self.awaiting_encoder.retain(|(node, _)| self.encoders[node] > 0);
     }
 
-    /// Ends the turn of a stripe that no longer exists.
+    /// Releases the slot and the status of a stripe that no longer exists.
     pub(super) fn forget(&mut self, ctx: &LeaderContext, stripe: StripeId) {
-        self.turns.remove(&stripe);
+        self.slots.remove(&stripe);
         ctx.status.stripes.forget(stripe);
         ctx.status.successions.forget(stripe);
     }
 
-    /// Orders the copies that a stripe needs, and returns the commands. With `salvages`, it also tries those from damaged replicas.
-    pub(super) fn carry_out(
+    /// Orders the copies that a stripe needs, and returns the commands. With `try_salvage`, it also copies from damaged
+    /// replicas.
+    pub(super) fn execute(
         &mut self,
         ctx: &LeaderContext,
         verifications: &mut Verifications,
         (stripe, work): (&Stripe, &StripeWork),
-        salvages: bool,
+        try_salvage: bool,
         facts: &ClusterFacts,
     ) -> Vec<Command> {
         let mut steps = self.select(ctx, stripe.id, work, facts);
-        steps.extend(work.salvage.iter().filter(|_| salvages));
+        steps.extend(work.salvage.iter().filter(|_| try_salvage));
         if steps.is_empty() {
             return Vec::new();
         }
         let rows: BTreeMap<BlockId, &BlockRow> = stripe.blocks().map(|(block, row)| (*block, row)).collect();
         let is_intact = work.urgency.live > stripe.code.parity();
-        let rate = if is_intact && (work.is_replaceable || self.turns.contains_key(&stripe.id)) {
+        let rate = if is_intact && (work.is_replaceable || self.slots.contains_key(&stripe.id)) {
             ctx.settings.coding.coding_rate.get()
         } else {
             0
@@ -184,30 +185,30 @@ impl StripeRepair {
             Some(Succession::Declined) | None => {}
         }
         if !work.has_steps() {
-            self.turns.remove(&stripe);
+            self.slots.remove(&stripe);
             return Vec::new();
         }
         match retirement {
             [StripeStep::Retire] => retirement.iter().collect(),
             [] if !work.is_optional => work.repair.iter().collect(),
-            _ if self.take_turn(ctx, stripe, work, facts) => retirement.iter().chain(&work.repair).collect(),
+            _ if self.acquire_slot(ctx, stripe, work, facts) => retirement.iter().chain(&work.repair).collect(),
             _ => work.repair.iter().filter(|_| !work.is_optional).collect(),
         }
     }
 
     /// Returns whether a stripe may be retired or moved now. Otherwise it waits.
-    fn take_turn(&mut self, ctx: &LeaderContext, stripe: StripeId, work: &StripeWork, facts: &ClusterFacts) -> bool {
-        let most = if work.needs_most_space { 1 } else { MIN_TURNS.max(facts.members.len() / VOLUMES_PER_TURN) };
+    fn acquire_slot(&mut self, ctx: &LeaderContext, stripe: StripeId, work: &StripeWork, facts: &ClusterFacts) -> bool {
+        let limit = if work.needs_most_space { 1 } else { MIN_SLOTS.max(facts.members.len() / VOLUMES_PER_SLOT) };
         // Replicas would pile up if retirements outran the coding of their blocks. A stripe without a margin does not wait for that.
-        let may_begin = self.turns.len() < most && (work.urgency.live <= 1 || !ctx.status.stripes.has_queue());
+        let may_begin = self.slots.len() < limit && (work.urgency.live <= 1 || !ctx.status.stripes.has_queue());
         if may_begin {
-            self.turns.entry(stripe).or_insert_with(Instant::now);
+            self.slots.entry(stripe).or_insert_with(Instant::now);
         }
-        let has_turn = self.turns.contains_key(&stripe);
-        if !has_turn && self.awaiting_turn.len() < MAX_WAITING {
-            self.awaiting_turn.insert(stripe);
+        let has_slot = self.slots.contains_key(&stripe);
+        if !has_slot && self.awaiting_slot.len() < MAX_WAITING {
+            self.awaiting_slot.insert(stripe);
         }
-        has_turn
+        has_slot
     }
 
     fn encode(
@@ -271,7 +272,8 @@ pub(in crate::leader) fn order_descriptions(ctx: &LeaderContext, stripe: &Stripe
     }
 }
 
-/// Returns the removal of surplus replicas. One that can be read goes only when the replica at the home was just found good.
+/// Returns the command that removes surplus replicas. A readable one is removed only after the home replica has been
+/// verified.
 fn trim(
     ctx: &LeaderContext,
     verifications: &mut Verifications,
@@ -281,8 +283,9 @@ fn trim(
     let mut blocks = Vec::new();
     for column in &stripe.columns {
         for (block, row) in column.blocks.iter().filter(|(_, row)| row.surplus() > 0) {
-            let is_useless = row.replicas.iter().all(|at| *at == column.home || facts.live(at).is_none());
-            if is_useless || verifications.confirm(&ctx.status.orders, *block, row, &[column.home]) {
+            let is_surplus_dead =
+                row.replicas.iter().all(|location| *location == column.home || facts.live(location).is_none());
+            if is_surplus_dead || verifications.confirm(&ctx.status.orders, *block, row, &[column.home]) {
                 blocks.push(*block);
             }
         }

@@ -9,12 +9,13 @@ use types::{BlockId, StorageId};
 
 use crate::leader::orders::{DatanodeOrders, VerificationResult};
 
-/// Blocks that are being read at a time in a small cluster. Repairs share the queues of the datanodes with them.
+/// The limit on concurrently verified blocks in a small cluster. Verifications share the datanodes' queues with
+/// repairs.
 const MIN_RUNNING: usize = 128;
 const VOLUMES_PER_BLOCK: usize = 4;
-/// Blocks that wait for their turn. More are found again by the next scan.
+/// The maximum number of queued blocks. The next scan finds the rest.
 const MAX_WAITING: usize = 100_000;
-/// How long a result counts, and how long one is waited for.
+/// How long a verification may take and its result stays valid.
 const LIFETIME: Duration = Duration::from_secs(120);
 
 pub(super) struct Verifications {
@@ -52,7 +53,7 @@ impl Verifications {
         self.running.retain(|block| self.blocks.contains_key(block));
     }
 
-    /// Records results, and returns the blocks to plan again: those that are verified, and those whose turn it is.
+    /// Records results, and returns the blocks to plan again: the verified ones, and queued ones that can start now.
     pub(super) fn advance(&mut self) -> Vec<BlockId> {
         let mut ready = Vec::new();
         for VerificationResult { block, storage, error } in self.results.1.try_iter() {
@@ -68,22 +69,23 @@ impl Verifications {
                 }
             }
         }
-        let room = self.limit.saturating_sub(self.running.len());
-        ready.extend(std::iter::from_fn(|| self.waiting.pop_first()).take(room));
+        let capacity = self.limit.saturating_sub(self.running.len());
+        ready.extend(std::iter::from_fn(|| self.waiting.pop_first()).take(capacity));
         ready
     }
 
-    /// Returns whether all of these replicas were just found good, which covers one removal. Otherwise has them read.
+    /// Returns whether all these replicas were recently verified, which permits one removal. Otherwise orders or queues
+    /// their verification.
     pub(super) fn confirm(
         &mut self,
         orders: &DatanodeOrders,
         block: BlockId,
         row: &BlockRow,
-        staying: &[BlockLocation],
+        remaining: &[BlockLocation],
     ) -> bool {
         match self.blocks.get(&block) {
             Some(verification) if !verification.pending.is_empty() => return false,
-            Some(verification) if staying.iter().all(|location| verification.good.contains(&location.storage)) => {
+            Some(verification) if remaining.iter().all(|location| verification.good.contains(&location.storage)) => {
                 self.blocks.remove(&block);
                 return true;
             }
@@ -91,8 +93,8 @@ impl Verifications {
         }
         if self.running.len() < self.limit {
             self.running.insert(block);
-            staying.iter().for_each(|location| orders.verify(*location, block, row, self.results.0.clone()));
-            let pending = staying.iter().map(|location| location.storage).collect();
+            remaining.iter().for_each(|location| orders.verify(*location, block, row, self.results.0.clone()));
+            let pending = remaining.iter().map(|location| location.storage).collect();
             self.blocks.insert(block, BlockVerification { started: Instant::now(), pending, good: BTreeSet::new() });
         } else if self.waiting.len() < MAX_WAITING {
             self.waiting.insert(block);

@@ -160,7 +160,7 @@ impl Snapshots for SnapshotExports {
 
 /// The thread that creates checkpoints.
 pub(crate) struct SnapshotExporter {
-    home: PathBuf,
+    member_dir: PathBuf,
     store: Arc<StateStore>,
     exports: Arc<SnapshotExports>,
     checksums: Mutex<TableChecksums>,
@@ -172,14 +172,14 @@ type TableChecksums = BTreeMap<(String, u64, SystemTime), (u64, u32)>;
 
 impl SnapshotExporter {
     /// Creates an exporter, and removes the checkpoints that an earlier process left in `home`.
-    pub(crate) fn new(home: &Path, store: Arc<StateStore>, exports: &Arc<SnapshotExports>) -> io::Result<Self> {
-        for entry in fs::read_dir(home)? {
+    pub(crate) fn new(member_dir: &Path, store: Arc<StateStore>, exports: &Arc<SnapshotExports>) -> io::Result<Self> {
+        for entry in fs::read_dir(member_dir)? {
             let entry = entry?;
             if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
                 fs::remove_dir_all(entry.path())?;
             }
         }
-        Ok(Self { home: home.to_owned(), store, exports: exports.clone(), checksums: Mutex::default() })
+        Ok(Self { member_dir: member_dir.to_owned(), store, exports: exports.clone(), checksums: Mutex::default() })
     }
 
     /// Creates and expires checkpoints until the request channel is closed.
@@ -209,15 +209,15 @@ impl SnapshotExporter {
     }
 
     pub(super) fn create_checkpoint(&self) -> Result<SnapshotExport, StoreError> {
-        let temporary = self.home.join(format!("{PREFIX}new"));
+        let temporary = self.member_dir.join(format!("{PREFIX}new"));
         let io = |source: io::Error| StoreError::Rocks { action: "make a checkpoint", reason: source.to_string() };
         if temporary.exists() {
             fs::remove_dir_all(&temporary).map_err(io)?;
         }
         self.store.checkpoint(&temporary)?;
         let applied = store::peek(&temporary)?;
-        let files = list(&temporary, &mut self.checksums.lock()).map_err(io)?;
-        let dir = self.home.join(format!("{PREFIX}{}", applied.index));
+        let files = list_files(&temporary, &mut self.checksums.lock()).map_err(io)?;
+        let dir = self.member_dir.join(format!("{PREFIX}{}", applied.index));
         if dir.exists() {
             // An earlier checkpoint of the same index is still being pulled, and its export owns the directory.
             let reason = format!("{} is in use", dir.display());
@@ -229,7 +229,7 @@ impl SnapshotExporter {
 }
 
 /// Lists the files of a checkpoint, with checksums. Only new files are read.
-fn list(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFile>> {
+fn list_files(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFile>> {
     let mut previous = std::mem::take(checksums);
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -245,7 +245,7 @@ fn list(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFi
         checksums.extend(name.ends_with(".sst").then_some((identity, (length, crc))));
         files.push(ManifestFile { name, length, crc });
     }
-    files.sort_by(|one, other| one.name.cmp(&other.name));
+    files.sort_by(|left, right| left.name.cmp(&right.name));
     Ok(files)
 }
 
@@ -270,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn table_file_is_read_again_only_if_it_was_replaced() -> io::Result<()> {
+    fn unchanged_table_file_is_not_reread() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
         let mut checksums = TableChecksums::new();
         let mut list_after_writing = |content: &str, modified: u64| {
@@ -278,7 +278,7 @@ mod tests {
                 fs::write(&path, content)?;
                 File::open(&path)?.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(modified))?;
             }
-            list(directory.path(), &mut checksums).map(|files| [files[0].length, files[1].length])
+            list_files(directory.path(), &mut checksums).map(|files| [files[0].length, files[1].length])
         };
         assert_eq!(list_after_writing("a", 1)?, [1, 1]);
         assert_eq!(list_after_writing("ab", 1)?, [1, 2]);

@@ -41,7 +41,7 @@ pub enum InstallError {
 #[derive(Debug, Clone)]
 pub(crate) struct MemberDirectory(PathBuf);
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> InstallError {
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> InstallError {
     move |source| InstallError::Io { path: path.to_owned(), source }
 }
 
@@ -67,7 +67,7 @@ impl MemberDirectory {
     }
 
     fn sync(&self) -> Result<(), InstallError> {
-        File::open(&self.0).and_then(|dir| dir.sync_all()).map_err(failed(&self.0))
+        File::open(&self.0).and_then(|dir| dir.sync_all()).map_err(io_error(&self.0))
     }
 
     /// Step 1: writes the marker. From here on the installation always completes, at the latest on the next start.
@@ -80,7 +80,7 @@ impl MemberDirectory {
             file.sync_all()?;
             fs::rename(&temporary, &path)
         };
-        write().map_err(failed(&path))?;
+        write().map_err(io_error(&path))?;
         self.sync()
     }
 
@@ -104,7 +104,7 @@ impl MemberDirectory {
         if self.path(staging::NAME).exists() && state.exists() {
             // An earlier installation may have failed to remove this directory.
             remove(&replaced)?;
-            fs::rename(&state, &replaced).map_err(failed(&state))?;
+            fs::rename(&state, &replaced).map_err(io_error(&state))?;
             self.sync()?;
         }
         Ok(())
@@ -115,7 +115,7 @@ impl MemberDirectory {
         let state = self.state();
         let incoming = self.path(staging::NAME);
         if incoming.exists() {
-            fs::rename(&incoming, &state).map_err(failed(&state))?;
+            fs::rename(&incoming, &state).map_err(io_error(&state))?;
             self.sync()?;
         }
         if state.exists() { Ok(()) } else { Err(InstallError::Lost { home: self.0.clone() }) }
@@ -126,7 +126,7 @@ impl MemberDirectory {
         remove(&self.path(REPLACED))?;
         let marker = self.path(MARKER);
         match fs::remove_file(&marker) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(&marker)(error)),
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(io_error(&marker)(error)),
             _ => {}
         }
         self.sync()
@@ -135,34 +135,38 @@ impl MemberDirectory {
 
 fn remove(dir: &Path) -> Result<(), InstallError> {
     match fs::remove_dir_all(dir) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(failed(dir)(error)),
+        Err(error) if error.kind() != ErrorKind::NotFound => Err(io_error(dir)(error)),
         _ => Ok(()),
     }
 }
 
 /// Installs the pulled snapshot. The store must be closed, and no other thread may write the log.
-pub(crate) fn install(home: &MemberDirectory, manifest: &Manifest, log: &dyn LogStore) -> Result<(), InstallError> {
-    home.mark(manifest)?;
-    roll_forward(home, manifest, log)
+pub(crate) fn install(
+    member_dir: &MemberDirectory,
+    manifest: &Manifest,
+    log: &dyn LogStore,
+) -> Result<(), InstallError> {
+    member_dir.mark(manifest)?;
+    roll_forward(member_dir, manifest, log)
 }
 
 /// Completes an interrupted installation (invariant 3 of the module). Must run before the store and the log are opened.
 pub(crate) fn finish<L: LogStore>(
-    home: &MemberDirectory,
+    member_dir: &MemberDirectory,
     open: impl FnOnce(&Path) -> Result<L, LogError>,
 ) -> Result<(), InstallError> {
-    match home.read_marker()? {
+    match member_dir.read_marker()? {
         Some(manifest) => {
             tracing::info!(index = manifest.index, "snapshot installation finished");
-            roll_forward(home, &manifest, &open(&home.log())?)
+            roll_forward(member_dir, &manifest, &open(&member_dir.log())?)
         }
         None => Ok(()),
     }
 }
 
-fn roll_forward(home: &MemberDirectory, manifest: &Manifest, log: &dyn LogStore) -> Result<(), InstallError> {
-    home.set_aside()?;
-    home.swap()?;
+fn roll_forward(member_dir: &MemberDirectory, manifest: &Manifest, log: &dyn LogStore) -> Result<(), InstallError> {
+    member_dir.set_aside()?;
+    member_dir.swap()?;
     log.reset(manifest.index, manifest.term)?;
-    home.clean_up()
+    member_dir.clean_up()
 }

@@ -39,22 +39,22 @@ pub(crate) struct IncomingFile {
     length: u64,
 }
 
-fn failed(path: &Path) -> impl FnOnce(io::Error) -> StagingError {
+fn io_error(path: &Path) -> impl FnOnce(io::Error) -> StagingError {
     move |source| StagingError::Io { path: path.to_owned(), source }
 }
 
 impl SnapshotStaging {
     /// Opens the staging directory. Files from an earlier pull are kept if `manifest` lists their names.
-    pub(crate) fn open(home: &Path, manifest: &Manifest) -> Result<Self, StagingError> {
-        let dir = home.join(NAME);
-        fs::create_dir_all(&dir).map_err(failed(&dir))?;
-        for entry in fs::read_dir(&dir).map_err(failed(&dir))? {
-            let entry = entry.map_err(failed(&dir))?;
+    pub(crate) fn open(member_dir: &Path, manifest: &Manifest) -> Result<Self, StagingError> {
+        let dir = member_dir.join(NAME);
+        fs::create_dir_all(&dir).map_err(io_error(&dir))?;
+        for entry in fs::read_dir(&dir).map_err(io_error(&dir))? {
+            let entry = entry.map_err(io_error(&dir))?;
             let is_listed = entry.file_name().to_str().and_then(|name| manifest.file(name)).is_some();
             if !is_listed {
                 let path = entry.path();
                 let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-                removed.map_err(failed(&path))?;
+                removed.map_err(io_error(&path))?;
             }
         }
         Ok(Self { dir })
@@ -75,15 +75,15 @@ impl SnapshotStaging {
         };
         match existing {
             Some(length) if length < expected.length => {
-                let file = OpenOptions::new().append(true).open(&path).map_err(failed(&path))?;
+                let file = OpenOptions::new().append(true).open(&path).map_err(io_error(&path))?;
                 let mut hasher = crc32fast::Hasher::new();
-                io::copy(&mut File::open(&path).map_err(failed(&path))?, &mut HashWriter(&mut hasher))
-                    .map_err(failed(&path))?;
+                io::copy(&mut File::open(&path).map_err(io_error(&path))?, &mut HashWriter(&mut hasher))
+                    .map_err(io_error(&path))?;
                 Ok(Some(IncomingFile { file, path, expected: expected.clone(), hasher, length }))
             }
-            Some(_) if checksum(&path).map_err(failed(&path))? == (expected.length, expected.crc) => {
+            Some(_) if checksum(&path).map_err(io_error(&path))? == (expected.length, expected.crc) => {
                 // It may have been written by a process that was killed before it synced it.
-                File::open(&path).and_then(|file| file.sync_all()).map_err(failed(&path))?;
+                File::open(&path).and_then(|file| file.sync_all()).map_err(io_error(&path))?;
                 Ok(None)
             }
             // The file is missing, damaged, or from another snapshot.
@@ -94,7 +94,7 @@ impl SnapshotStaging {
     /// Creates or truncates a file, to receive it from the start.
     pub(crate) fn restart(&self, expected: &ManifestFile) -> Result<IncomingFile, StagingError> {
         let path = self.dir.join(&expected.name);
-        let file = File::create(&path).map_err(failed(&path))?;
+        let file = File::create(&path).map_err(io_error(&path))?;
         Ok(IncomingFile { file, path, expected: expected.clone(), hasher: crc32fast::Hasher::new(), length: 0 })
     }
 
@@ -102,7 +102,7 @@ impl SnapshotStaging {
     pub(crate) fn complete(&self, manifest: &Manifest) -> Result<(), StagingError> {
         for expected in &manifest.files {
             let path = self.dir.join(&expected.name);
-            let length = fs::metadata(&path).map_err(failed(&path))?.len();
+            let length = fs::metadata(&path).map_err(io_error(&path))?.len();
             if length != expected.length {
                 return Err(StagingError::Corrupt { name: expected.name.clone(), length, crc: 0 });
             }
@@ -111,7 +111,7 @@ impl SnapshotStaging {
         if (found.index, found.term) != manifest.at() {
             return Err(StagingError::Index { found: (found.index, found.term), expected: manifest.at() });
         }
-        File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(failed(&self.dir))
+        File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(io_error(&self.dir))
     }
 }
 
@@ -131,7 +131,7 @@ impl IncomingFile {
         if length > self.expected.length {
             return Err(StagingError::Corrupt { name: self.expected.name.clone(), length, crc: 0 });
         }
-        self.file.write_all(bytes).map_err(failed(&self.path))?;
+        self.file.write_all(bytes).map_err(io_error(&self.path))?;
         self.hasher.update(bytes);
         self.length = length;
         Ok(())
@@ -142,10 +142,10 @@ impl IncomingFile {
         let Self { file, path, expected, hasher, length } = self;
         let crc = hasher.finalize();
         if (length, crc) != (expected.length, expected.crc) {
-            fs::remove_file(&path).map_err(failed(&path))?;
+            fs::remove_file(&path).map_err(io_error(&path))?;
             return Err(StagingError::Corrupt { name: expected.name, length, crc });
         }
-        file.sync_all().map_err(failed(&path))
+        file.sync_all().map_err(io_error(&path))
     }
 }
 

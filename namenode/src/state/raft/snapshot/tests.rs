@@ -15,7 +15,7 @@ use super::*;
 use crate::state::store::{StateStore, peek};
 
 fn store(dir: &Path) -> Arc<StateStore> {
-    Arc::new(StateStore::open(dir, ByteSize::mib(8)).expect("opens"))
+    Arc::new(StateStore::open(dir, ByteSize::mib(8)).expect("opened"))
 }
 
 fn commit(store: &StateStore, index: u64, term: u64, value: &[u8]) {
@@ -32,7 +32,7 @@ fn source() -> (TempDir, SnapshotExport) {
     let store = store(&dir.path().join("state"));
     commit(&store, 70, 5, b"new");
     let export = SnapshotExporter::new(dir.path(), store.clone(), &SnapshotExports::new())
-        .expect("starts")
+        .expect("started")
         .create_checkpoint()
         .expect("created");
     commit(&store, 71, 5, b"later");
@@ -40,13 +40,13 @@ fn source() -> (TempDir, SnapshotExport) {
 }
 
 /// Pulls a snapshot without a network, and returns the number of bytes transferred.
-fn pull(export: &SnapshotExport, home: &Path) -> Result<u64, StagingError> {
-    let staging = SnapshotStaging::open(home, &export.manifest)?;
+fn pull(export: &SnapshotExport, member_dir: &Path) -> Result<u64, StagingError> {
+    let staging = SnapshotStaging::open(member_dir, &export.manifest)?;
     let mut transferred = 0;
     for file in &export.manifest.files {
         let Some(mut incoming) = staging.resume(file)? else { continue };
-        let mut source = export.open(file).expect("opens");
-        source.seek(SeekFrom::Start(incoming.offset())).expect("seeks");
+        let mut source = export.open(file).expect("opened");
+        source.seek(SeekFrom::Start(incoming.offset())).expect("seek succeeds");
         let mut bytes = Vec::new();
         source.read_to_end(&mut bytes).expect("readable");
         transferred += bytes.len() as u64;
@@ -58,17 +58,17 @@ fn pull(export: &SnapshotExport, home: &Path) -> Result<u64, StagingError> {
 }
 
 /// Returns the directory of a member whose state is at index 2, with a log from 1 to 4.
-fn laggard() -> (TempDir, MemberDirectory) {
+fn lagging_member() -> (TempDir, MemberDirectory) {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let home = MemberDirectory::new(dir.path());
-    let old = store(&home.state());
+    let member_dir = MemberDirectory::new(dir.path());
+    let old = store(&member_dir.state());
     commit(&old, 2, 1, b"old");
     old.flush().expect("flushed");
-    let log = EngineLog::open(&home.log()).expect("opens");
+    let log = EngineLog::open(&member_dir.log()).expect("opened");
     let entries = (1..=4).map(|index| Entry { index, term: 1, ..Entry::default() }).collect();
     let hard_state = Some(HardState { term: 6, vote: 2, ..HardState::default() });
     log.append(&LogAppend { entries, hard_state }).expect("stored");
-    (dir, home)
+    (dir, member_dir)
 }
 
 fn value(dir: &Path) -> Option<Vec<u8>> {
@@ -81,36 +81,36 @@ fn interrupted_install_completes_on_next_start() {
     let (_source, export) = source();
     let manifest = &export.manifest;
     for steps in 0..=5 {
-        let (dir, home) = laggard();
+        let (dir, member_dir) = lagging_member();
         pull(&export, dir.path()).expect("intact");
         let run = |step: u32| match step {
-            1 => home.mark(manifest),
-            2 => home.set_aside(),
-            3 => home.swap(),
-            4 => Ok(EngineLog::open(&home.log()).expect("opens").reset(manifest.index, manifest.term)?),
-            _ => home.clean_up(),
+            1 => member_dir.mark(manifest),
+            2 => member_dir.set_aside(),
+            3 => member_dir.swap(),
+            4 => Ok(EngineLog::open(&member_dir.log()).expect("opened").reset(manifest.index, manifest.term)?),
+            _ => member_dir.clean_up(),
         };
         for step in 1..=steps {
-            run(step).expect("done");
+            run(step).expect("step succeeds");
         }
         // The recovery repeats steps that are already done, and may itself be interrupted.
         for step in 2..=steps.min(4) {
-            run(step).expect("done again");
+            run(step).expect("step is idempotent");
         }
         for _ in 0..2 {
-            finish(&home, EngineLog::open).expect("finished");
+            finish(&member_dir, EngineLog::open).expect("finished");
         }
-        let contents = EngineLog::open(&home.log()).expect("opens").contents().expect("intact");
-        let found = peek(&home.state()).expect("a state");
-        assert_eq!((contents.hard_state.term, contents.hard_state.vote), (6, 2), "the vote stays");
+        let contents = EngineLog::open(&member_dir.log()).expect("opened").contents().expect("intact");
+        let found = peek(&member_dir.state()).expect("a state");
+        assert_eq!((contents.hard_state.term, contents.hard_state.vote), (6, 2), "the vote must survive");
         if steps == 0 {
             assert_eq!((found.index, contents.truncated, contents.last), (2, (0, 0), 4));
-            assert_eq!(pull(&export, dir.path()).expect("intact"), 0, "all of it is there");
+            assert_eq!(pull(&export, dir.path()).expect("intact"), 0, "staged files must be reused");
         } else {
             assert_eq!((found, contents.truncated, contents.last), (manifest.applied(), (70, 5), 70), "{steps}");
-            assert_eq!(value(&home.state()).as_deref(), Some(b"new".as_slice()));
+            assert_eq!(value(&member_dir.state()).as_deref(), Some(b"new".as_slice()));
             let mut names: Vec<_> =
-                fs::read_dir(dir.path()).expect("readable").map(|entry| entry.expect("one")).collect();
+                fs::read_dir(dir.path()).expect("readable").map(|entry| entry.expect("a directory entry")).collect();
             names.retain(|entry| !["state", "log"].iter().any(|name| entry.file_name() == *name));
             assert!(names.is_empty(), "{names:?}");
         }
@@ -121,13 +121,13 @@ fn interrupted_install_completes_on_next_start() {
 #[test]
 fn state_is_replaced_under_a_running_store() {
     let (_source, export) = source();
-    let (dir, home) = laggard();
-    let log = EngineLog::open(&home.log()).expect("opens");
-    let store = store(&home.state());
+    let (dir, member_dir) = lagging_member();
+    let log = EngineLog::open(&member_dir.log()).expect("opened");
+    let store = store(&member_dir.state());
     commit(&store, 3, 1, b"old");
     pull(&export, dir.path()).expect("intact");
     let replaced = store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-        Ok(install(&home, &export.manifest, &log)?)
+        Ok(install(&member_dir, &export.manifest, &log)?)
     });
     replaced.expect("installed");
     assert_eq!(store.applied(), Ok(Some(export.manifest.applied())));
@@ -143,13 +143,13 @@ fn state_is_replaced_under_a_running_store() {
 fn interrupted_pull_resumes() {
     let (_source, export) = source();
     let manifest = &export.manifest;
-    let (dir, _) = laggard();
-    let big = manifest.files.iter().max_by_key(|file| file.length).expect("some");
-    let half = big.length / 2;
-    let staging = SnapshotStaging::open(dir.path(), manifest).expect("opens");
-    let mut incoming = staging.resume(big).expect("readable").expect("missing");
+    let (dir, _) = lagging_member();
+    let largest = manifest.files.iter().max_by_key(|file| file.length).expect("the manifest has files");
+    let half = largest.length / 2;
+    let staging = SnapshotStaging::open(dir.path(), manifest).expect("opened");
+    let mut incoming = staging.resume(largest).expect("readable").expect("the file is incomplete");
     let mut bytes = Vec::new();
-    export.open(big).expect("opens").take(half).read_to_end(&mut bytes).expect("readable");
+    export.open(largest).expect("opened").take(half).read_to_end(&mut bytes).expect("readable");
     incoming.write(&bytes).expect("written");
     drop(incoming);
     fs::write(dir.path().join("state-incoming/000099.sst"), b"of another snapshot").expect("written");
@@ -162,19 +162,19 @@ fn interrupted_pull_resumes() {
 fn mismatched_file_is_refused_and_fetched_again() {
     let (_source, export) = source();
     let manifest = &export.manifest;
-    let (dir, _) = laggard();
-    let staging = SnapshotStaging::open(dir.path(), manifest).expect("opens");
-    let file = manifest.files.iter().max_by_key(|file| file.length).expect("some");
+    let (dir, _) = lagging_member();
+    let staging = SnapshotStaging::open(dir.path(), manifest).expect("opened");
+    let file = manifest.files.iter().max_by_key(|file| file.length).expect("the manifest has files");
     let path = dir.path().join("state-incoming").join(&file.name);
-    let wrong = vec![0xee; file.length as usize];
-    let mut incoming = staging.resume(file).expect("readable").expect("missing");
-    incoming.write(&wrong).expect("written");
+    let corrupt = vec![0xee; file.length as usize];
+    let mut incoming = staging.resume(file).expect("readable").expect("the file is incomplete");
+    incoming.write(&corrupt).expect("written");
     assert!(matches!(incoming.finish(), Err(StagingError::Corrupt { .. })));
-    assert!(!path.exists(), "it must not be resumed");
-    let mut incoming = staging.resume(file).expect("readable").expect("missing");
-    assert!(matches!(incoming.write(&[&wrong[..], b"x"].concat()), Err(StagingError::Corrupt { .. })));
+    assert!(!path.exists(), "a corrupt file must be removed");
+    let mut incoming = staging.resume(file).expect("readable").expect("the file is incomplete");
+    assert!(matches!(incoming.write(&[&corrupt[..], b"x"].concat()), Err(StagingError::Corrupt { .. })));
     assert!(staging.complete(manifest).is_err(), "files are missing");
-    fs::write(&path, &wrong).expect("written");
+    fs::write(&path, &corrupt).expect("written");
     assert_eq!(pull(&export, dir.path()).expect("intact"), manifest.bytes());
     let other = Manifest { index: 69, ..manifest.clone() };
     assert!(matches!(staging.complete(&other), Err(StagingError::Index { found: (70, 5), expected: (69, 5) })));
@@ -188,19 +188,19 @@ fn checkpoint_is_created_once_and_kept_while_in_use() {
     commit(&store, 70, 5, b"new");
     fs::create_dir(dir.path().join("state-snapshot-3")).expect("created");
     let exports = SnapshotExports::new();
-    let exporter = SnapshotExporter::new(dir.path(), store, &exports).expect("starts");
-    assert!(!dir.path().join("state-snapshot-3").exists(), "of an earlier process");
+    let exporter = SnapshotExporter::new(dir.path(), store, &exports).expect("started");
+    assert!(!dir.path().join("state-snapshot-3").exists(), "a stale checkpoint must be removed");
     assert_eq!(exports.hold(9), None);
     assert!(exports.export_or_order(1).is_none());
     assert!(exports.export_or_order(1).is_none());
-    assert_eq!(exports.hold(9), Some(9), "it may be of any index from here on");
+    assert_eq!(exports.hold(9), Some(9), "the log must not be truncated during a checkpoint");
     let thread = std::thread::spawn(move || exporter.run());
     let deadline = Instant::now() + Duration::from_secs(20);
     let export = loop {
         if let Some(export) = exports.export_or_order(70) {
             break export;
         }
-        assert!(Instant::now() < deadline, "it is made");
+        assert!(Instant::now() < deadline, "timed out waiting for the checkpoint");
         std::thread::yield_now();
     };
     assert_eq!((export.manifest.at(), exports.hold(9)), ((70, 5), Some(70)));
@@ -210,7 +210,7 @@ fn checkpoint_is_created_once_and_kept_while_in_use() {
     exports.expire(Duration::ZERO);
     assert_eq!(exports.hold(9), None);
     let files = dir.path().join("state-snapshot-70");
-    assert!(files.exists(), "a reader still holds it");
+    assert!(files.exists(), "a checkpoint in use must not be removed");
     drop(export);
     assert!(!files.exists());
     exports.close();

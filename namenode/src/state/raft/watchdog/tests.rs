@@ -89,7 +89,7 @@ impl WatchdogFixture {
         let watchdog = DiskWatchdog { disk: disk.clone(), stall_timeouts, dir: "/the/disk".into(), running, failures };
         let threads = vec![std::thread::spawn(|| writer.run()), std::thread::spawn(|| watchdog.run())];
         let task = LogWrite { number: 1, entries: vec![], hard_state: None, sync: true, messages: vec![] };
-        tasks.send(LogTask::Write(task)).expect("the thread runs");
+        tasks.send(LogTask::Write(task)).expect("the log thread is running");
         Self { log, disk, progress, senders: (tasks, guard), threads }
     }
 
@@ -115,7 +115,7 @@ fn hung_write_is_a_stall_until_it_finishes() {
     fixture.wait_until("the stall is noticed", |fixture| fixture.disk.stalled());
     assert_eq!(fixture.progress.written.get(), 0);
     fixture.log.open();
-    fixture.wait_until("it is over", |fixture| !fixture.disk.stalled());
+    fixture.wait_until("the stall ends", |fixture| !fixture.disk.stalled());
     assert_eq!(fixture.progress.written.get(), 1);
     fixture.stop();
 }
@@ -126,22 +126,22 @@ fn suspension_and_short_writes_are_not_stalls() {
     let interval = Duration::from_millis(250);
     let hour = Duration::from_secs(3600);
     let mut age = WriteAge::default();
-    assert_eq!(age.sample(Some(1), hour, interval), Duration::ZERO, "seen for the first time");
+    assert_eq!(age.sample(Some(1), hour, interval), Duration::ZERO, "a new write starts at zero");
     assert_eq!(age.sample(Some(1), interval, interval), interval);
-    assert_eq!(age.sample(Some(1), hour, interval), 3 * interval, "stopped for an hour");
-    assert_eq!(age.sample(Some(3), interval, interval), Duration::ZERO, "another write");
+    assert_eq!(age.sample(Some(1), hour, interval), 3 * interval, "a suspension counts as two intervals");
+    assert_eq!(age.sample(Some(3), interval, interval), Duration::ZERO, "the next write resets the age");
     assert_eq!(age.sample(None, interval, interval), Duration::ZERO);
     assert_eq!(age.sample(None, interval, interval), Duration::ZERO, "an idle disk is not stalled");
 }
 
 /// Runs a test of this module in a child process, asserts that it aborts, and returns its output.
 fn run_aborting_child(test: &str) -> String {
-    let executable = std::env::current_exe().expect("a running test has a path");
+    let executable = std::env::current_exe().expect("the test executable's path");
     let (_crate, module) = module_path!().split_once("::").expect("a module of the crate");
     let name = format!("{module}::{test}");
     let child =
         Command::new(executable).args([&name, "--exact", "--nocapture"]).env(CHILD, "1").stdin(Stdio::null()).output();
-    let output = child.expect("it can be started");
+    let output = child.expect("child process spawned");
     let signal = std::os::unix::process::ExitStatusExt::signal(&output.status);
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
