@@ -28,7 +28,7 @@ use crate::tree::names::MountedTree;
 
 /// The time for which an unmount waits for programs to close their files.
 pub const UNMOUNT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a mount that ends tries to report its losses.
+/// The timeout for reporting lost writes at shutdown.
 const LOSS_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a handover waits for the requests in progress. A wait for a lock may never end.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -87,13 +87,15 @@ impl Mount {
             path = directory;
         }
         check_prerequisites()?;
-        let at = point.to_owned();
-        let terms = succession::terms(client.cluster(), root.inode, &options);
+        let mount_point = point.to_owned();
+        let fingerprint = succession::fingerprint(client.cluster(), root.inode, &options);
         let succession = match options.keeper.clone() {
-            Some(socket) => Some(blocking(move || Succession::begin(socket, &at, terms)).await.map_err(mount_error)?),
+            Some(socket) => Some(
+                blocking(move || Succession::begin(socket, &mount_point, fingerprint)).await.map_err(mount_error)?,
+            ),
             None => None,
         };
-        // Before mounting: afterwards the path cannot be resolved until the mount is served.
+        // Resolve the path before mounting, because afterwards that blocks until the mount is served.
         let point = &match &succession {
             Some(succession) => succession.point.clone(),
             None => resolve(point).map_err(mount_error)?,
@@ -109,9 +111,9 @@ impl Mount {
         let local = User::of_process();
         let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash)
             .with_path_checks(path_checks);
-        let personal = users.only_user().map(|user| PersonalIds::new(user, &local));
-        let numbers = KernelIds { root: root.inode, personal };
-        let (coherence, notices) = Coherence::new(&client, users.clone(), (numbers, ancestors), options.attr_timeout);
+        let personal = users.personal_user().map(|user| PersonalIds::new(user, &local));
+        let ids = KernelIds { root: root.inode, personal };
+        let (coherence, notices) = Coherence::new(&client, users.clone(), (ids, ancestors), options.attr_timeout);
         coherence.register_locator();
         let writers = succession.as_ref().map(|succession| succession.writers.clone());
         let files = Arc::new(FileTable::new(client.clone(), coherence.clone(), &options, writers));
@@ -120,25 +122,25 @@ impl Mount {
             tracing::warn!(%inode, "an earlier mount process ended while writing this file; unsynced writes are lost");
             files.write_back.losses().add_inherited(inode);
         }
-        let names = MountedTree::new(client, files.clone(), (root, numbers), users);
-        let filesystem = MountedFilesystem::new(names, files.clone());
+        let tree = MountedTree::new(client, files.clone(), (root, ids), users);
+        let filesystem = MountedFilesystem::new(tree, files.clone());
         let intake = filesystem.intake.clone();
-        let at = point.to_owned();
+        let mount_point = point.to_owned();
         let (session, keeper) =
-            blocking(move || connect(filesystem, &at, config, succession)).await.map_err(mount_error)?;
+            blocking(move || connect(filesystem, &mount_point, config, succession)).await.map_err(mount_error)?;
         let is_resumable = keeper.is_some();
         coherence.serve(session.notifier(), notices).map_err(mount_error)?;
         if let Err(error) = read_ahead::raise(point) {
             tracing::debug!(%error, "cannot raise the read-ahead of the kernel");
         }
         let (sender, ended) = oneshot::channel();
-        let at = point.to_owned();
+        let mount_point = point.to_owned();
         let run = move || {
-            let watchdog = Watchdog::of_mount(&at, is_resumable)
+            let watchdog = Watchdog::for_mount(&mount_point, is_resumable)
                 .inspect_err(|error| tracing::debug!(%error, "the mount has no watchdog"));
-            let served = session.run();
+            let result = session.run();
             drop(watchdog);
-            drop(sender.send(served));
+            drop(sender.send(result));
         };
         std::thread::Builder::new().name("fuse".to_owned()).spawn(run).map_err(mount_error)?;
         let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
@@ -154,10 +156,10 @@ impl Mount {
     /// Waits until the file system is unmounted. Returns the number of files that lost written data since it was
     /// mounted; the log names them.
     pub async fn ended(&mut self) -> io::Result<usize> {
-        let served = (&mut self.ended).await.map_err(io::Error::other).flatten();
+        let result = (&mut self.ended).await.map_err(io::Error::other).flatten();
         // Written data is stored even if serving the kernel failed.
         let lost = self.store_remaining_data().await;
-        served.map(|()| lost)
+        result.map(|()| lost)
     }
 
     async fn store_remaining_data(&self) -> usize {
@@ -271,16 +273,16 @@ fn check_prerequisites() -> Result<(), MountError> {
 
 fn config(options: &FuseOptions) -> fuser::Config {
     let mut config = fuser::Config::default();
-    let unless = |feature, allowed, refused| if options.refused.contains(&feature) { refused } else { allowed };
+    let select_option = |feature, allowed, refused| if options.refused.contains(&feature) { refused } else { allowed };
     config.mount_options = vec![
         MountOption::FSName(options.device.clone().unwrap_or_else(|| format!("{}:{}", options.source, options.subdir))),
         // `Subtype` would reach the kernel only when the helper mounts.
         MountOption::CUSTOM("subtype=ashlar".to_owned()),
         // The kernel checks permissions too, and rejects what it can without a request.
         MountOption::DefaultPermissions,
-        unless(DisabledFeature::Privileges, MountOption::Suid, MountOption::NoSuid),
-        unless(DisabledFeature::Devices, MountOption::Dev, MountOption::NoDev),
-        unless(DisabledFeature::Programs, MountOption::Exec, MountOption::NoExec),
+        select_option(DisabledFeature::Privileges, MountOption::Suid, MountOption::NoSuid),
+        select_option(DisabledFeature::Devices, MountOption::Dev, MountOption::NoDev),
+        select_option(DisabledFeature::Programs, MountOption::Exec, MountOption::NoExec),
         if options.read_only { MountOption::RO } else { MountOption::RW },
     ];
     config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };

@@ -17,10 +17,10 @@ use crate::host::{mount_point, mount_table};
 use crate::kernel::filesystem::CAPABILITIES;
 use crate::model::options::{DisabledFeature, FuseOptions};
 
-/// Returns all that the kernel has fixed for the life of a mount. A successor must agree with it.
-pub(crate) fn terms(cluster: ClusterId, root: InodeId, options: &FuseOptions) -> String {
+/// Encodes the parameters that are fixed for the life of a mount. A successor can resume it only if they match.
+pub(crate) fn fingerprint(cluster: ClusterId, root: InodeId, options: &FuseOptions) -> String {
     let refused = [DisabledFeature::Privileges, DisabledFeature::Devices, DisabledFeature::Programs]
-        .map(|what| options.refused.contains(&what));
+        .map(|feature| options.refused.contains(&feature));
     let flags = [options.read_only, options.allow_other].into_iter().chain(refused);
     let flags: String = flags.map(|is_set| if is_set { '1' } else { '0' }).collect();
     format!("{cluster} {} {} {flags}", root.get(), CAPABILITIES.bits())
@@ -38,27 +38,27 @@ pub(crate) struct InheritedConnection {
 #[derive(Debug)]
 pub(crate) struct Succession {
     socket: PathBuf,
-    terms: String,
-    /// The canonical path.
+    fingerprint: String,
+    /// The canonical path of the mount point.
     pub(crate) point: PathBuf,
     pub(crate) inherited: Option<InheritedConnection>,
     pub(crate) writers: Arc<WriterLedger>,
 }
 
 impl Succession {
-    /// Claims the mount at `point`, or else prepares that for a new one.
-    pub(crate) fn begin(socket: PathBuf, point: &Path, terms: String) -> io::Result<Self> {
+    /// Claims the existing mount at `point`, or prepares the directory for a new mount.
+    pub(crate) fn begin(socket: PathBuf, point: &Path, fingerprint: String) -> io::Result<Self> {
         let point = mount_point::resolve_parent(point)?;
         let claimed = match mount_table::device_number(&point) {
             Ok(device) => keeper::claim(&socket, &device)?,
             Err(_) => None,
         };
         if let Some((deposit, claim)) = claimed {
-            match (parse_state(&deposit.state, &terms), <[OwnedFd; 2]>::try_from(deposit.descriptors)) {
+            match (parse_state(&deposit.state, &fingerprint), <[OwnedFd; 2]>::try_from(deposit.descriptors)) {
                 (Some(offer), Ok([connection, writers])) => {
                     let writers = Arc::new(WriterLedger::open(File::from(writers))?);
                     let inherited = Some(InheritedConnection { connection, offer, claim });
-                    return Ok(Self { socket, terms, point, inherited, writers });
+                    return Ok(Self { socket, fingerprint, point, inherited, writers });
                 }
                 _ => {
                     warn!(point = %point.display(), "replacing a mount of another directory, or with other flags");
@@ -67,24 +67,24 @@ impl Succession {
             }
         }
         let point = mount_point::resolve(&point)?;
-        Ok(Self { socket, terms, point, inherited: None, writers: Arc::new(WriterLedger::create()?) })
+        Ok(Self { socket, fingerprint, point, inherited: None, writers: Arc::new(WriterLedger::create()?) })
     }
 
     /// Deposits the connection of the session, now and whenever the keeper restarts.
     pub(crate) fn deposit(self, session: impl AsFd, offer: KernelOffer) -> io::Result<KeeperLink> {
         let deposit = Deposit {
             device: mount_table::device_number(&self.point)?,
-            state: format!("{} {} {}", offer.minor_version, offer.capabilities, self.terms),
-            // No request is read from this descriptor, so the end of the process leaves none without an answer.
+            state: format!("{} {} {}", offer.minor_version, offer.capabilities, self.fingerprint),
+            // No request is read from this clone, so none is left pending on it when the process exits.
             descriptors: vec![connection::clone_descriptor(session)?, self.writers.file().try_clone()?.into()],
         };
         KeeperLink::start(self.socket, deposit, self.inherited.map(|inherited| inherited.claim))
     }
 }
 
-/// Returns the kernel's offer if the state has these terms.
-fn parse_state(state: &str, terms: &str) -> Option<KernelOffer> {
-    let (minor_version, capabilities) = state.strip_suffix(terms)?.strip_suffix(' ')?.split_once(' ')?;
+/// Parses the kernel's offer from a deposited state. Returns `None` unless the state matches `fingerprint`.
+fn parse_state(state: &str, fingerprint: &str) -> Option<KernelOffer> {
+    let (minor_version, capabilities) = state.strip_suffix(fingerprint)?.strip_suffix(' ')?.split_once(' ')?;
     Some(KernelOffer { minor_version: minor_version.parse().ok()?, capabilities: capabilities.parse().ok()? })
 }
 
@@ -96,11 +96,11 @@ mod tests {
     #[test]
     fn state_keeps_its_format() {
         let options = FuseOptions { allow_other: true, ..FuseOptions::default() };
-        let terms = terms(ClusterId::from_bytes([1; 16]), InodeId::new(7), &options);
+        let fingerprint = fingerprint(ClusterId::from_bytes([1; 16]), InodeId::new(7), &options);
         let state = "45 9 01010101010101010101010101010101 7 68997657690 01000";
-        assert_eq!(parse_state(state, &terms), Some(KernelOffer { minor_version: 45, capabilities: 9 }));
+        assert_eq!(parse_state(state, &fingerprint), Some(KernelOffer { minor_version: 45, capabilities: 9 }));
         for other in ["", "45 9", &state.replace(" 7 ", " 8 "), &state.replace("45", "x"), &state[3..]] {
-            assert_eq!(parse_state(other, &terms), None, "{other}");
+            assert_eq!(parse_state(other, &fingerprint), None, "{other}");
         }
     }
 }

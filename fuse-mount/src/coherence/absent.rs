@@ -11,13 +11,13 @@ use super::dentry_key::DentryKey;
 /// The maximum number of tracked names, over all directories.
 const MAX_DENTRIES: usize = 1 << 16;
 
-/// The lifetime of a negative dentry. Each is tracked for all of it, so a longer one needs more memory.
+/// The lifetime of a negative dentry. Entries are tracked until they expire, so a longer lifetime needs more memory.
 const LIFETIME: Duration = Duration::from_secs(60);
 /// The lifetime on kernels that may ignore the invalidation of a negative dentry.
 const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 
-/// Returns the lifetime of negative dentries for a kernel release. From 6.19 on, `FUSE_NOTIFY_INVAL_ENTRY` leaves them
-/// in place; 7.2 is the first release of which no version does.
+/// Returns the lifetime of negative dentries for a kernel release. On Linux 6.19 to 7.1, `FUSE_NOTIFY_INVAL_ENTRY` may
+/// leave them in place.
 pub(super) fn lifetime(release: &str) -> Duration {
     let mut numbers = release.split(['.', '-']).map(|number| number.parse::<u32>().unwrap_or(0));
     let version = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
@@ -35,14 +35,14 @@ pub(super) struct NegativeDentries {
 impl NegativeDentries {
     /// Records a negative dentry that expires at `until`, or returns false if the table is full. `until` must not
     /// decrease between calls.
-    pub(super) fn insert(&mut self, slot: &DentryKey, now: Instant, until: Instant) -> bool {
+    pub(super) fn insert(&mut self, key: &DentryKey, now: Instant, until: Instant) -> bool {
         self.expire(now);
         if self.order.len() >= MAX_DENTRIES {
             return false;
         }
-        let name: Arc<[u8]> = slot.name.as_slice().into();
-        self.names.entry(slot.directory).or_default().insert(name.clone(), until);
-        self.order.push_back((until, slot.directory, name));
+        let name: Arc<[u8]> = key.name.as_slice().into();
+        self.names.entry(key.directory).or_default().insert(name.clone(), until);
+        self.order.push_back((until, key.directory, name));
         true
     }
 
@@ -60,11 +60,11 @@ impl NegativeDentries {
     }
 
     /// Removes a name that was created or invalidated. Returns whether it was tracked.
-    pub(super) fn drop_name(&mut self, slot: &DentryKey) -> bool {
-        let Some(names) = self.names.get_mut(&slot.directory) else { return false };
-        let was_tracked = names.remove(slot.name.as_slice()).is_some();
+    pub(super) fn drop_name(&mut self, key: &DentryKey) -> bool {
+        let Some(names) = self.names.get_mut(&key.directory) else { return false };
+        let was_tracked = names.remove(key.name.as_slice()).is_some();
         if names.is_empty() {
-            self.names.remove(&slot.directory);
+            self.names.remove(&key.directory);
         }
         was_tracked
     }
@@ -89,7 +89,7 @@ mod tests {
         assert_eq!(seconds, [60, 1, 1, 1, 1, 60, 60, 60]);
     }
 
-    fn slot(directory: u64, name: &str) -> DentryKey {
+    fn key(directory: u64, name: &str) -> DentryKey {
         DentryKey { directory: InodeId::new(directory), name: name.as_bytes().to_vec() }
     }
 
@@ -98,16 +98,16 @@ mod tests {
     fn expired_dentries_are_removed() {
         let mut absent = NegativeDentries::default();
         let start = Instant::now();
-        assert!(absent.insert(&slot(7, "a"), start, start + MINUTE));
+        assert!(absent.insert(&key(7, "a"), start, start + MINUTE));
         let later = start + MINUTE / 2;
-        assert!(absent.insert(&slot(7, "b"), later, later + MINUTE));
+        assert!(absent.insert(&key(7, "b"), later, later + MINUTE));
         // The kernel evicts this name early and looks it up again.
-        assert!(absent.insert(&slot(8, "a"), start, start + MINUTE));
-        assert!(absent.insert(&slot(8, "a"), later, later + MINUTE));
+        assert!(absent.insert(&key(8, "a"), start, start + MINUTE));
+        assert!(absent.insert(&key(8, "a"), later, later + MINUTE));
         let now = start + MINUTE;
-        assert!(absent.insert(&slot(9, "c"), now, now + MINUTE));
-        assert!(!absent.drop_name(&slot(7, "a")) && absent.drop_name(&slot(7, "b")) && absent.drop_name(&slot(8, "a")));
-        assert_eq!(absent.drop_names(InodeId::new(9)).collect::<Vec<_>>(), [slot(9, "c")]);
+        assert!(absent.insert(&key(9, "c"), now, now + MINUTE));
+        assert!(!absent.drop_name(&key(7, "a")) && absent.drop_name(&key(7, "b")) && absent.drop_name(&key(8, "a")));
+        assert_eq!(absent.drop_names(InodeId::new(9)).collect::<Vec<_>>(), [key(9, "c")]);
         let now = now + MINUTE;
         absent.expire(now);
         assert!(absent.names.is_empty() && absent.order.is_empty());
@@ -119,13 +119,13 @@ mod tests {
         let mut absent = NegativeDentries::default();
         let start = Instant::now();
         for number in 0..MAX_DENTRIES {
-            assert!(absent.insert(&slot(7, &number.to_string()), start, start + MINUTE));
+            assert!(absent.insert(&key(7, &number.to_string()), start, start + MINUTE));
         }
         // Removed names count until they expire, which also bounds the queue.
-        assert!(absent.drop_name(&slot(7, "0")));
-        assert!(!absent.insert(&slot(7, "more"), start, start + MINUTE));
+        assert!(absent.drop_name(&key(7, "0")));
+        assert!(!absent.insert(&key(7, "more"), start, start + MINUTE));
         let now = start + MINUTE;
-        assert!(absent.insert(&slot(7, "more"), now, now + MINUTE));
+        assert!(absent.insert(&key(7, "more"), now, now + MINUTE));
         assert_eq!((absent.names.len(), absent.order.len()), (1, 1));
     }
 }

@@ -14,7 +14,7 @@ use super::absent::NegativeDentries;
 use super::dentry_key::DentryKey;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
-use super::recent::RecentlyBare;
+use super::recent::NoXattrCache;
 
 /// The maximum number of tracked names. Each takes about 300 bytes here, and more than a kilobyte in the kernel.
 pub(super) const MAX_NAMES: usize = 1 << 20;
@@ -27,7 +27,7 @@ pub(super) enum KernelNotice {
     Name(DentryKey),
     Pages(InodeId),
     /// Invalidates an evicted name and the attributes of its inode.
-    GivenUp(DentryKey, InodeId),
+    Evicted(DentryKey, InodeId),
     /// Ends the watch of a directory. It is queued after the directory's invalidations (invariant 4).
     Unwatch(InodeId),
 }
@@ -46,7 +46,7 @@ pub(super) struct CacheState {
     /// The kernel's lookup count of each inode that it holds. Only the kernel bounds its size.
     pub(super) lookups: HashMap<InodeId, u64>,
     /// The parent, owner and quota of each directory in `lookups`.
-    pub(super) places: HashMap<InodeId, DirectoryPlace>,
+    pub(super) directory_metadata: HashMap<InodeId, DirectoryMetadata>,
     /// The inodes whose names were granted the long lifetime.
     pub(super) nodes: HashMap<InodeId, TrackedInode>,
     /// The number of tracked names, over all directories.
@@ -63,17 +63,17 @@ pub(super) struct CacheState {
     pub(super) absent: NegativeDentries,
     pub(super) own: OwnDirectories,
     pub(super) prefetched: PrefetchedEntries,
-    pub(super) recently_bare: RecentlyBare,
+    pub(super) no_xattr_cache: NoXattrCache,
     /// The time before which no further search for idle directories is made.
     pub(super) full_until: Option<Instant>,
 }
 
 /// The position and ownership of a directory that the kernel holds.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct DirectoryPlace {
+pub(super) struct DirectoryMetadata {
     pub(super) parent: InodeId,
     pub(super) has_quota: bool,
-    /// Whether it had no subdirectories when it was looked up.
+    /// Whether the directory had no subdirectories at its last lookup.
     pub(super) is_leaf: bool,
     /// The uid and gid.
     pub(super) owner: (u32, u32),
@@ -121,7 +121,7 @@ impl WatchedDirectory {
 /// An inode that was granted the long lifetime. Only one of its names is tracked.
 #[derive(Debug)]
 pub(super) struct TrackedInode {
-    /// Its sequence number in the eviction queue.
+    /// The sequence number in the eviction queue.
     number: u64,
     pub(super) directory: InodeId,
     pub(super) name: Arc<[u8]>,
@@ -138,9 +138,9 @@ pub(super) struct TrackedInode {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CachedAttributes {
-    at: Instant,
+    cached_at: Instant,
     /// Whether the inode has neither extended attributes nor access control lists.
-    is_bare: bool,
+    has_no_xattrs: bool,
 }
 
 /// The cache entries that the kernel must drop.
@@ -153,8 +153,8 @@ pub(super) struct Invalidations {
 
 impl CacheState {
     pub(super) fn parent(&self, inode: InodeId) -> Option<InodeId> {
-        let place = self.places.get(&inode).map(|place| place.parent);
-        place.or_else(|| Some(self.nodes.get(&inode)?.directory))
+        let metadata = self.directory_metadata.get(&inode).map(|metadata| metadata.parent);
+        metadata.or_else(|| Some(self.nodes.get(&inode)?.directory))
     }
 
     /// Returns whether a directory has been watched and unchanged since `ticket` (invariant 2). This covers its names
@@ -179,31 +179,32 @@ impl CacheState {
     pub(super) fn grant(
         &mut self,
         ticket: CacheTicket,
-        slot: &DentryKey,
+        key: &DentryKey,
         attributes: &Attributes,
         now: Instant,
     ) -> (bool, bool) {
         let inode = attributes.inode;
-        let is_current = self.is_current(slot.directory, ticket);
+        let is_current = self.is_current(key.directory, ticket);
         let has_own_watch = self.is_current(inode, ticket);
         *self.lookups.entry(inode).or_default() += 1;
         if attributes.kind == Kind::Directory {
             let has_quota = attributes.quota.is_some();
             let owner = (attributes.uid, attributes.gid);
             let is_leaf = attributes.links == 2;
-            self.places.insert(inode, DirectoryPlace { parent: slot.directory, has_quota, is_leaf, owner });
+            self.directory_metadata
+                .insert(inode, DirectoryMetadata { parent: key.directory, has_quota, is_leaf, owner });
         }
-        self.absent.drop_name(slot);
+        self.absent.drop_name(key);
         let tracked = self.nodes.get(&inode);
-        let is_tracked = tracked.is_some_and(|node| node.directory == slot.directory && *node.name == *slot.name);
+        let is_tracked = tracked.is_some_and(|node| node.directory == key.directory && *node.name == *key.name);
         let can_track = tracked.is_none() && self.name_count + self.evicting < MAX_NAMES;
         if !is_current || !(is_tracked || can_track) {
             self.record_short_lived(ticket, attributes, now);
             return (false, false);
         }
         if !is_tracked {
-            let name: Arc<[u8]> = slot.name.as_slice().into();
-            let directory = self.directories.get_mut(&slot.directory).expect("it is watched");
+            let name: Arc<[u8]> = key.name.as_slice().into();
+            let directory = self.directories.get_mut(&key.directory).expect("the directory is watched");
             if let Some(other) = directory.names.insert(name.clone(), inode) {
                 // The name referred to another inode, whose change is notified separately.
                 self.nodes.remove(&other);
@@ -213,7 +214,7 @@ impl CacheState {
             // Start at this ticket: earlier replies may predate notifications that arrived while the inode was
             // untracked.
             let number = self.next_number;
-            let directory = slot.directory;
+            let directory = key.directory;
             let is_directory = attributes.kind == Kind::Directory;
             let node = TrackedInode {
                 number,
@@ -281,38 +282,38 @@ impl CacheState {
     }
 
     /// Returns whether a name is known to refer to something other than a directory.
-    pub(super) fn is_file(&self, slot: &DentryKey) -> bool {
-        let inode = self.directories.get(&slot.directory).and_then(|tracked| tracked.names.get(slot.name.as_slice()));
+    pub(super) fn is_file(&self, key: &DentryKey) -> bool {
+        let inode = self.directories.get(&key.directory).and_then(|tracked| tracked.names.get(key.name.as_slice()));
         inode.and_then(|inode| self.nodes.get(inode)).is_some_and(|node| !node.is_directory)
     }
 
     /// Returns whether a reply shows no extended attributes or access control lists, and this mount has set none since
     /// `ticket`.
-    fn shows_bare(&self, ticket: CacheTicket, attributes: &Attributes) -> bool {
+    fn reports_no_xattrs(&self, ticket: CacheTicket, attributes: &Attributes) -> bool {
         let has_lists = attributes.access_acl || attributes.default_acl;
         attributes.no_xattrs && !has_lists && self.xattrs_changed <= ticket.0
     }
 
     /// Records attributes that get only the short lifetime.
     fn record_short_lived(&mut self, ticket: CacheTicket, attributes: &Attributes, now: Instant) {
-        if self.shows_bare(ticket, attributes) {
-            self.recently_bare.insert(attributes.inode, now);
+        if self.reports_no_xattrs(ticket, attributes) {
+            self.no_xattr_cache.insert(attributes.inode, now);
         } else {
-            self.recently_bare.forget(attributes.inode);
+            self.no_xattr_cache.forget(attributes.inode);
         }
     }
 
-    fn record_long_lived(&mut self, ticket: CacheTicket, attributes: &Attributes, at: Instant) {
-        let is_bare = self.shows_bare(ticket, attributes);
-        self.recently_bare.forget(attributes.inode);
+    fn record_long_lived(&mut self, ticket: CacheTicket, attributes: &Attributes, cached_at: Instant) {
+        let has_no_xattrs = self.reports_no_xattrs(ticket, attributes);
+        self.no_xattr_cache.forget(attributes.inode);
         if let Some(node) = self.nodes.get_mut(&attributes.inode) {
-            node.cached = Some(CachedAttributes { at, is_bare });
+            node.cached = Some(CachedAttributes { cached_at, has_no_xattrs });
         }
     }
 
     /// Returns whether an inode is known to have neither extended attributes nor access control lists.
-    pub(super) fn is_bare(&self, inode: InodeId) -> bool {
-        self.nodes.get(&inode).and_then(|node| node.cached).is_some_and(|cached| cached.is_bare)
+    pub(super) fn has_no_xattrs(&self, inode: InodeId) -> bool {
+        self.nodes.get(&inode).and_then(|node| node.cached).is_some_and(|cached| cached.has_no_xattrs)
     }
 
     /// Records the start or end of a change of extended attributes by this mount. Replies to earlier requests may show
@@ -325,7 +326,7 @@ impl CacheState {
 
     /// Marks the attributes of an inode as no longer cached.
     fn clear_attributes(&mut self, inode: InodeId) {
-        self.recently_bare.forget(inode);
+        self.no_xattr_cache.forget(inode);
         if let Some(node) = self.nodes.get_mut(&inode) {
             node.cached = None;
         }
@@ -341,20 +342,14 @@ impl CacheState {
         let tracked = self.directories.get(&directory)?;
         let mut since = now;
         for name in names {
-            since = since.min(self.nodes.get(tracked.names.get(name)?)?.cached?.at);
+            since = since.min(self.nodes.get(tracked.names.get(name)?)?.cached?.cached_at);
         }
         Some(since)
     }
 
     /// Records the reply that a name does not exist. Returns whether the kernel may cache it until `until`.
-    pub(super) fn grant_absence(
-        &mut self,
-        ticket: CacheTicket,
-        slot: &DentryKey,
-        now: Instant,
-        until: Instant,
-    ) -> bool {
-        self.is_current(slot.directory, ticket) && self.absent.insert(slot, now, until)
+    pub(super) fn grant_absence(&mut self, ticket: CacheTicket, key: &DentryKey, now: Instant, until: Instant) -> bool {
+        self.is_current(key.directory, ticket) && self.absent.insert(key, now, until)
     }
 
     /// Records a complete listing, requested at `ticket`, whose attributes the kernel has had from `since` on. It is
@@ -370,13 +365,13 @@ impl CacheState {
     /// Returns whether the kernel's listing of a directory is current and not older than `since` (invariant 2).
     pub(super) fn is_listed(&self, directory: InodeId, since: Instant) -> bool {
         let listed = self.directories.get(&directory).and_then(|tracked| tracked.listed);
-        listed.is_some_and(|(ticket, at)| at >= since && self.is_current(directory, ticket))
+        listed.is_some_and(|(ticket, listed_at)| listed_at >= since && self.is_current(directory, ticket))
     }
 
     /// Stops tracking a name, and returns its inode if it was tracked.
-    pub(super) fn drop_name(&mut self, slot: &DentryKey) -> Option<InodeId> {
-        self.prefetched.drop_name(slot);
-        let inode = self.directories.get_mut(&slot.directory)?.remove_name(&slot.name)?;
+    pub(super) fn drop_name(&mut self, key: &DentryKey) -> Option<InodeId> {
+        self.prefetched.drop_name(key);
+        let inode = self.directories.get_mut(&key.directory)?.remove_name(&key.name)?;
         self.name_count -= 1;
         self.nodes.remove(&inode);
         Some(inode)
@@ -398,13 +393,13 @@ impl CacheState {
                 self.order.push_back((number, inode));
                 continue;
             }
-            let slot = DentryKey { directory: node.directory, name: node.name.to_vec() };
-            if let Some(directory) = self.directories.get_mut(&slot.directory) {
+            let key = DentryKey { directory: node.directory, name: node.name.to_vec() };
+            if let Some(directory) = self.directories.get_mut(&key.directory) {
                 // With its cached listing, the kernel would request the missing attributes one by one.
                 directory.listed = None;
             }
-            self.drop_name(&slot);
-            evicted.push(KernelNotice::GivenUp(slot, inode));
+            self.drop_name(&key);
+            evicted.push(KernelNotice::Evicted(key, inode));
             if evicted.len() == EVICTION_BATCH {
                 break;
             }
@@ -414,13 +409,13 @@ impl CacheState {
     }
 
     pub(super) fn forget(&mut self, inode: InodeId, lookups: u64) {
-        let Some(held) = self.lookups.get_mut(&inode) else { return };
-        *held = held.saturating_sub(lookups);
-        if *held > 0 {
+        let Some(count) = self.lookups.get_mut(&inode) else { return };
+        *count = count.saturating_sub(lookups);
+        if *count > 0 {
             return;
         }
         self.lookups.remove(&inode);
-        self.places.remove(&inode);
+        self.directory_metadata.remove(&inode);
         self.prefetched.drop_inode(inode);
         if let Some(node) = self.nodes.remove(&inode)
             && let Some(directory) = self.directories.get_mut(&node.directory)
@@ -449,9 +444,9 @@ impl CacheState {
         &mut self,
         directory: InodeId,
         ticket: CacheTicket,
-        listed: Result<(Vec<Entry>, bool), client::Error>,
+        listing: Result<(Vec<Entry>, bool), client::Error>,
     ) {
-        match listed {
+        match listing {
             Ok((entries, false)) if self.is_current(directory, ticket) => {
                 self.own.complete(directory, entries.iter().map(|entry| entry.name.as_bytes()));
             }
@@ -472,17 +467,17 @@ impl CacheState {
             self.own.untrack(directory);
         }
         for name in names {
-            let slot = DentryKey { directory, name };
-            invalidations.attributes.extend(self.drop_name(&slot));
-            self.absent.drop_name(&slot);
-            invalidations.names.push(KernelNotice::Name(slot));
+            let key = DentryKey { directory, name };
+            invalidations.attributes.extend(self.drop_name(&key));
+            self.absent.drop_name(&key);
+            invalidations.names.push(KernelNotice::Name(key));
         }
         if attributes || content {
             invalidations.attributes.push(directory);
             self.clear_attributes(directory);
         }
         for child in children {
-            self.recently_bare.forget(child.inode);
+            self.no_xattr_cache.forget(child.inode);
             self.prefetched.drop_inode(child.inode);
             if let Some(node) = self.nodes.get_mut(&child.inode) {
                 node.last_change = clock;
@@ -502,7 +497,7 @@ impl CacheState {
     pub(super) fn invalidate_all(&mut self) -> Invalidations {
         self.clock += 1;
         self.invalidated_all = self.clock;
-        self.recently_bare.clear();
+        self.no_xattr_cache.clear();
         let mut invalidations = Invalidations::default();
         let directories: Vec<InodeId> = self.directories.keys().copied().collect();
         for directory in directories {

@@ -19,42 +19,42 @@ impl Coherence {
     }
 
     /// Records a name that this mount is about to create. Must be called before the request is sent (invariant 6).
-    pub(crate) fn record_creation(&self, slot: &DentryKey) {
-        self.lock().own.record_creation(slot);
+    pub(crate) fn record_creation(&self, key: &DentryKey) {
+        self.lock().own.record_creation(key);
     }
 
     /// Invalidates the negative dentry of a name whose creation failed. The name may exist if only the reply was lost.
-    pub(crate) fn creation_failed(&self, slot: DentryKey) {
-        if self.lock().absent.drop_name(&slot) {
+    pub(crate) fn creation_failed(&self, key: DentryKey) {
+        if self.lock().absent.drop_name(&key) {
             let names = self.names.clone();
             // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
             // unmount.
-            self.runtime.spawn(async move { drop(names.send(KernelNotice::Name(slot)).await) });
+            self.runtime.spawn(async move { drop(names.send(KernelNotice::Name(key)).await) });
         }
     }
 
     /// Records that this mount has removed a name.
-    pub(crate) fn record_removal(&self, slot: &DentryKey) {
-        self.lock().own.record_removal(slot);
-        self.record_move(std::slice::from_ref(slot));
+    pub(crate) fn record_removal(&self, key: &DentryKey) {
+        self.lock().own.record_removal(key);
+        self.record_move(std::slice::from_ref(key));
     }
 
     /// Stops tracking names that this mount has renamed or removed. It gets no notification of its own changes.
-    pub(crate) fn record_move(&self, slots: &[DentryKey]) {
+    pub(crate) fn record_move(&self, keys: &[DentryKey]) {
         let mut state = self.lock();
         let mut moved = Vec::new();
-        for slot in slots {
+        for key in keys {
             state.clock += 1;
             let clock = state.clock;
-            if let Some(directory) = state.directories.get_mut(&slot.directory) {
+            if let Some(directory) = state.directories.get_mut(&key.directory) {
                 directory.last_change = clock;
                 directory.moved = clock;
             }
-            if let Some(inode) = state.drop_name(slot) {
-                state.places.remove(&inode);
+            if let Some(inode) = state.drop_name(key) {
+                state.directory_metadata.remove(&inode);
                 moved.push(inode);
             }
-            state.absent.drop_name(slot);
+            state.absent.drop_name(key);
         }
         drop(state);
         self.drop_attributes(moved);

@@ -16,8 +16,8 @@ impl Coherence {
 
     fn locate(&self, inode: InodeId) -> Option<Place> {
         let state = self.lock();
-        if let Some(directory) = state.places.get(&inode) {
-            // A change of the mode or the owner of any other directory would end its delegation at once.
+        if let Some(directory) = state.directory_metadata.get(&inode) {
+            // Only leaves are located: changing the mode or owner of any other directory would revoke its delegation.
             return directory.is_leaf.then(|| inode.into());
         }
         let node = state.nodes.get(&inode)?;

@@ -72,11 +72,11 @@ pub(crate) struct CompleteListing {
 pub(crate) struct Coherence {
     client: Client,
     users: UserMap,
-    numbers: KernelIds,
+    ids: KernelIds,
     /// The ancestors of the mounted directory, nearest first.
-    above_root: Vec<InodeId>,
-    long: Duration,
-    short: Duration,
+    root_ancestors: Vec<InodeId>,
+    long_ttl: Duration,
+    short_ttl: Duration,
     /// The lifetime of negative dentries.
     absent: Duration,
     state: Mutex<CacheState>,
@@ -85,8 +85,8 @@ pub(crate) struct Coherence {
     watch_decided: Notify,
     runtime: tokio::runtime::Handle,
     notifier: OnceLock<Notifier>,
-    /// Locked for reading while a notice is passed to the kernel.
-    passes_notices: RwLock<bool>,
+    /// Whether notices are still sent. Read-locked for the duration of each send.
+    notices_enabled: RwLock<bool>,
     /// The time of the last probe of the leader.
     last_probe: Mutex<Instant>,
     names: mpsc::Sender<KernelNotice>,
@@ -100,27 +100,27 @@ impl Coherence {
     pub(crate) fn new(
         client: &Client,
         users: UserMap,
-        (numbers, above_root): (KernelIds, Vec<InodeId>),
+        (ids, root_ancestors): (KernelIds, Vec<InodeId>),
         lifetime: Duration,
     ) -> (Arc<Self>, NoticeQueues) {
         let (names, names_receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (pages, pages_receiver) = mpsc::channel(QUEUE_CAPACITY);
-        let (evicted, given_up_receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let (evicted, evicted_receiver) = mpsc::channel(QUEUE_CAPACITY);
         let stop = CancellationToken::new();
         let coherence = Arc::new(Self {
             client: client.clone(),
             users,
-            numbers,
-            above_root,
-            long: lifetime,
-            short: lifetime.min(SHORT_LIFETIME),
+            ids,
+            root_ancestors,
+            long_ttl: lifetime,
+            short_ttl: lifetime.min(SHORT_LIFETIME),
             absent: lifetime.min(absent::lifetime(&kernel_release())),
             state: Mutex::default(),
             watcher: Arc::new(client.watcher()),
             watch_decided: Notify::new(),
             runtime: tokio::runtime::Handle::current(),
             notifier: OnceLock::new(),
-            passes_notices: RwLock::new(true),
+            notices_enabled: RwLock::new(true),
             last_probe: Mutex::new(Instant::now()),
             names,
             pages,
@@ -136,7 +136,7 @@ impl Coherence {
                 () = yielder => {}
             }
         });
-        (coherence, NoticeQueues { names: names_receiver, pages: pages_receiver, evicted: given_up_receiver })
+        (coherence, NoticeQueues { names: names_receiver, pages: pages_receiver, evicted: evicted_receiver })
     }
 
     /// Starts the threads that send invalidations to the kernel.
@@ -152,9 +152,10 @@ impl Coherence {
         Ok(())
     }
 
-    /// Blocks until no thread passes a notice, and discards all further ones. A notice can wait for a request that a successor must answer.
+    /// Waits for the notices in flight, and discards all later ones. During a handover, a notice could block on a
+    /// request that only the successor will serve.
     pub(crate) fn stop_notices(&self) {
-        *self.passes_notices.write() = false;
+        *self.notices_enabled.write() = false;
     }
 
     fn lock(&self) -> MutexGuard<'_, CacheState> {
@@ -162,7 +163,11 @@ impl Coherence {
     }
 
     fn actor_for(&self, directory: InodeId) -> Actor {
-        self.lock().places.get(&directory).map(|place| self.users.actor_for_directory(place.owner)).unwrap_or_default()
+        self.lock()
+            .directory_metadata
+            .get(&directory)
+            .map(|metadata| self.users.actor_for_directory(metadata.owner))
+            .unwrap_or_default()
     }
 
     /// Returns the client for the mount's own requests about a directory.
@@ -174,7 +179,7 @@ impl Coherence {
     /// pages.
     pub(crate) async fn write_out_pages(&self, inode: InodeId) {
         let Some(notifier) = self.notifier.get().cloned() else { return };
-        let number = self.numbers.to_kernel(inode);
+        let number = self.ids.to_kernel(inode);
         // The call blocks until this mount has replied to the writes.
         let written = tokio::task::spawn_blocking(move || notifier.inval_inode(number, 0, 0)).await;
         if !matches!(written, Ok(Ok(()))) {
@@ -183,13 +188,13 @@ impl Coherence {
     }
 
     /// Returns whether a name is valid and known not to exist.
-    pub(crate) fn is_absent(&self, slot: &DentryKey) -> bool {
-        self.lock().own.is_absent(slot) && Name::new(&slot.name).is_ok() && slot.name != SNAPSHOT_DIRECTORY.as_bytes()
+    pub(crate) fn is_absent(&self, key: &DentryKey) -> bool {
+        self.lock().own.is_absent(key) && Name::new(&key.name).is_ok() && key.name != SNAPSHOT_DIRECTORY.as_bytes()
     }
 
     /// Returns whether a name is known to refer to something other than a directory.
-    pub(crate) fn is_file(&self, slot: &DentryKey) -> bool {
-        self.lock().is_file(slot)
+    pub(crate) fn is_file(&self, key: &DentryKey) -> bool {
+        self.lock().is_file(key)
     }
 
     /// Queues notices in the background, preserving their order (invariant 4).
@@ -230,9 +235,9 @@ impl Coherence {
 
     /// Returns whether an inode is known to have neither extended attributes nor access control lists. For an unwatched
     /// inode, that knowledge may be as old as the short lifetime.
-    pub(crate) fn is_bare(&self, inode: InodeId) -> bool {
+    pub(crate) fn has_no_xattrs(&self, inode: InodeId) -> bool {
         let state = self.lock();
-        state.is_bare(inode) || state.recently_bare.contains(inode, Instant::now(), self.short)
+        state.has_no_xattrs(inode) || state.no_xattr_cache.contains(inode, Instant::now(), self.short_ttl)
     }
 
     /// Records that the kernel has received a complete listing.
@@ -253,14 +258,14 @@ impl Coherence {
     /// Returns whether the kernel may reuse its listing of a directory. It expires before the attributes of its
     /// entries: a cached listing does not refresh them, so they would be requested one by one.
     pub(crate) fn is_listed(&self, directory: InodeId) -> bool {
-        let since = Instant::now().checked_sub(self.long - self.long / 4);
+        let since = Instant::now().checked_sub(self.long_ttl - self.long_ttl / 4);
         since.is_some_and(|since| self.lock().is_listed(directory, since))
     }
 
     /// Subtracts `lookups` from the count of an inode. Returns whether the kernel still holds it.
     pub(crate) fn forget(&self, inode: INodeNo, lookups: u64) -> bool {
         let mut state = self.lock();
-        let inode = self.numbers.of_kernel(inode);
+        let inode = self.ids.to_inode(inode);
         state.forget(inode, lookups);
         state.lookups.contains_key(&inode)
     }
@@ -270,7 +275,7 @@ impl Coherence {
         self.lock().lookups.contains_key(&inode)
     }
 
-    /// Returns the directory above an inode that the kernel holds, if it is known.
+    /// Returns the parent directory of an inode that the kernel holds, if it is known.
     pub(crate) fn parent(&self, inode: InodeId) -> Option<InodeId> {
         self.lock().parent(inode)
     }
@@ -280,25 +285,25 @@ impl Coherence {
         let state = self.lock();
         let mut ancestry = vec![inode];
         while ancestry.len() < MAX_ANCESTORS
-            && let Some(last) = ancestry.last().filter(|last| **last != self.numbers.root)
+            && let Some(last) = ancestry.last().filter(|last| **last != self.ids.root)
         {
             match state.parent(*last) {
                 Some(parent) => ancestry.push(parent),
                 None => return ancestry,
             }
         }
-        ancestry.extend(&self.above_root);
+        ancestry.extend(&self.root_ancestors);
         ancestry
     }
 
-    /// Returns those of [`Self::ancestry`] that may have a quota.
+    /// Returns the directories in [`Self::ancestry`] that may have a quota.
     pub(crate) fn quota_ancestors(&self, inode: InodeId) -> Vec<InodeId> {
         let ancestry = self.ancestry(inode);
         let state = self.lock();
-        let may_have_quota = |directory: &InodeId| match state.places.get(directory) {
-            Some(place) => place.has_quota,
-            // Their quotas are not tracked.
-            None => *directory == self.numbers.root || self.above_root.contains(directory),
+        let may_have_quota = |directory: &InodeId| match state.directory_metadata.get(directory) {
+            Some(metadata) => metadata.has_quota,
+            // Quotas are not tracked for the mounted directory and its ancestors.
+            None => *directory == self.ids.root || self.root_ancestors.contains(directory),
         };
         ancestry.into_iter().filter(may_have_quota).collect()
     }
@@ -321,7 +326,7 @@ impl Coherence {
     fn drop_attributes(&self, inodes: impl IntoIterator<Item = InodeId>) {
         let Some(notifier) = self.notifier.get() else { return };
         for inode in inodes {
-            if let Err(error) = notifier.inval_inode(self.numbers.to_kernel(inode), -1, 0) {
+            if let Err(error) = notifier.inval_inode(self.ids.to_kernel(inode), -1, 0) {
                 // The file system is unmounted.
                 debug!(%inode, %error, "cannot invalidate attributes in the kernel");
                 return;
@@ -371,7 +376,7 @@ impl AttributeCache for Coherence {
     }
 
     fn unwatched_lifetime(&self) -> Duration {
-        self.short
+        self.short_ttl
     }
 
     fn invalidate_attributes(&self, inode: InodeId) {

@@ -32,27 +32,25 @@ pub(super) fn send_notices(
 ) {
     while let Some(notice) = notices.blocking_recv() {
         let Some(coherence) = coherence.upgrade() else { return };
-        let passes_notices = coherence.passes_notices.read();
-        if !*passes_notices {
+        let notices_enabled = coherence.notices_enabled.read();
+        if !*notices_enabled {
             continue;
         }
-        let numbers = coherence.numbers;
-        let passed = match &notice {
-            KernelNotice::Name(slot) => {
-                expire(notifier, numbers.to_kernel(slot.directory), OsStr::from_bytes(&slot.name))
-            }
-            KernelNotice::Pages(inode) => notifier.inval_inode(numbers.to_kernel(*inode), 0, 0),
-            KernelNotice::GivenUp(slot, inode) => {
-                let expired = expire(notifier, numbers.to_kernel(slot.directory), OsStr::from_bytes(&slot.name));
+        let ids = coherence.ids;
+        let result = match &notice {
+            KernelNotice::Name(key) => expire(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name)),
+            KernelNotice::Pages(inode) => notifier.inval_inode(ids.to_kernel(*inode), 0, 0),
+            KernelNotice::Evicted(key, inode) => {
+                let expired = expire(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name));
                 coherence.finish_eviction();
-                expired.and_then(|()| notifier.inval_inode(numbers.to_kernel(*inode), -1, 0))
+                expired.and_then(|()| notifier.inval_inode(ids.to_kernel(*inode), -1, 0))
             }
             KernelNotice::Unwatch(directory) => {
                 coherence.unwatch(*directory);
                 Ok(())
             }
         };
-        match passed {
+        match result {
             Ok(()) => {}
             // A directory that is in use cannot be dropped, but the kernel looks it up again anyway.
             Err(error) if matches!(error.raw_os_error(), Some(libc::ENOTEMPTY | libc::EBUSY | libc::ENOTDIR)) => {}

@@ -38,22 +38,22 @@ impl OwnDirectories {
     }
 
     /// Records a name that is about to be created. At the limit, stops tracking its directory instead.
-    pub(super) fn record_creation(&mut self, slot: &DentryKey) {
-        let Some(names) = self.directories.get_mut(&slot.directory) else { return };
-        if names.recorded.contains(slot.name.as_slice()) {
+    pub(super) fn record_creation(&mut self, key: &DentryKey) {
+        let Some(names) = self.directories.get_mut(&key.directory) else { return };
+        if names.recorded.contains(key.name.as_slice()) {
             return;
         }
         if self.count >= MAX_NAMES {
-            return self.untrack(slot.directory);
+            return self.untrack(key.directory);
         }
-        names.recorded.insert(slot.name.as_slice().into());
+        names.recorded.insert(key.name.as_slice().into());
         self.count += 1;
     }
 
     /// Records the removal of a name. No creation of the same name may be in progress.
-    pub(super) fn record_removal(&mut self, slot: &DentryKey) {
-        if let Some(names) = self.directories.get_mut(&slot.directory)
-            && names.recorded.remove(slot.name.as_slice())
+    pub(super) fn record_removal(&mut self, key: &DentryKey) {
+        if let Some(names) = self.directories.get_mut(&key.directory)
+            && names.recorded.remove(key.name.as_slice())
         {
             self.count -= 1;
         }
@@ -78,9 +78,9 @@ impl OwnDirectories {
     }
 
     /// Returns whether a name is known not to exist.
-    pub(super) fn is_absent(&self, slot: &DentryKey) -> bool {
-        let names = self.directories.get(&slot.directory);
-        names.is_some_and(|names| names.complete && !names.recorded.contains(slot.name.as_slice()))
+    pub(super) fn is_absent(&self, key: &DentryKey) -> bool {
+        let names = self.directories.get(&key.directory);
+        names.is_some_and(|names| names.complete && !names.recorded.contains(key.name.as_slice()))
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
 
     const DIRECTORY: InodeId = InodeId::new(7);
 
-    fn slot(name: &str) -> DentryKey {
+    fn key(name: &str) -> DentryKey {
         DentryKey { directory: DIRECTORY, name: name.as_bytes().to_vec() }
     }
 
@@ -98,21 +98,24 @@ mod tests {
     #[test]
     fn name_is_absent_only_in_a_complete_directory() {
         let mut own = OwnDirectories::default();
-        own.record_creation(&slot("elsewhere"));
+        own.record_creation(&key("elsewhere"));
         own.complete(DIRECTORY, std::iter::empty());
-        assert!(!own.is_absent(&slot("a")), "the directory is not tracked");
+        assert!(!own.is_absent(&key("a")), "the directory is not tracked");
         own.track(DIRECTORY);
-        own.record_creation(&slot("early"));
-        assert!(own.needs_listing(DIRECTORY) && !own.is_absent(&slot("a")), "others may have been faster");
+        own.record_creation(&key("early"));
+        assert!(
+            own.needs_listing(DIRECTORY) && !own.is_absent(&key("a")),
+            "absence is unknown until the directory is listed"
+        );
         own.complete(DIRECTORY, [&b"other"[..]].into_iter());
-        assert!(!own.needs_listing(DIRECTORY) && own.is_absent(&slot("a")));
-        assert!(!own.is_absent(&slot("early")) && !own.is_absent(&slot("other")));
-        own.record_creation(&slot("a"));
-        assert!(!own.is_absent(&slot("a")));
-        own.record_removal(&slot("a"));
-        assert!(own.is_absent(&slot("a")));
+        assert!(!own.needs_listing(DIRECTORY) && own.is_absent(&key("a")));
+        assert!(!own.is_absent(&key("early")) && !own.is_absent(&key("other")));
+        own.record_creation(&key("a"));
+        assert!(!own.is_absent(&key("a")));
+        own.record_removal(&key("a"));
+        assert!(own.is_absent(&key("a")));
         own.untrack(DIRECTORY);
-        assert!(!own.is_absent(&slot("a")));
+        assert!(!own.is_absent(&key("a")));
         assert_eq!(own.count, 0);
     }
 
@@ -123,12 +126,12 @@ mod tests {
         own.track(DIRECTORY);
         own.complete(DIRECTORY, std::iter::empty());
         for number in 0..MAX_NAMES {
-            own.record_creation(&slot(&number.to_string()));
-            own.record_creation(&slot(&number.to_string()));
+            own.record_creation(&key(&number.to_string()));
+            own.record_creation(&key(&number.to_string()));
         }
-        assert!(own.is_absent(&slot("more")));
-        own.record_creation(&slot("more"));
-        assert!(!own.is_absent(&slot("even more")));
+        assert!(own.is_absent(&key("more")));
+        own.record_creation(&key("more"));
+        assert!(!own.is_absent(&key("even more")));
         assert!(own.count == 0 && own.directories.is_empty());
     }
 }

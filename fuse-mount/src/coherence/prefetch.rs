@@ -34,13 +34,16 @@ impl Coherence {
     }
 
     /// Returns the attributes of a name that was prefetched, at most once.
-    pub(crate) fn take_prefetched(&self, slot: &DentryKey) -> Option<Attributes> {
-        let found = {
+    pub(crate) fn take_prefetched(&self, key: &DentryKey) -> Option<Attributes> {
+        let attributes = {
             let mut state = self.lock();
-            state.prefetched.take(slot, Instant::now()).filter(|found| !state.lookups.contains_key(&found.inode))?
+            state
+                .prefetched
+                .take(key, Instant::now())
+                .filter(|attributes| !state.lookups.contains_key(&attributes.inode))?
         };
         self.probe();
-        Some(found)
+        Some(attributes)
     }
 
     /// Lists the next page of a watched directory with the rights of `client`, if enough lookups have missed.
@@ -57,8 +60,8 @@ impl Coherence {
         };
         let mut request = PageRequest { coherence: self, directory, ticket, outcome: PageOutcome::Outdated };
         request.outcome = match client.list_page(directory, &after).await {
-            Ok((entries, more)) => PageOutcome::Current { entries, more, expires: now + self.long },
-            // The lookup that follows reports a failure that concerns it.
+            Ok((entries, more)) => PageOutcome::Current { entries, more, expires: now + self.long_ttl },
+            // The caller falls back to a normal lookup, which reports any relevant error.
             Err(_) => PageOutcome::Refused,
         };
         drop(request);

@@ -1,4 +1,4 @@
-//! Directory entries that were listed before the kernel looks them up. No IO here.
+//! A cache of directory entries that were listed ahead of the kernel's lookups. It does no IO.
 //!
 //! 1. An entry is stored only from a page that is current, and is dropped with any notification of its name or inode.
 //! 2. The mount is not notified of its own changes, but changes only inodes that the kernel holds. Such an inode is never
@@ -120,22 +120,22 @@ impl PrefetchedEntries {
     }
 
     /// Removes an entry and returns its attributes, unless they have expired.
-    pub(super) fn take(&mut self, slot: &DentryKey, now: Instant) -> Option<Attributes> {
-        self.directories.get_mut(&slot.directory)?.used = now;
-        self.remove(slot).filter(|(_, expires)| now < *expires).map(|(attributes, _)| attributes)
+    pub(super) fn take(&mut self, key: &DentryKey, now: Instant) -> Option<Attributes> {
+        self.directories.get_mut(&key.directory)?.used = now;
+        self.remove(key).filter(|(_, expires)| now < *expires).map(|(attributes, _)| attributes)
     }
 
-    pub(super) fn drop_name(&mut self, slot: &DentryKey) {
-        self.remove(slot);
+    pub(super) fn drop_name(&mut self, key: &DentryKey) {
+        self.remove(key);
     }
 
-    fn remove(&mut self, slot: &DentryKey) -> Option<(Attributes, Instant)> {
-        let inode = self.directories.get_mut(&slot.directory)?.names.remove(&slot.name)?;
+    fn remove(&mut self, key: &DentryKey) -> Option<(Attributes, Instant)> {
+        let inode = self.directories.get_mut(&key.directory)?.names.remove(&key.name)?;
         self.names -= 1;
         self.attributes.remove(&inode)
     }
 
-    /// Drops the attributes of an inode, also from a page that is under way.
+    /// Drops the attributes of an inode, and excludes it from the page in flight.
     pub(super) fn drop_inode(&mut self, inode: InodeId) {
         self.attributes.remove(&inode);
         if let Some(forgotten) = self.forgotten.as_mut().filter(|forgotten| forgotten.len() < MAX_ENTRIES) {
@@ -184,7 +184,7 @@ mod tests {
         PageOutcome::Current { entries: entries.iter().map(entry).collect(), more, expires: now + IDLE_TIMEOUT }
     }
 
-    fn slot(number: u64) -> DentryKey {
+    fn key(number: u64) -> DentryKey {
         DentryKey { directory: DIRECTORY, name: number.to_string().into_bytes() }
     }
 
@@ -214,9 +214,9 @@ mod tests {
         entries.extend([(15, Kind::File, 2), (16, Kind::Directory, 1)]);
         prefetched.end_page(DIRECTORY, page(&entries, false, now));
         prefetched.drop_inode(InodeId::new(11));
-        prefetched.drop_name(&slot(12));
-        assert!(prefetched.take(&slot(13), now + IDLE_TIMEOUT).is_none());
-        let mut found = || (10..17).filter(|number| prefetched.take(&slot(*number), now).is_some()).collect::<Vec<_>>();
+        prefetched.drop_name(&key(12));
+        assert!(prefetched.take(&key(13), now + IDLE_TIMEOUT).is_none());
+        let mut found = || (10..17).filter(|number| prefetched.take(&key(*number), now).is_some()).collect::<Vec<_>>();
         assert_eq!((found(), found()), (vec![14], Vec::new()));
     }
 }

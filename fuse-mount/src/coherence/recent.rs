@@ -11,9 +11,9 @@ const MAX_INODES: usize = 1 << 16;
 
 /// Inodes without extended attributes, each with the time at which the kernel received it.
 #[derive(Debug, Default)]
-pub(super) struct RecentlyBare(HashMap<InodeId, Instant>);
+pub(super) struct NoXattrCache(HashMap<InodeId, Instant>);
 
-impl RecentlyBare {
+impl NoXattrCache {
     pub(super) fn insert(&mut self, inode: InodeId, now: Instant) {
         if self.0.len() >= MAX_INODES {
             self.0.clear();

@@ -22,7 +22,7 @@ impl Coherence {
     pub(crate) fn reply_entry(
         self: &Arc<Self>,
         ticket: CacheTicket,
-        slot: &DentryKey,
+        key: &DentryKey,
         attributes: &Attributes,
         reply: impl FnOnce(Lifetimes),
     ) {
@@ -31,15 +31,15 @@ impl Coherence {
             self.ensure_watch(&mut state, attributes.inode);
         }
         self.evict_names(&mut state);
-        reply(self.lifetimes(state.grant(ticket, slot, attributes, Instant::now())));
+        reply(self.lifetimes(state.grant(ticket, key, attributes, Instant::now())));
     }
 
     /// Calls `reply` with the lifetime of a negative dentry, or with `None` if the kernel must not cache it.
-    pub(crate) fn reply_absent(&self, ticket: CacheTicket, slot: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
+    pub(crate) fn reply_absent(&self, ticket: CacheTicket, key: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
         let mut state = self.lock();
         let now = Instant::now();
         let lifetime = self.absent;
-        let is_long_lived = self.long > self.short && state.grant_absence(ticket, slot, now, now + lifetime);
+        let is_long_lived = self.long_ttl > self.short_ttl && state.grant_absence(ticket, key, now, now + lifetime);
         reply(is_long_lived.then_some(lifetime));
     }
 
@@ -61,13 +61,13 @@ impl Coherence {
         let mut state = self.lock();
         if attributes.kind == Kind::Directory {
             self.ensure_watch(&mut state, attributes.inode);
-            if let Some(place) = state.places.get_mut(&attributes.inode) {
-                place.has_quota = attributes.quota.is_some();
-                place.owner = (attributes.uid, attributes.gid);
+            if let Some(metadata) = state.directory_metadata.get_mut(&attributes.inode) {
+                metadata.has_quota = attributes.quota.is_some();
+                metadata.owner = (attributes.uid, attributes.gid);
             }
         }
         let is_long_lived = state.grant_attributes(ticket, attributes, Instant::now());
-        reply(if is_long_lived { self.long } else { self.short });
+        reply(if is_long_lived { self.long_ttl } else { self.short_ttl });
     }
 
     /// Calls `reply` with whether the kernel may keep its cached pages of a file that is being opened.
@@ -86,7 +86,7 @@ impl Coherence {
     }
 
     fn lifetimes(&self, (name, attributes): (bool, bool)) -> Lifetimes {
-        let lifetime = |is_long_lived| if is_long_lived { self.long } else { self.short };
+        let lifetime = |is_long_lived| if is_long_lived { self.long_ttl } else { self.short_ttl };
         Lifetimes { name: lifetime(name), attributes: lifetime(attributes) }
     }
 
@@ -111,8 +111,8 @@ pub(crate) struct PendingReply<'a> {
 impl PendingReply<'_> {
     /// Records an entry of the reply, and returns its lifetime.
     pub(crate) fn entry(&mut self, name: &[u8], attributes: &Attributes) -> Duration {
-        let slot = DentryKey { directory: self.directory, name: name.to_vec() };
-        let lifetimes = self.coherence.lifetimes(self.state.grant(self.ticket, &slot, attributes, self.now));
+        let key = DentryKey { directory: self.directory, name: name.to_vec() };
+        let lifetimes = self.coherence.lifetimes(self.state.grant(self.ticket, &key, attributes, self.now));
         // A program that has removed a file must not find it again.
         if self.state.has_moved(self.directory, self.ticket) {
             Duration::ZERO

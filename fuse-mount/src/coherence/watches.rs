@@ -46,7 +46,7 @@ impl Coherence {
 
     /// Marks a directory as used, and requests its watch in the background if it has none.
     pub(super) fn ensure_watch(self: &Arc<Self>, state: &mut CacheState, directory: InodeId) {
-        if self.long <= self.short {
+        if self.long_ttl <= self.short_ttl {
             return;
         }
         let now = Instant::now();
@@ -69,20 +69,20 @@ impl Coherence {
         let watcher = self.watcher.clone();
         self.runtime.spawn(async move {
             let Some(actor) = coherence.upgrade().map(|coherence| coherence.actor_for(directory)) else { return };
-            let watched = match actor.user() {
+            let result = match actor.user() {
                 Some(user) => watcher.watch_as(directory, user).await,
                 None => watcher.watch(directory).await,
             };
             let Some(coherence) = coherence.upgrade() else { return };
             let (ticket, is_own) = {
                 let mut state = coherence.lock();
-                state.record_watch(directory, watched);
+                state.record_watch(directory, result);
                 coherence.watch_decided.notify_waiters();
                 (CacheTicket(state.clock), state.own.needs_listing(directory))
             };
             if is_own {
-                let listed = coherence.client_for(directory).list_page(directory, &[]).await;
-                coherence.lock().complete_own_directory(directory, ticket, listed);
+                let listing = coherence.client_for(directory).list_page(directory, &[]).await;
+                coherence.lock().complete_own_directory(directory, ticket, listing);
             }
         });
     }

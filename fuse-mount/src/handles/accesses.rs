@@ -94,9 +94,9 @@ impl AccessTimeBuffer {
         let _flushing = self.flushing.lock().await;
         let mut reads: Vec<_> = self.lock().clone().into_iter().collect();
         reads.sort_by_key(|(_, (_, reader))| reader.user().map(|user| user.uid));
-        for of_reader in reads.chunk_by(|(_, (_, one)), (_, (_, other))| one == other) {
-            let (_, (_, reader)) = &of_reader[0];
-            let times: Vec<_> = of_reader.iter().map(|(inode, (at, _))| (*inode, *at)).collect();
+        for batch in reads.chunk_by(|(_, (_, left)), (_, (_, right))| left == right) {
+            let (_, (_, reader)) = &batch[0];
+            let times: Vec<_> = batch.iter().map(|(inode, (atime, _))| (*inode, *atime)).collect();
             if let Err(error) = reader.client(&self.client).note_reads(&times).await {
                 debug!(%error, reads = times.len(), "cannot store access times");
             }

@@ -1,7 +1,8 @@
 //! Decides whether a write may wait in memory.
 //!
-//! Many programs, shells among them, ignore the result of close(2). So a write is buffered only while it surely fits the cluster and all quotas.
-//! Otherwise it is stored at once, and write(2) itself returns the error. In safe mode, files cannot be opened for writing.
+//! Many programs, including shells, ignore the result of close(2). A write is therefore buffered only if it is known to
+//! fit the cluster and all quotas. Otherwise it is written through, so that write(2) returns the error. In safe mode,
+//! files cannot be opened for writing.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ const SAMPLE_TTL: Duration = Duration::from_secs(1);
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two samples, a mount uses the free space divided by this number. The rest is left to other clients.
 const BUDGET_DIVISOR: u64 = 4;
-/// A smaller budget is sampled at each `open`, because another client may use it up at any moment.
+/// The budget below which each `open` takes a new sample, because another client could exhaust it quickly.
 const LOW_BUDGET: u64 = 64 << 20;
 /// The maximum number of cached samples.
 const MAX_SAMPLES: usize = 1 << 10;
@@ -44,7 +45,7 @@ enum BufferBudget {
 impl BufferBudget {
     const UNLIMITED: Self = Self::Bytes(u64::MAX);
 
-    fn of_cluster(writable: &Writable) -> Self {
+    fn for_cluster(writable: &Writable) -> Self {
         match &writable.refusal {
             _ if writable.is_safe_mode => Self::SafeMode,
             // Data is kept until datanodes return.
@@ -53,7 +54,7 @@ impl BufferBudget {
         }
     }
 
-    fn of_directory(directory: &Attributes) -> Self {
+    fn for_directory(directory: &Attributes) -> Self {
         let limit = directory.quota.and_then(|quota| quota.raw_bytes).zip(directory.usage);
         limit.map_or(Self::UNLIMITED, |(limit, usage)| {
             Self::Bytes(limit.saturating_sub(usage.raw_bytes) / BUDGET_DIVISOR)
@@ -96,7 +97,7 @@ impl WriteAdmission {
         self.refresh(SpaceLimit::Cluster, 1).await;
         match self.samples().get_mut(&SpaceLimit::Cluster) {
             Some(BudgetSample { taken, budget: BufferBudget::SafeMode }) => {
-                // Writes work again as soon as it ends.
+                // Expire the sample, so that the end of safe mode is noticed immediately.
                 *taken = None;
                 Err(Errno::EROFS.into())
             }
@@ -115,15 +116,15 @@ impl WriteAdmission {
     }
 
     /// Returns whether a write may stay in memory, and charges it to the budgets.
-    pub(crate) async fn may_buffer(&self, directories: &[InodeId], length: u64, copies: u64) -> bool {
-        let charge = length * copies;
+    pub(crate) async fn may_buffer(&self, directories: &[InodeId], length: u64, replication: u64) -> bool {
+        let charge = length * replication;
         let mut fits = true;
         for limit in limits(directories) {
-            self.refresh(limit, copies).await;
+            self.refresh(limit, replication).await;
             let mut samples = self.samples();
             let Some(sample) = samples.get_mut(&limit) else { continue };
             match &mut sample.budget {
-                BufferBudget::Bytes(left) if *left > charge => *left -= charge,
+                BufferBudget::Bytes(remaining) if *remaining > charge => *remaining -= charge,
                 BufferBudget::Bytes(_) | BufferBudget::SafeMode => (fits, sample.taken) = (false, None),
             }
         }
@@ -131,8 +132,8 @@ impl WriteAdmission {
         fits || self.outage.is_declared()
     }
 
-    /// Takes a new sample if the last one is old. Without an answer, the last one stays.
-    async fn refresh(&self, limit: SpaceLimit, copies: u64) {
+    /// Takes a new sample if the last one has expired. If the query fails, the previous budget is kept.
+    async fn refresh(&self, limit: SpaceLimit, replication: u64) {
         {
             let mut samples = self.samples();
             if samples.len() >= MAX_SAMPLES {
@@ -142,16 +143,16 @@ impl WriteAdmission {
             if sample.taken.is_some_and(|taken| taken.elapsed() < SAMPLE_TTL) {
                 return;
             }
-            // Concurrent writes go on with the old budget.
+            // Concurrent writes keep using the old budget.
             sample.taken = Some(Instant::now());
         }
         // Boxed, so that the future of every write stays small.
-        Box::pin(self.replace_sample(limit, copies)).await;
+        Box::pin(self.replace_sample(limit, replication)).await;
     }
 
-    async fn replace_sample(&self, limit: SpaceLimit, copies: u64) {
+    async fn replace_sample(&self, limit: SpaceLimit, replication: u64) {
         // Read first: data that is stored meanwhile counts twice, rather than not at all.
-        let unstored = self.write_back.dirty_bytes().saturating_mul(copies);
+        let unstored = self.write_back.dirty_bytes().saturating_mul(replication);
         let budget = tokio::select! {
             biased;
             () = self.outage.declared() => None,
@@ -170,7 +171,7 @@ impl WriteAdmission {
     async fn sample(&self, limit: SpaceLimit) -> Option<BufferBudget> {
         match limit {
             SpaceLimit::Cluster => {
-                self.client.admin().writable(None).await.ok().map(|writable| BufferBudget::of_cluster(&writable))
+                self.client.admin().writable(None).await.ok().map(|writable| BufferBudget::for_cluster(&writable))
             }
             SpaceLimit::Quota(directory) => self
                 .coherence
@@ -178,7 +179,7 @@ impl WriteAdmission {
                 .lstat(directory)
                 .await
                 .ok()
-                .map(|found| BufferBudget::of_directory(&found)),
+                .map(|attributes| BufferBudget::for_directory(&attributes)),
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Attributes of files that programs had open: opening one again for reading, and stat(2), need no request while nothing has changed
-//! ([`Coherence::is_unchanged`]).
+//! Caches the attributes of recently closed files. While they are unchanged ([`Coherence::is_unchanged`]), stat(2) and
+//! reopening for reading need no request.
 //!
 //! [`Coherence::is_unchanged`]: crate::coherence::Coherence::is_unchanged
 

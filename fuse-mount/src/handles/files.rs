@@ -23,7 +23,8 @@ use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
 use crate::model::options::{AccessTimes, FuseOptions};
 
-/// Returns the nanoseconds since the start of the machine. A predecessor has opened less than one handle in each, so its numbers are lower.
+/// Returns the first handle number: the nanoseconds since boot. This exceeds all handles of a predecessor, which cannot
+/// have opened one per nanosecond.
 pub(crate) fn first_handle() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
     now.tv_sec.cast_unsigned() * 1_000_000_000 + now.tv_nsec.cast_unsigned()
@@ -44,9 +45,10 @@ pub(crate) struct OpenFileHandle {
     mappable: bool,
     /// Opened by execve(2). The handle stays open while the program runs.
     executes: bool,
-    /// The directories whose quotas limit what is written through it.
+    /// The directories whose quotas apply to writes through this handle.
     pub(crate) quota_directories: Vec<InodeId>,
-    /// Shared with the task that stores what is still dirty when the handle is closed.
+    /// The reference that keeps the file alive. Shared with the task that flushes dirty data after the handle is
+    /// closed.
     pub(crate) hold: Arc<FileHold>,
     /// The record for a successor of this mount, shared like `hold`.
     pub(crate) ledger_entry: Option<Arc<LedgerEntry>>,
@@ -54,7 +56,7 @@ pub(crate) struct OpenFileHandle {
 
 /// A file that is open here or has dirty data.
 #[derive(Debug)]
-struct KnownFile {
+struct FileTableEntry {
     file: Weak<BufferedFile>,
     handles: usize,
 }
@@ -73,7 +75,7 @@ impl HandleGuard {
 
     /// Disarms the guard, and returns the handle for the reply to the kernel.
     pub(crate) fn into_handle(mut self) -> FileHandle {
-        self.handle.take().expect("it is taken once")
+        self.handle.take().expect("the guard is disarmed only once")
     }
 }
 
@@ -98,7 +100,7 @@ pub(crate) struct FileTable {
     /// Mounted with `-o sync`: writes are durable when they return.
     pub(crate) synchronous: bool,
     open: Mutex<HashMap<u64, Arc<OpenFileHandle>>>,
-    by_inode: Mutex<HashMap<InodeId, KnownFile>>,
+    by_inode: Mutex<HashMap<InodeId, FileTableEntry>>,
     /// The number of mappable handles of each file that has any.
     mappable: Mutex<HashMap<InodeId, usize>>,
     pub(crate) closed: ClosedFiles,
@@ -142,7 +144,7 @@ impl FileTable {
     }
 
     /// Returns the file if it is open in this mount or still has dirty data.
-    pub(crate) fn of_inode(&self, inode: InodeId) -> Option<Arc<BufferedFile>> {
+    pub(crate) fn buffered_file(&self, inode: InodeId) -> Option<Arc<BufferedFile>> {
         self.by_inode.lock().get(&inode)?.file.upgrade()
     }
 
@@ -169,7 +171,7 @@ impl FileTable {
     /// Returns the cluster's `attributes` with the buffered writes and access time applied.
     pub(crate) fn overlay(&self, attributes: Attributes) -> Attributes {
         let attributes = self.accesses.overlay(attributes);
-        match self.of_inode(attributes.inode) {
+        match self.buffered_file(attributes.inode) {
             Some(file) => file.update_attributes(attributes),
             None => attributes,
         }
@@ -178,17 +180,18 @@ impl FileTable {
     /// Returns the attributes of an open or recently closed file with their ticket, if they are unchanged. For a file
     /// with several names, the link count and `ctime` may be stale.
     pub(crate) fn cached_attributes(&self, inode: InodeId) -> Option<(Attributes, CacheTicket)> {
-        let known = match self.of_inode(inode) {
+        let cached = match self.buffered_file(inode) {
             Some(file) => file.stored_attributes()?,
             None => self.closed.get(inode)?,
         };
         // Watches do not report the changes of files with more names.
-        (known.0.links <= WATCHED_NAMES && self.coherence.is_unchanged(inode, known.1)).then_some(known)
+        (cached.0.links <= WATCHED_NAMES && self.coherence.is_unchanged(inode, cached.1)).then_some(cached)
     }
 
-    /// Waits until what was appended to an open file is in the cluster, unless that blocks it. Returns whether anything was stored.
-    pub(crate) async fn settle(&self, inode: InodeId) -> Result<bool, FuseError> {
-        match self.of_inode(inode) {
+    /// Waits until the appends to an open file are stored, unless the file is blocked. Returns whether anything was
+    /// stored.
+    pub(crate) async fn flush_appends(&self, inode: InodeId) -> Result<bool, FuseError> {
+        match self.buffered_file(inode) {
             Some(file) => Ok(file.settle_appends().await?),
             None => Ok(false),
         }
@@ -208,15 +211,15 @@ impl FileTable {
         let file = {
             let mut by_inode = self.by_inode.lock();
             if by_inode.len() == by_inode.capacity() && !by_inode.contains_key(&inode) {
-                by_inode.retain(|_, known| known.file.strong_count() > 0);
+                by_inode.retain(|_, entry| entry.file.strong_count() > 0);
             }
-            let known = by_inode.entry(inode).or_insert_with(|| KnownFile { file: Weak::new(), handles: 0 });
-            let file = known.file.upgrade().unwrap_or_else(|| self.write_back.open(attributes.clone()));
-            if known.handles == 0 {
+            let entry = by_inode.entry(inode).or_insert_with(|| FileTableEntry { file: Weak::new(), handles: 0 });
+            let file = entry.file.upgrade().unwrap_or_else(|| self.write_back.open(attributes.clone()));
+            if entry.handles == 0 {
                 file.clear_failure();
             }
-            known.file = Arc::downgrade(&file);
-            known.handles += 1;
+            entry.file = Arc::downgrade(&file);
+            entry.handles += 1;
             file
         };
         self.closed.forget(inode);
@@ -295,16 +298,16 @@ impl FileTable {
                 handles.remove();
             }
         }
-        if by_inode.get(&inode).is_some_and(|known| known.handles == 1) {
+        if by_inode.get(&inode).is_some_and(|entry| entry.handles == 1) {
             closed.file.close_journal();
         }
         drop(closed);
-        if let Some(known) = by_inode.get_mut(&inode) {
-            known.handles -= 1;
-            if let Some((attributes, ticket)) = stored.filter(|_| known.handles == 0) {
+        if let Some(entry) = by_inode.get_mut(&inode) {
+            entry.handles -= 1;
+            if let Some((attributes, ticket)) = stored.filter(|_| entry.handles == 0) {
                 self.closed.insert(attributes, ticket);
             }
-            if known.file.strong_count() == 0 {
+            if entry.file.strong_count() == 0 {
                 by_inode.remove(&inode);
             }
         }

@@ -1,9 +1,9 @@
 //! Registers open files with the cluster, so that a file that loses its last name exists until it is closed.
 //!
-//! The cluster has one handle for each file that is open here, however many programs have opened it.
+//! The cluster keeps one handle per file that is open in this mount, regardless of the number of local descriptors.
 //!
 //! A reader does not wait for the registration. An operation that removes a name through this mount first waits for the registrations of
-//! all earlier opens ([`HoldRegistry::settle`]). A writer waits, because its registration keeps S3 from making the file an immutable version.
+//! all earlier opens ([`HoldRegistry::wait_for_registrations`]). A writer waits, because its registration keeps S3 from making the file an immutable version.
 //!
 //! Closes are reported later and in batches, so that reopening a file needs no request. The end of the last writer is reported soon, and
 //! so is a file that changes or loses its name.
@@ -27,7 +27,7 @@ use crate::coherence::{CacheTicket, Coherence};
 use crate::handles::registration::{HeldFile, HoldAccess, Registration, Releases};
 use crate::handles::scan::ScanDetector;
 
-/// Files that are closed within this time are reported together.
+/// The delay during which closes are collected into one request.
 const BATCH_DELAY: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent registrations, and of releases in one request.
 const MAX_BATCH: usize = 256;
@@ -38,7 +38,7 @@ const MAX_LINGERING: usize = 1 << 14;
 /// The interval at which lingering files are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// One use of a file, which ends when this is dropped.
+/// A reference to an open file, released on drop.
 #[derive(Debug)]
 pub(crate) struct FileHold {
     holds: Arc<HoldRegistry>,
@@ -60,8 +60,8 @@ pub(crate) struct HoldRegistry {
     closed: Notify,
     permits: Semaphore,
     /// Ends the delay of postponed registrations.
-    settling: Notify,
-    /// All registrations with a lower number have ended.
+    expedite: Notify,
+    /// The sequence number below which all registrations have finished.
     registered: watch::Sender<u64>,
 }
 
@@ -82,7 +82,7 @@ struct HoldTable {
 }
 
 impl HoldTable {
-    fn count(&mut self, inode: InodeId, access: HoldAccess) -> &mut HeldFile {
+    fn add_reference(&mut self, inode: InodeId, access: HoldAccess) -> &mut HeldFile {
         let held = self.held.entry(inode).or_default();
         held.count += 1;
         held.writers += u32::from(access == HoldAccess::Write);
@@ -99,7 +99,7 @@ impl HoldRegistry {
             state: Mutex::default(),
             closed: Notify::new(),
             permits: Semaphore::new(MAX_BATCH),
-            settling: Notify::new(),
+            expedite: Notify::new(),
             registered: watch::Sender::new(0),
         });
         let weak = Arc::downgrade(&holds);
@@ -126,7 +126,7 @@ impl HoldRegistry {
     /// Holds a file that the caller has already registered.
     pub(crate) fn adopt(self: &Arc<Self>, inode: InodeId, registration: Registration, actor: &Actor) -> FileHold {
         if !client::is_in_snapshot(inode) {
-            self.lock().count(inode, registration.access).actor = actor.clone();
+            self.lock().add_reference(inode, registration.access).actor = actor.clone();
             self.record(inode, registration, actor);
         }
         self.hold(inode, registration.access)
@@ -142,7 +142,7 @@ impl HoldRegistry {
             return self.hold(inode, HoldAccess::Read);
         }
         let mut state = self.lock();
-        let held = state.count(inode, HoldAccess::Read);
+        let held = state.add_reference(inode, HoldAccess::Read);
         if held.writers == 0 {
             held.actor = actor.clone();
         }
@@ -155,7 +155,7 @@ impl HoldRegistry {
                 self.start_registration(inode, due.map(|due| (due, actor.clone())));
             }
             // The registration of the first handle may be postponed, and this one is not covered by the cached content.
-            None if !is_cached => self.settling.notify_waiters(),
+            None if !is_cached => self.expedite.notify_waiters(),
             None | Some(_) => {}
         }
         self.hold(inode, HoldAccess::Read)
@@ -165,11 +165,11 @@ impl HoldRegistry {
     pub(crate) fn reopen(self: &Arc<Self>, inode: InodeId) -> Option<FileHold> {
         let mut state = self.lock();
         state.held.get(&inode)?.registration?;
-        state.count(inode, HoldAccess::Read);
+        state.add_reference(inode, HoldAccess::Read);
         Some(self.hold(inode, HoldAccess::Read))
     }
 
-    /// Holds a file for writing, once the cluster has registered that. `client` has the rights of `actor`.
+    /// Holds a file for writing, and waits for its registration. `client` must have the rights of `actor`.
     pub(crate) async fn open_writer(
         self: &Arc<Self>,
         client: &Client,
@@ -178,7 +178,7 @@ impl HoldRegistry {
     ) -> Result<FileHold, client::Error> {
         let is_registered = {
             let mut state = self.lock();
-            let held = state.count(inode, HoldAccess::Write);
+            let held = state.add_reference(inode, HoldAccess::Write);
             held.actor = actor.clone();
             held.is_registered_for(HoldAccess::Write)
         };
@@ -191,30 +191,30 @@ impl HoldRegistry {
         let client = client.clone();
         let actor = actor.clone();
         // If `open` is interrupted, the handle must still be recorded, or nothing would close it.
-        start(async move { drop(sender.send(holds.register_writer(&client, inode, &actor).await)) });
+        spawn_eagerly(async move { drop(sender.send(holds.register_writer(&client, inode, &actor).await)) });
         result.await.expect("the task runs as long as the runtime").map(|()| hold)
     }
 
-    /// Records a new handle of the cluster, and releases one if the file then has two.
+    /// Records a new cluster handle. If the file already has one, the redundant handle is released.
     fn record(self: &Arc<Self>, inode: InodeId, new: Registration, actor: &Actor) {
         let mut state = self.lock();
-        self.watch(&mut state, new.session);
-        let lingers = self.may_linger(&state, inode).filter(|_| new.access == HoldAccess::Read);
+        self.watch_session(&mut state, new.session);
+        let linger_start = self.may_linger(&state, inode).filter(|_| new.access == HoldAccess::Read);
         let HoldTable { held, lingering, releases, has_idle_writers, .. } = &mut *state;
-        let surplus = match held.entry(inode) {
+        let redundant = match held.entry(inode) {
             Entry::Occupied(held) => {
                 let held = held.into_mut();
-                let is_covered = held.is_under(new.session) && held.is_registered_for(new.access);
-                let surplus = if is_covered { Some(new) } else { held.registration.replace(new) };
+                let is_covered = held.belongs_to(new.session) && held.is_registered_for(new.access);
+                let redundant = if is_covered { Some(new) } else { held.registration.replace(new) };
                 *has_idle_writers |= held.is_idle_writer();
-                surplus
+                redundant
             }
-            // It was closed meanwhile.
-            Entry::Vacant(held) if lingers.is_some() => {
+            // The file was closed during the registration.
+            Entry::Vacant(held) if linger_start.is_some() => {
                 held.insert(HeldFile {
                     actor: actor.clone(),
                     registration: Some(new),
-                    closed: lingers,
+                    closed: linger_start,
                     ..HeldFile::default()
                 });
                 *lingering += 1;
@@ -222,14 +222,14 @@ impl HoldRegistry {
             }
             Entry::Vacant(_) => Some(new),
         };
-        if let Some(surplus) = surplus {
-            releases.close(inode, surplus);
+        if let Some(redundant) = redundant {
+            releases.close(inode, redundant);
             self.closed.notify_one();
         }
     }
 
     /// Registers the files of a session again when it ends.
-    fn watch(self: &Arc<Self>, state: &mut HoldTable, session: SessionId) {
+    fn watch_session(self: &Arc<Self>, state: &mut HoldTable, session: SessionId) {
         if !state.sessions.insert(session) {
             return;
         }
@@ -238,22 +238,22 @@ impl HoldRegistry {
         tokio::spawn(async move {
             client.session_ended(session).await;
             if let Some(holds) = holds.upgrade() {
-                holds.renew(session);
+                holds.reregister(session);
             }
         });
     }
 
-    fn renew(self: &Arc<Self>, session: SessionId) {
+    fn reregister(self: &Arc<Self>, session: SessionId) {
         let mut state = self.lock();
         let HoldTable { held, lingering, sessions, .. } = &mut *state;
         sessions.remove(&session);
         held.retain(|_, held| {
-            let is_expired = held.closed.is_some() && held.is_under(session);
+            let is_expired = held.closed.is_some() && held.belongs_to(session);
             *lingering -= usize::from(is_expired);
             !is_expired
         });
         let mut lost = Vec::new();
-        for (inode, held) in held.iter_mut().filter(|(_, held)| held.is_under(session)) {
+        for (inode, held) in held.iter_mut().filter(|(_, held)| held.belongs_to(session)) {
             held.registration = None;
             lost.push(*inode);
         }
@@ -262,24 +262,24 @@ impl HoldRegistry {
     }
 
     /// Waits until every file that was opened here before is registered.
-    pub(crate) async fn settle(&self) {
+    pub(crate) async fn wait_for_registrations(&self) {
         let next = self.lock().next;
-        self.settling.notify_waiters();
+        self.expedite.notify_waiters();
         let mut registered = self.registered.subscribe();
-        registered.wait_for(|below| *below >= next).await.expect("self owns the sender");
+        registered.wait_for(|watermark| *watermark >= next).await.expect("self owns the sender");
     }
 
     /// Returns the current time and ticket if a file that is closed now may stay registered.
     fn may_linger(&self, state: &HoldTable, inode: InodeId) -> Option<(Instant, CacheTicket)> {
         let ticket = self.coherence.ticket();
-        // Without reports of its changes, a removed file would keep its bytes for too long.
+        // An unwatched file must not linger: its removal would go unnoticed, and its space would stay allocated.
         let is_allowed = state.lingering < MAX_LINGERING && self.coherence.is_fresh(inode, ticket);
         is_allowed.then(|| (Instant::now(), ticket))
     }
 
     fn close(&self, inode: InodeId, access: HoldAccess) {
         let mut state = self.lock();
-        let lingers = self.may_linger(&state, inode);
+        let linger_start = self.may_linger(&state, inode);
         let HoldTable { held: files, lingering, releases, has_idle_writers, .. } = &mut *state;
         let Some(held) = files.get_mut(&inode) else { return };
         held.count -= 1;
@@ -292,8 +292,8 @@ impl HoldRegistry {
             return;
         }
         // An idle writer stays until the next report, so that a loop of opens and closes needs few requests.
-        if lingers.is_some() && held.registration.is_some() {
-            held.closed = lingers;
+        if linger_start.is_some() && held.registration.is_some() {
+            held.closed = linger_start;
             *lingering += 1;
         } else if let Some(registration) = files.remove(&inode).and_then(|held| held.registration) {
             releases.close(inode, registration);
@@ -344,9 +344,9 @@ impl HoldRegistry {
             number
         };
         let holds = self.clone();
-        start(async move {
+        spawn_eagerly(async move {
             if let Some((due, _)) = &postponed {
-                let _ = tokio::time::timeout_at((*due).into(), holds.settling.notified()).await;
+                let _ = tokio::time::timeout_at((*due).into(), holds.expedite.notified()).await;
             }
             holds.register(inode, postponed.map(|(_, actor)| actor)).await;
             let mut state = holds.lock();
@@ -355,7 +355,8 @@ impl HoldRegistry {
         });
     }
 
-    /// With `opener`, a file that is already closed is registered too, so that the next scan needs no request.
+    /// Opens the cluster handle of a file. With `opener`, even a closed file is registered, so that the next scan needs
+    /// no request.
     async fn register(self: &Arc<Self>, inode: InodeId, opener: Option<Actor>) {
         let _permit = self.permits.acquire().await.expect("the semaphore is never closed");
         let (actor, has_writers) = {
@@ -373,7 +374,7 @@ impl HoldRegistry {
         }
         match client.open_handle(inode, HandleOptions::default()).await {
             Ok((_, session)) => self.record(inode, Registration { session, access: HoldAccess::Read }, &actor),
-            // It was removed first, which the next read reports.
+            // The file was removed first. The next read reports the error.
             Err(error) => debug!(%inode, %error, "cannot register an open file"),
         }
     }
@@ -395,11 +396,11 @@ impl HoldRegistry {
         for (session, files) in parts.collect::<Vec<_>>() {
             match self.client.release_handles(session, files).await {
                 Ok(()) => {}
-                // The opening of one was a deferred change that was lost.
+                // One of the opens was a deferred change that was lost, so release the handles individually.
                 Err(error) if error.code() == Code::InvalidArgument => {
                     join_all(files.chunks(1).map(|file| self.client.release_handles(session, file))).await;
                 }
-                // They are closed with the session at the latest.
+                // The cluster closes the handles when the session ends.
                 Err(error) => debug!(%error, files = files.len(), "cannot report closed files"),
             }
         }
@@ -407,7 +408,7 @@ impl HoldRegistry {
 }
 
 /// Runs a task up to its first wait, and spawns the rest.
-fn start(task: impl Future<Output = ()> + Send + 'static) {
+fn spawn_eagerly(task: impl Future<Output = ()> + Send + 'static) {
     let mut task = Box::pin(task);
     if task.as_mut().now_or_never().is_none() {
         tokio::spawn(task);

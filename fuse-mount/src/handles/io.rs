@@ -21,7 +21,7 @@ const MAX_COPY: u64 = 1 << 30;
 /// The extents in the first page of a seek, which usually has the result, and the factor by which later pages grow.
 const SEEK_EXTENTS: u32 = 8;
 
-fn signed(offset: u64) -> i64 {
+fn to_signed(offset: u64) -> i64 {
     i64::try_from(offset).expect("files are shorter than 2^63")
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct WriteContext {
 
 impl FileTable {
     /// Opens a file for reading without a request, if it was read before and nothing has changed since.
-    pub(crate) fn open_again(&self, inode: InodeId, flags: HandleFlags, actor: &Actor) -> Option<FileHandle> {
+    pub(crate) fn reopen_cached(&self, inode: InodeId, flags: HandleFlags, actor: &Actor) -> Option<FileHandle> {
         if flags.writes() || flags.truncate() {
             return None;
         }
@@ -67,13 +67,13 @@ impl FileTable {
             // With `O_RDONLY | O_TRUNC`, the kernel makes this check only after the reply, when the content would already be lost.
             return Err(Errno::ETXTBSY.into());
         }
-        self.settle(inode).await?;
+        self.flush_appends(inode).await?;
         let client = actor.client(&self.client);
         let writer = async {
             if flags.writes() { self.holds.open_writer(&client, inode, &actor).await.map(Some) } else { Ok(None) }
         };
         // The two requests share a round trip. The registration is sent first, so that it covers a truncation.
-        let (writer, prepared) = join(writer, self.prepare(&client, &actor, inode, (flags, clear_suid))).await;
+        let (writer, prepared) = join(writer, self.prepare_open(&client, &actor, inode, (flags, clear_suid))).await;
         let (attributes, reader) = prepared?;
         if attributes.is_directory() {
             return Err(Errno::EISDIR.into());
@@ -95,7 +95,7 @@ impl FileTable {
     }
 
     /// Truncates a file that is being opened or looks it up, and returns a reader if it has read the block map.
-    async fn prepare(
+    async fn prepare_open(
         &self,
         client: &Client,
         actor: &Actor,
@@ -103,7 +103,7 @@ impl FileTable {
         (flags, clear_suid): (HandleFlags, bool),
     ) -> Result<(Attributes, Option<FileReader>), FuseError> {
         if flags.truncate() {
-            if let Some(file) = self.of_inode(inode) {
+            if let Some(file) = self.buffered_file(inode) {
                 file.write_as(actor.clone());
                 return Ok((file.truncate(0, clear_suid).await?, None));
             }
@@ -140,7 +140,7 @@ impl FileTable {
         if flags.truncate() {
             // The file may have content: another machine created it after the kernel's lookup, or it has dirty data
             // here.
-            match self.of_inode(attributes.inode) {
+            match self.buffered_file(attributes.inode) {
                 Some(file) => {
                     file.write_as(actor.clone());
                     attributes = file.truncate(0, clear_suid).await?;
@@ -169,7 +169,7 @@ impl FileTable {
             return Err(Errno::EOPNOTSUPP.into());
         }
         let random = RandomState::new().hash_one(directory);
-        let name = Name::new(format!(".unnamed-{random:016x}").as_bytes()).expect("it is short and has no slash");
+        let name = Name::new(format!(".unnamed-{random:016x}").as_bytes()).expect("the generated name is valid");
         let place = (directory, name);
         let (attributes, handle) =
             self.create_file((client, actor), place.clone(), new, (flags, false), self.coherence.ticket()).await?;
@@ -196,24 +196,24 @@ impl FileTable {
         context: WriteContext,
     ) -> Result<u32, FuseError> {
         let open = self.handle(handle)?;
-        let room = usize::try_from(MAX_FILE.get().saturating_sub(offset)).unwrap_or(usize::MAX);
-        if room == 0 && !data.is_empty() {
+        let max_length = usize::try_from(MAX_FILE.get().saturating_sub(offset)).unwrap_or(usize::MAX);
+        if max_length == 0 && !data.is_empty() {
             return Err(Errno::EFBIG.into());
         }
-        let data = &data.slice(..data.len().min(room));
-        // No program gets the result of writing mapped pages.
+        let data = &data.slice(..data.len().min(max_length));
+        // Write-back of mapped pages cannot report an error to any program, so it skips the check.
         if context.from_pages {
-            self.accept(handle, offset, data, context).await?;
+            self.accept_write(handle, offset, data, context).await?;
         } else {
             self.admission.check_writable().await?;
-            let accepted = self.accept(handle, offset, data, context).await;
+            let accepted = self.accept_write(handle, offset, data, context).await;
             accepted.inspect_err(|_| self.write_back.losses().reported_to_writer(open.file.inode))?;
         }
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
 
     /// Buffers the data of a write, or stores it if it may not wait in memory.
-    async fn accept(
+    async fn accept_write(
         &self,
         handle: FileHandle,
         offset: u64,
@@ -249,11 +249,11 @@ impl FileTable {
     /// Handles the close of a descriptor: stores all data, and then releases the locks of its process.
     pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), FuseError> {
         let open = self.handle(handle)?;
-        let stored = self.checked(handle, open.file.make_durable().await).await;
-        if self.locks.has(open.file.inode, owner.0) {
+        let stored = self.check_flush(handle, open.file.make_durable().await).await;
+        if self.locks.has_locks(open.file.inode, owner.0) {
             open.file.wait_until_durable().await;
         }
-        self.locks.closed(open.file.inode, owner.0).await;
+        self.locks.descriptor_closed(open.file.inode, owner.0).await;
         stored
     }
 
@@ -264,7 +264,7 @@ impl FileTable {
             tracing::warn!(inode = %file.inode, "a sync fails, because the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
-        let stored = self.checked(handle, file.sync().await).await;
+        let stored = self.check_flush(handle, file.sync().await).await;
         // The barrier's error takes precedence, because it is the cause of the other.
         self.barrier(file.inode).await.and(stored)
     }
@@ -275,8 +275,9 @@ impl FileTable {
         committed.and(self.write_back.losses().barrier().map_err(FuseError::from))
     }
 
-    /// Returns the result of storing data. It is a failure if the handle has lost a lock, because data written under that is discarded.
-    async fn checked(&self, handle: FileHandle, stored: Result<(), write_back::Error>) -> Result<(), FuseError> {
+    /// Propagates the result of a flush, and also fails if the handle has lost a lock: data written under a lost lock
+    /// is discarded.
+    async fn check_flush(&self, handle: FileHandle, stored: Result<(), write_back::Error>) -> Result<(), FuseError> {
         stored?;
         self.locks.check(self.handle(handle)?.file.inode, handle.0).await.map(drop)
     }
@@ -290,7 +291,7 @@ impl FileTable {
         request: LockCall,
         waits: bool,
     ) -> Result<(), FuseError> {
-        if request.kind == libc::F_UNLCK && self.locks.has(inode, request.owner) {
+        if request.kind == libc::F_UNLCK && self.locks.has_locks(inode, request.owner) {
             // A failure is reported by write, fsync and close.
             self.handle(handle)?.file.wait_until_durable().await;
         }
@@ -304,7 +305,7 @@ impl FileTable {
         }
         tokio::select! {
             biased;
-            done = self.locks.set(inode, (handle.0, &actor), request, waits, self.outage.declared()) => done,
+            result = self.locks.set(inode, (handle.0, &actor), request, waits, self.outage.declared()) => result,
             () = self.outage.declared(), if !is_unlock => {
                 self.locks.release_uncertain(inode, request.owner);
                 Err(Errno::EIO.into())
@@ -316,15 +317,15 @@ impl FileTable {
     pub(crate) async fn release(&self, handle: FileHandle, owner: Option<LockOwner>) {
         let Ok(open) = self.handle(handle) else { return };
         let inode = open.file.inode;
-        if owner.is_some_and(|owner| self.locks.has(inode, owner.0)) {
+        if owner.is_some_and(|owner| self.locks.has_locks(inode, owner.0)) {
             open.file.wait_until_durable().await;
         }
         let dirty = open.file.dirty_since().map(|_| open.file.clone());
-        // Ends after the handle is closed, and outside the locks that this takes.
-        let hold = (open.hold.clone(), open.ledger_entry.clone());
+        // These guards are dropped after `close`, outside the locks that it takes.
+        let guards = (open.hold.clone(), open.ledger_entry.clone());
         drop(open);
         if let Some(owner) = owner {
-            self.locks.closed(inode, owner.0).await;
+            self.locks.descriptor_closed(inode, owner.0).await;
         }
         self.locks.handle_closed(inode, handle.0).await;
         self.close(handle);
@@ -336,15 +337,21 @@ impl FileTable {
                 // The hold would keep the space that the data waits for.
                 () = file.removed_while_blocked() => {}
             }
-            drop(hold);
+            drop(guards);
         });
     }
 
     /// Returns the number of bytes that fallocate(2) would add to the storage of a file.
-    pub(crate) fn added_by(&self, handle: FileHandle, offset: u64, length: u64, mode: i32) -> Result<u64, FuseError> {
+    pub(crate) fn allocation_size(
+        &self,
+        handle: FileHandle,
+        offset: u64,
+        length: u64,
+        mode: i32,
+    ) -> Result<u64, FuseError> {
         let file = &self.handle(handle)?.file;
-        let is_added = mode & !libc::FALLOC_FL_KEEP_SIZE == 0;
-        Ok(if is_added { file.unallocated_below(offset.saturating_add(length)).min(length) } else { 0 })
+        let allocates = mode & !libc::FALLOC_FL_KEEP_SIZE == 0;
+        Ok(if allocates { file.unallocated_below(offset.saturating_add(length)).min(length) } else { 0 })
     }
 
     /// Implements fallocate(2). No space is reserved: a range beyond the end becomes a hole.
@@ -358,42 +365,42 @@ impl FileTable {
     ) -> Result<(), FuseError> {
         let file = &self.handle(handle)?.file;
         let end = offset.checked_add(length).filter(|_| length > 0).ok_or(Errno::EINVAL)?;
-        let keep = mode & libc::FALLOC_FL_KEEP_SIZE != 0;
+        let keep_size = mode & libc::FALLOC_FL_KEEP_SIZE != 0;
         match mode & !libc::FALLOC_FL_KEEP_SIZE {
             0 => {}
-            libc::FALLOC_FL_PUNCH_HOLE if keep => return Ok(file.punch(offset, length, clear_suid).await?),
+            libc::FALLOC_FL_PUNCH_HOLE if keep_size => return Ok(file.punch(offset, length, clear_suid).await?),
             libc::FALLOC_FL_ZERO_RANGE => file.punch(offset, length, clear_suid).await?,
             _ => return Err(Errno::EOPNOTSUPP.into()),
         }
         // The call counts as a modification even if the file does not grow.
-        Ok(file.extend(if keep { 0 } else { end }, clear_suid).await?)
+        Ok(file.extend(if keep_size { 0 } else { end }, clear_suid).await?)
     }
 
     /// Implements `SEEK_DATA` and `SEEK_HOLE` of lseek(2).
     pub(crate) async fn seek(&self, handle: FileHandle, offset: i64, whence: i32) -> Result<i64, FuseError> {
         let file = &self.handle(handle)?.file;
-        let mut at = u64::try_from(offset).map_err(|_| Errno::ENXIO)?;
+        let mut position = u64::try_from(offset).map_err(|_| Errno::ENXIO)?;
         let mut limit = SEEK_EXTENTS;
         loop {
-            let map = file.extents(at, limit).await?;
+            let map = file.extents(position, limit).await?;
             limit = limit.saturating_mul(SEEK_EXTENTS);
             let length = map.attributes.length.get();
-            if at >= length {
+            if position >= length {
                 return Err(Errno::ENXIO.into());
             }
             for (start, size) in &map.data {
                 let (start, end) = (*start, start + size);
                 match whence {
-                    libc::SEEK_DATA if end > at => return Ok(signed(start.max(at))),
-                    libc::SEEK_HOLE if start > at => return Ok(signed(at)),
-                    libc::SEEK_HOLE => at = at.max(end),
+                    libc::SEEK_DATA if end > position => return Ok(to_signed(start.max(position))),
+                    libc::SEEK_HOLE if start > position => return Ok(to_signed(position)),
+                    libc::SEEK_HOLE => position = position.max(end),
                     libc::SEEK_DATA => {}
                     _ => return Err(Errno::EINVAL.into()),
                 }
             }
             match (whence, map.more) {
-                (_, true) => at = at.max(map.data.last().map_or(at, |(start, size)| start + size)),
-                (libc::SEEK_HOLE, false) => return Ok(signed(at.min(length))),
+                (_, true) => position = position.max(map.data.last().map_or(position, |(start, size)| start + size)),
+                (libc::SEEK_HOLE, false) => return Ok(to_signed(position.min(length))),
                 (_, false) => return Err(Errno::ENXIO.into()),
             }
         }
@@ -410,7 +417,7 @@ impl FileTable {
         let from = self.handle(from_handle)?;
         let to = self.handle(to_handle)?;
         let length = from.file.length().saturating_sub(offset).min(length).min(MAX_COPY);
-        let copied = u32::try_from(length).expect("it is at most MAX_COPY");
+        let copied = u32::try_from(length).expect("the length is at most MAX_COPY");
         if length == 0 {
             return Ok(0);
         }

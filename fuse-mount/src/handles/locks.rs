@@ -64,12 +64,12 @@ struct LocalLocks {
 /// A process or an open file description that may hold locks on a file.
 #[derive(Debug, Default)]
 struct OwnerLocks {
-    /// The handles through which it requested locks.
+    /// The handles through which the owner requested locks.
     handles: HashSet<u64>,
     ranges: Ranges,
     session: Option<SessionId>,
-    /// Whether it may have locks of both families, see [`families`].
-    has_both: bool,
+    /// Whether the owner may hold locks of both families; see [`families`].
+    has_both_families: bool,
     is_lost: bool,
 }
 
@@ -94,7 +94,7 @@ impl Ranges {
 }
 
 fn since_boot() -> Duration {
-    clock_gettime(ClockId::Boottime).try_into().expect("the machine was started before now")
+    clock_gettime(ClockId::Boottime).try_into().expect("CLOCK_BOOTTIME is not negative")
 }
 
 impl LockManager {
@@ -109,7 +109,10 @@ impl LockManager {
     }
 
     fn is_confirmed(&self, state: &LocalLocks, session: SessionId) -> bool {
-        state.confirmed.get(&session).is_some_and(|at| since_boot().saturating_sub(*at) < self.confirmation_ttl)
+        state
+            .confirmed
+            .get(&session)
+            .is_some_and(|confirmed_at| since_boot().saturating_sub(*confirmed_at) < self.confirmation_ttl)
     }
 
     /// Returns the session under which a handle holds locks, if it does. Fails with `EIO` if they are lost.
@@ -155,10 +158,10 @@ impl LockManager {
         state.confirmed.remove(&session);
         let mut lost = Vec::new();
         for (inode, owners) in &mut state.files {
-            let held = |owner: &&mut OwnerLocks| {
+            let is_affected = |owner: &&mut OwnerLocks| {
                 owner.session == Some(session) && !owner.ranges.0.is_empty() && !owner.is_lost
             };
-            for owner in owners.values_mut().filter(held) {
+            for owner in owners.values_mut().filter(is_affected) {
                 owner.is_lost = true;
                 lost.push(*inode);
             }
@@ -171,7 +174,7 @@ impl LockManager {
     }
 
     /// Returns whether an owner may hold locks on a file.
-    pub(crate) fn has(&self, inode: InodeId, owner: u64) -> bool {
+    pub(crate) fn has_locks(&self, inode: InodeId, owner: u64) -> bool {
         self.lock().files.get(&inode).is_some_and(|owners| owners.contains_key(&owner))
     }
 
@@ -200,29 +203,29 @@ impl LockManager {
                 return Err(Errno::EIO.into());
             }
             owner.handles.insert(handle);
-            owner.has_both |= families == BOTH;
+            owner.has_both_families |= families == BOTH_FAMILIES;
             !owner.ranges.0.is_empty()
         };
         let interrupted = async {
             tokio::select! {
-                () = signals::any(call.thread) => {}
+                () = signals::wait_for_signal(call.thread) => {}
                 () = cancelled => {}
             }
         };
         let interrupted = interrupted.shared();
-        for (at, family) in families.iter().enumerate() {
+        for (index, family) in families.iter().enumerate() {
             let request = call.request(*family)?;
-            if let Err(failure) = self.acquire(inode, (handle, actor), request, waits, interrupted.clone()).await {
+            if let Err(error) = self.acquire(inode, (handle, actor), request, waits, interrupted.clone()).await {
                 // The call must be flock(2): for fcntl(2), the kernel would have required a file that is open for
                 // writing.
-                if at == 0 && families == BOTH && failure.is_denied() {
+                if index == 0 && families == BOTH_FAMILIES && error.is_denied() {
                     continue;
                 }
                 // If the owner already had a lock, the one that was just granted can stay: it is at least as strong.
-                if at > 0 && !had_locks {
+                if index > 0 && !had_locks {
                     self.unlock(inode, &LockCall { kind: libc::F_UNLCK, ..call }, families).await?;
                 }
-                return Err(failure);
+                return Err(error);
             }
         }
         Ok(())
@@ -288,15 +291,15 @@ impl LockManager {
         // Another thread may have closed a descriptor of the file meanwhile, which releases earlier locks only.
         let owner = state.files.entry(inode).or_default().entry(request.owner).or_default();
         owner.handles.insert(handle);
-        let earlier =
-            owner.session.replace(session).filter(|earlier| *earlier != session && !owner.ranges.0.is_empty());
+        let previous =
+            owner.session.replace(session).filter(|previous| *previous != session && !owner.ranges.0.is_empty());
         owner.ranges.add(request.first, request.last);
-        match earlier {
+        match previous {
             None => Ok(()),
-            Some(earlier) => {
+            Some(previous) => {
                 owner.is_lost = true;
                 drop(state);
-                self.mark_lost(earlier);
+                self.mark_lost(previous);
                 Err(Errno::EIO.into())
             }
         }
@@ -312,8 +315,8 @@ impl LockManager {
             let mut state = self.lock();
             // Nothing was locked.
             let Some(owner) = state.owner(inode, call.owner) else { return Ok(()) };
-            if owner.has_both {
-                families = BOTH;
+            if owner.has_both_families {
+                families = BOTH_FAMILIES;
             }
             owner.ranges.remove(call.first, call.end());
             if owner.ranges.0.is_empty() {
@@ -329,7 +332,7 @@ impl LockManager {
             }
             Ok::<_, client::Error>(())
         });
-        Ok(unlocked.await.expect("it does not panic")?)
+        Ok(unlocked.await.expect("the unlock task panicked")?)
     }
 
     pub(crate) async fn test(
@@ -355,7 +358,7 @@ impl LockManager {
     }
 
     /// Releases the locks of a process on a file of which it closed a descriptor.
-    pub(crate) async fn closed(&self, inode: InodeId, owner: u64) {
+    pub(crate) async fn descriptor_closed(&self, inode: InodeId, owner: u64) {
         let had_locks = {
             let mut state = self.lock();
             state.forget(inode, owner)
@@ -369,8 +372,8 @@ impl LockManager {
     pub(crate) async fn handle_closed(&self, inode: InodeId, handle: u64) {
         let owners: Vec<u64> = {
             let mut state = self.lock();
-            let of_handle = |(owner, held): (&u64, &OwnerLocks)| held.handles.contains(&handle).then_some(*owner);
-            let owners: Vec<u64> = state.files.get(&inode).into_iter().flatten().filter_map(of_handle).collect();
+            let uses_handle = |(owner, held): (&u64, &OwnerLocks)| held.handles.contains(&handle).then_some(*owner);
+            let owners: Vec<u64> = state.files.get(&inode).into_iter().flatten().filter_map(uses_handle).collect();
             for owner in &owners {
                 state.forget(inode, *owner);
             }
@@ -429,7 +432,7 @@ impl LockCall {
 /// The number of times that a thread is polled, a millisecond apart, until it blocks in its system call.
 const MAX_POLLS: usize = 1000;
 /// Both lock families. Ranges come first, because the namenode detects deadlocks among their waiters.
-const BOTH: &[LockFamily] = &[LockFamily::Ranges, LockFamily::Whole];
+const BOTH_FAMILIES: &[LockFamily] = &[LockFamily::Ranges, LockFamily::Whole];
 
 /// Returns the families in which to lock. `fuser` does not distinguish flock(2) from fcntl(2), but `/proc` shows the
 /// system call if the daemon may trace the thread. Otherwise a whole-file lock is taken in both families, as on NFS, to
@@ -441,7 +444,7 @@ async fn families(call: &LockCall) -> &'static [LockFamily] {
     match is_flock(call.thread).await {
         Some(true) => &[LockFamily::Whole],
         Some(false) => &[LockFamily::Ranges],
-        None => BOTH,
+        None => BOTH_FAMILIES,
     }
 }
 
@@ -450,7 +453,7 @@ async fn is_flock(thread: u32) -> Option<bool> {
     for _ in 0..MAX_POLLS {
         let call = std::fs::read_to_string(format!("/proc/{thread}/syscall")).ok()?;
         match call.split_whitespace().next()? {
-            // It has sent the request, and is about to wait for the reply.
+            // The thread has sent the request, but has not blocked yet.
             "running" => tokio::time::sleep(Duration::from_millis(1)).await,
             number => return Some(number.parse::<i64>().ok()? == libc::SYS_flock),
         }

@@ -23,7 +23,7 @@ pub(crate) struct Registration {
     pub(crate) access: HoldAccess,
 }
 
-/// A file that is open here, or was a short time ago.
+/// A file that is open in this mount or was closed recently.
 #[derive(Debug, Default)]
 pub(super) struct HeldFile {
     pub(super) count: u32,
@@ -31,7 +31,7 @@ pub(super) struct HeldFile {
     pub(super) writers: u32,
     pub(super) actor: Actor,
     pub(super) registration: Option<Registration>,
-    /// When the last hold ended, if all have.
+    /// The time and ticket of the last close; `None` while the file is open.
     pub(super) closed: Option<(Instant, CacheTicket)>,
 }
 
@@ -40,7 +40,7 @@ impl HeldFile {
         self.registration.is_some_and(|registration| registration.access >= access)
     }
 
-    pub(super) fn is_under(&self, session: SessionId) -> bool {
+    pub(super) fn belongs_to(&self, session: SessionId) -> bool {
         self.registration.is_some_and(|registration| registration.session == session)
     }
 

@@ -17,7 +17,7 @@ use tracing::warn;
 use types::InodeId;
 
 /// The size of a slot in bytes: an inode and a handle, or zeros if it is free.
-const SLOT: usize = 16;
+const SLOT_SIZE: usize = 16;
 
 /// The ledger of one mount, across its processes.
 #[derive(Debug)]
@@ -54,10 +54,10 @@ impl WriterLedger {
 
     /// Takes over the ledger of a predecessor.
     pub(crate) fn open(file: File) -> io::Result<Self> {
-        let mut slots = Slots { count: file.metadata()?.len() / SLOT as u64, ..Slots::default() };
+        let mut slots = Slots { count: file.metadata()?.len() / SLOT_SIZE as u64, ..Slots::default() };
         for slot in 0..slots.count {
-            let mut bytes = [0; SLOT];
-            file.read_exact_at(&mut bytes, slot * SLOT as u64)?;
+            let mut bytes = [0; SLOT_SIZE];
+            file.read_exact_at(&mut bytes, slot * SLOT_SIZE as u64)?;
             match u128::from_le_bytes(bytes) {
                 0 => slots.free.push(slot),
                 entry => {
@@ -90,7 +90,8 @@ impl WriterLedger {
         self.slots.lock().lost.keys().copied().collect()
     }
 
-    /// Returns whether writes to a file may be lost, and considers that reported. With a handle, it concerns only the writes of that.
+    /// Returns whether writes to a file may have been lost, and marks the loss as reported. `only` restricts this to
+    /// one handle.
     pub(crate) fn report_loss(&self, inode: InodeId, only: Option<FileHandle>) -> bool {
         let mut slots = self.slots.lock();
         let Some(handles) = slots.lost.remove(&inode) else { return false };
@@ -112,13 +113,13 @@ impl WriterLedger {
     }
 
     fn free(&self, slot: u64) {
-        // In this order: another thread may take the slot at once.
+        // Clear the slot before freeing it, because another thread may reuse it immediately.
         self.write(slot, 0);
         self.slots.lock().free.push(slot);
     }
 
     fn write(&self, slot: u64, entry: u128) {
-        if let Err(error) = self.file.write_all_at(&entry.to_le_bytes(), slot * SLOT as u64) {
+        if let Err(error) = self.file.write_all_at(&entry.to_le_bytes(), slot * SLOT_SIZE as u64) {
             warn!(%error, "cannot record an open file for a successor of this mount");
         }
     }

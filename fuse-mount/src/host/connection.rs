@@ -11,7 +11,7 @@ const REQUEST_HEADER: usize = 40;
 const REPLY_HEADER: u32 = 16;
 const INIT_LENGTH: usize = REQUEST_HEADER + 64;
 const INIT: u32 = 26;
-/// The default of the kernel. It only affects the reply, which the kernel never sees.
+/// The kernel's default read-ahead. It affects only the replayed handshake, whose reply is discarded.
 const READ_AHEAD: u32 = 128 << 10;
 /// `FORGET`, `INTERRUPT`, `NOTIFY_REPLY` and `BATCH_FORGET`.
 const WITHOUT_REPLY: [u32; 4] = [2, 36, 41, 42];
@@ -50,7 +50,7 @@ pub(crate) fn clone_descriptor(connection: impl AsFd) -> io::Result<OwnedFd> {
 
 /// Returns a session on a connection that another process has initialized.
 ///
-/// `fuser` insists on a handshake, so it gets the kernel's offer from a socket, which is then replaced by the connection.
+/// `fuser` always performs a handshake, so `INIT` is replayed over a socket, which is then replaced by the connection.
 pub(crate) fn resume<F: Filesystem>(
     filesystem: F,
     connection: impl AsFd,
@@ -79,7 +79,7 @@ pub(crate) fn refuse_request(connection: &OwnedFd, buffer: &mut Vec<u8>) -> io::
     }
     let opcode = &buffer[4..8];
     let unique = &buffer[8..16];
-    if WITHOUT_REPLY.iter().all(|silent| silent.to_ne_bytes() != opcode) {
+    if WITHOUT_REPLY.iter().all(|candidate| candidate.to_ne_bytes() != opcode) {
         let reply = [&REPLY_HEADER.to_ne_bytes(), &(-libc::ENOTCONN).to_ne_bytes(), unique].concat();
         rustix::io::write(connection, &reply)?;
     }

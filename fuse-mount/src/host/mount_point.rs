@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use rustix::mount::UnmountFlags;
 
-/// Mounts and unmounts for users other than root.
+/// The setuid helper that mounts and unmounts for unprivileged users.
 pub(crate) const HELPER: &str = "fusermount3";
 
 /// Unmounts lazily: programs that use the file system keep it.
@@ -17,7 +17,7 @@ pub(crate) fn detach(point: &Path) -> io::Result<()> {
             let status = Command::new(HELPER).args(["-u", "-z", "--"]).arg(point).stdin(Stdio::null()).status()?;
             if status.success() { Ok(()) } else { Err(io::Error::other(format!("{HELPER} ended with {status}"))) }
         }
-        done => Ok(done?),
+        result => Ok(result?),
     }
 }
 

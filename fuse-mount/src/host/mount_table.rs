@@ -17,7 +17,7 @@ fn device<'a>(table: &'a str, point: &str) -> Option<&'a str> {
         let mut fields = line.split(' ').skip(2);
         Some((fields.next()?, fields.nth(1)?))
     };
-    table.lines().rev().filter_map(fields).find(|(_, on)| *on == escaped).map(|(device, _)| device)
+    table.lines().rev().filter_map(fields).find(|(_, mount_point)| *mount_point == escaped).map(|(device, _)| device)
 }
 
 #[cfg(test)]

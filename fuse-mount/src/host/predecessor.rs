@@ -70,7 +70,7 @@ impl SessionRecords {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let path = self.directory.join(format!("{}{}", self.prefix, session.get()));
         let mut record = SessionRecordFile { file: File::create(&path)?, path };
-        // In this order: a record without a mount point matches no successor.
+        // Lock before writing: a successor ignores a record that has no mount point yet.
         record.file.lock()?;
         record.file.write_all(self.point.as_os_str().as_bytes())?;
         Ok(record)

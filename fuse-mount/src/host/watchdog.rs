@@ -14,11 +14,11 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 
 use crate::host::mount_table;
 
-/// Writes to its standard output on `SIGUSR1`. It survives the signals with which a mount is ended in order.
+/// The watchdog script. It writes to stdout on `SIGUSR1`, and ignores the signals of a graceful shutdown.
 const SCRIPT: &str = "trap '' HUP INT TERM; trap 'echo 1; exit' USR1; echo >&2; read -r line";
-/// The same, unless its standard input is closed within ten seconds, together with all other descriptors of the mount.
-/// The shell reports the timeout on its standard error, which has no reader by then.
-const PATIENT_SCRIPT: &str =
+/// Like [`SCRIPT`], but does not abort if stdin closes within ten seconds, which shows that the mount's descriptors
+/// were released. `SIGPIPE` is ignored because the shell reports the timeout on stderr, which has no reader by then.
+const RESUMABLE_SCRIPT: &str =
     "trap '' HUP INT PIPE TERM; trap 'timeout -s KILL 10 cat || echo 1; exit' USR1; echo >&2; read -r line";
 
 /// Aborts the connection if the thread that has created it ends without dropping it.
@@ -26,13 +26,13 @@ const PATIENT_SCRIPT: &str =
 pub(crate) struct Watchdog(Child);
 
 impl Watchdog {
-    /// Fails if the control file system of FUSE is not mounted, as in most containers.
-    pub(crate) fn of_mount(point: &Path, is_resumable: bool) -> io::Result<Self> {
+    /// Starts the watchdog of a mount. Fails if the FUSE control file system is not mounted, as in most containers.
+    pub(crate) fn for_mount(point: &Path, is_resumable: bool) -> io::Result<Self> {
         let device = mount_table::device_number(point)?;
         let connection = device.strip_prefix("0:").ok_or(io::ErrorKind::InvalidData)?;
-        // An open file stays with this connection, even if its number is used again.
+        // Open the file now, because the connection number may be reused later.
         let abort = File::options().write(true).open(format!("/sys/fs/fuse/connections/{connection}/abort"))?;
-        Self::start(abort, if is_resumable { PATIENT_SCRIPT } else { SCRIPT })
+        Self::start(abort, if is_resumable { RESUMABLE_SCRIPT } else { SCRIPT })
     }
 
     fn start(abort: File, script: &str) -> io::Result<Self> {
@@ -42,15 +42,15 @@ impl Watchdog {
         // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
         unsafe { shell.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::USR1))?)) };
         let mut watchdog = Self(shell.spawn()?);
-        // It prints a line when its handlers are installed.
-        watchdog.0.stderr.take().expect("it is piped").read_exact(&mut [0])?;
+        // The script prints a line once its traps are installed.
+        watchdog.0.stderr.take().expect("stderr is piped").read_exact(&mut [0])?;
         Ok(watchdog)
     }
 }
 
 impl Drop for Watchdog {
     fn drop(&mut self) {
-        // It may have been killed already.
+        // The shell may have exited already.
         let _ = self.0.kill().and_then(|()| self.0.wait());
     }
 }
@@ -62,26 +62,26 @@ mod tests {
     use super::*;
 
     /// Returns what a watchdog writes to the control file, and keeps the watchdog beyond its thread if `is_killed`.
-    fn written(script: &'static str, is_killed: bool, is_stuck: bool) -> String {
+    fn watchdog_output(script: &'static str, is_killed: bool, is_stuck: bool) -> String {
         let (reader, writer) = io::pipe().expect("a pipe");
         let thread = std::thread::spawn(move || {
-            let watchdog = Watchdog::start(OwnedFd::from(writer).into(), script).expect("starts");
+            let watchdog = Watchdog::start(OwnedFd::from(writer).into(), script).expect("the watchdog starts");
             let pid = rustix::process::Pid::from_child(&watchdog.0);
-            rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
+            rustix::process::kill_process(pid, Signal::TERM).expect("the watchdog is running");
             is_killed.then_some(watchdog)
         });
-        let mut kept = thread.join().expect("no panic");
-        kept.iter_mut().filter(|_| !is_stuck).for_each(|watchdog| watchdog.0.stdin = None);
+        let mut survivor = thread.join().expect("no panic");
+        survivor.iter_mut().filter(|_| !is_stuck).for_each(|watchdog| watchdog.0.stdin = None);
         io::read_to_string(reader).expect("readable")
     }
 
     #[test]
     fn connection_is_aborted_only_if_the_thread_dies() {
-        assert_eq!([true, false].map(|is_killed| written(SCRIPT, is_killed, true)), ["1\n", ""]);
+        assert_eq!([true, false].map(|is_killed| watchdog_output(SCRIPT, is_killed, true)), ["1\n", ""]);
     }
 
     #[test]
     fn resumable_connection_is_aborted_only_if_the_process_is_stuck() {
-        assert_eq!([true, false].map(|is_stuck| written(PATIENT_SCRIPT, true, is_stuck)), ["1\n", ""]);
+        assert_eq!([true, false].map(|is_stuck| watchdog_output(RESUMABLE_SCRIPT, true, is_stuck)), ["1\n", ""]);
     }
 }

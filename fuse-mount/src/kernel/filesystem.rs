@@ -65,7 +65,7 @@ enum FlagsIoctl {
 }
 
 impl FlagsIoctl {
-    fn of(command: u32) -> Option<Self> {
+    fn from_command(command: u32) -> Option<Self> {
         // Match the type and number of the ioctl, and ignore the direction and size that _IOR and _IOW add.
         match ((command >> 8) & 0xff, command & 0xff) {
             (0x66, 1) | (0x58, 31) => Some(Self::Get),
@@ -84,7 +84,7 @@ impl fuser::Filesystem for MountedFilesystem {
             let _ = config.add_capabilities(CAPABILITIES - missing);
             debug!(?missing, "the kernel lacks some FUSE capabilities");
         }
-        let is_accepted = |set: Result<u32, u32>| set.is_ok();
+        let is_accepted = |result: Result<u32, u32>| result.is_ok();
         if !is_accepted(config.set_max_write(write_back::MAX_WRITE)) {
             debug!("the kernel limits the size of writes");
         }
@@ -96,25 +96,25 @@ impl fuser::Filesystem for MountedFilesystem {
         if name == "." || name == ".." {
             return self.lookup_by_number(request, parent, name == "..", reply);
         }
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
-        let slot = self.slot(parent, &name);
+        let key = self.dentry_key(parent, &name);
         let is_retry = self.stale_retries.is_retrying(request.pid());
-        self.lookup(request, reply, slot, async move { names.lookup(&user, parent, &name, is_retry).await });
+        self.lookup(request, reply, key, async move { tree.lookup(&user, parent, &name, is_retry).await });
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
         if !self.coherence.forget(inode, lookups) {
-            self.names.removed.forget(self.names.numbers.of_kernel(inode));
+            self.tree.removed.forget(self.tree.ids.to_inode(inode));
         }
     }
 
     fn getattr(&self, request: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
-        self.attributes(("getattr", request), reply, async move {
-            names.attributes(&user, inode).await.map_err(FuseError::of_inode)
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
+        self.respond_attributes(("getattr", request), reply, async move {
+            tree.attributes(&user, inode).await.map_err(FuseError::stale_if_missing)
         });
     }
 
@@ -137,12 +137,12 @@ impl fuser::Filesystem for MountedFilesystem {
         clear_suid: bool,
         reply: ReplyAttr,
     ) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
-        let (uid, gid) = names.numbers.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
+        let (uid, gid) = tree.ids.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
         let change = SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid };
-        self.attributes(("setattr", request), reply, async move {
-            names.set_attributes(&user, inode, change).await.map_err(FuseError::of_inode)
+        self.respond_attributes(("setattr", request), reply, async move {
+            tree.set_attributes(&user, inode, change).await.map_err(FuseError::stale_if_missing)
         });
     }
 
@@ -156,38 +156,38 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
-        let slot = self.slot(parent, &name);
-        self.entry(("mkdir", request), reply, slot, async move {
-            names.make_directory(&user, parent, &name, CreationMode { mode, umask }).await
+        let key = self.dentry_key(parent, &name);
+        self.respond_entry(("mkdir", request), reply, key, async move {
+            tree.make_directory(&user, parent, &name, CreationMode { mode, umask }).await
         });
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
         let coherence = self.coherence.clone();
-        let slot = self.slot(parent, &name);
-        self.empty(("unlink", request), reply, async move {
-            names.remove(&user, parent, &name, false).await?;
-            coherence.record_removal(&slot);
-            names.files.holds.record_removal();
+        let key = self.dentry_key(parent, &name);
+        self.respond_empty(("unlink", request), reply, async move {
+            tree.remove(&user, parent, &name, false).await?;
+            coherence.record_removal(&key);
+            tree.files.holds.record_removal();
             Ok(())
         });
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
         let coherence = self.coherence.clone();
-        let slot = self.slot(parent, &name);
-        self.empty(("rmdir", request), reply, async move {
-            names.remove(&user, parent, &name, true).await?;
-            coherence.record_removal(&slot);
+        let key = self.dentry_key(parent, &name);
+        self.respond_empty(("rmdir", request), reply, async move {
+            tree.remove(&user, parent, &name, true).await?;
+            coherence.record_removal(&key);
             Ok(())
         });
     }
@@ -203,20 +203,20 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
         let newname = newname.as_bytes().to_vec();
         let coherence = self.coherence.clone();
-        let slots = [self.slot(parent, &name), self.slot(newparent, &newname)];
-        slots.iter().for_each(|slot| coherence.record_creation(slot));
-        self.empty(("rename", request), reply, async move {
-            let renamed = names.rename(&user, (parent, &name), (newparent, &newname), flags).await;
+        let keys = [self.dentry_key(parent, &name), self.dentry_key(newparent, &newname)];
+        keys.iter().for_each(|key| coherence.record_creation(key));
+        self.respond_empty(("rename", request), reply, async move {
+            let renamed = tree.rename(&user, (parent, &name), (newparent, &newname), flags).await;
             // The rename may have happened even if it returned an error.
-            coherence.record_move(&slots);
-            names.files.holds.record_removal();
+            coherence.record_move(&keys);
+            tree.files.holds.record_removal();
             if renamed.is_err() {
-                let [_, to] = slots;
+                let [_, to] = keys;
                 coherence.creation_failed(to);
             }
             renamed
@@ -224,31 +224,31 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn opendir(&self, request: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let names = &self.names;
-        let user = self.names.caller(request);
-        let directory = names.numbers.of_kernel(inode);
+        let tree = &self.tree;
+        let user = self.tree.caller(request);
+        let directory = tree.ids.to_inode(inode);
         self.coherence.watch_and_ticket(directory);
         let mut flags = FopenFlags::FOPEN_CACHE_DIR;
         if self.coherence.is_listed(directory) {
             flags |= FopenFlags::FOPEN_KEEP_CACHE;
         }
-        reply.opened(names.open_directory(user, inode), flags);
+        reply.opened(tree.open_directory(user, inode), flags);
     }
 
     fn readdir(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
-        let names = self.names.clone();
+        let tree = self.tree.clone();
         let coherence = self.coherence.clone();
         let reader_coherence = self.coherence.clone();
-        let numbers = names.numbers;
-        let part = async move { names.read_directory(&reader_coherence, handle, offset, false).await };
-        self.respond(("readdir", request), reply, part, move |mut reply, part| {
-            for (number, name) in part.dots() {
-                if reply.add(numbers.to_kernel(part.directory), number, FileType::Directory, name) {
+        let ids = tree.ids;
+        let slice = async move { tree.read_directory(&reader_coherence, handle, offset, false).await };
+        self.respond(("readdir", request), reply, slice, move |mut reply, slice| {
+            for (number, name) in slice.dots() {
+                if reply.add(ids.to_kernel(slice.directory), number, FileType::Directory, name) {
                     return reply.ok();
                 }
             }
-            for (number, entry) in part.entries() {
-                let inode = numbers.to_kernel(entry.attributes.inode);
+            for (number, entry) in slice.entries() {
+                let inode = ids.to_kernel(entry.attributes.inode);
                 let kind = entry.attributes.kind;
                 let name = OsStr::from_bytes(entry.name.as_bytes());
                 if reply.add(inode, number, attributes::file_type(kind), name) {
@@ -256,32 +256,32 @@ impl fuser::Filesystem for MountedFilesystem {
                 }
             }
             reply.ok();
-            if let Some(complete) = part.complete {
-                coherence.record_listing(part.directory, complete);
+            if let Some(complete) = slice.complete {
+                coherence.record_listing(slice.directory, complete);
             }
         });
     }
 
     fn readdirplus(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectoryPlus) {
-        let names = self.names.clone();
+        let tree = self.tree.clone();
         let files = self.files.clone();
         let coherence = self.coherence.clone();
-        let numbers = names.numbers;
+        let ids = tree.ids;
         let reader_coherence = coherence.clone();
-        let part = async move { names.read_directory(&reader_coherence, handle, offset, true).await };
-        self.respond(("readdirplus", request), reply, part, move |mut reply, part| {
-            let dot = attributes::dot_entry(numbers.to_kernel(part.directory));
-            for (number, name) in part.dots() {
+        let slice = async move { tree.read_directory(&reader_coherence, handle, offset, true).await };
+        self.respond(("readdirplus", request), reply, slice, move |mut reply, slice| {
+            let dot = attributes::dot_entry(ids.to_kernel(slice.directory));
+            for (number, name) in slice.dots() {
                 // The kernel uses only the inode number of these entries.
                 if reply.add(dot.ino, number, name, &Duration::ZERO, &dot, GENERATION) {
                     return reply.ok();
                 }
             }
-            let entries: Vec<_> = part.entries().collect();
+            let entries: Vec<_> = slice.entries().collect();
             let current: Vec<_> = entries.iter().map(|(_, entry)| files.overlay(entry.attributes.clone())).collect();
-            coherence.reply_entries(part.ticket, part.directory, |mut pending| {
+            coherence.reply_entries(slice.ticket, slice.directory, |mut pending| {
                 for ((number, entry), attributes) in entries.iter().zip(&current) {
-                    let attr = numbers.attributes(attributes);
+                    let attr = ids.attributes(attributes);
                     let name = entry.name.as_bytes();
                     let ttl = pending.entry(name, attributes);
                     if reply.add(attr.ino, *number, OsStr::from_bytes(name), &ttl, &attr, GENERATION) {
@@ -291,39 +291,41 @@ impl fuser::Filesystem for MountedFilesystem {
                 }
                 reply.ok();
             });
-            if let Some(complete) = part.complete {
-                coherence.record_listing(part.directory, complete);
+            if let Some(complete) = slice.complete {
+                coherence.record_listing(slice.directory, complete);
             }
         });
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        self.names.close_directory(handle);
+        self.tree.close_directory(handle);
         reply.ok();
     }
 
     fn fsyncdir(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        if !self.names.is_open_directory(handle) {
+        if !self.tree.is_open_directory(handle) {
             return reply.error(Errno::ESTALE);
         }
         let files = self.files.clone();
-        let inode = self.names.numbers.of_kernel(inode);
-        self.empty(("fsyncdir", request), reply, async move { files.barrier(inode).await });
+        let inode = self.tree.ids.to_inode(inode);
+        self.respond_empty(("fsyncdir", request), reply, async move { files.barrier(inode).await });
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
         let target = target.as_os_str().as_bytes().to_vec();
-        let slot = self.slot(parent, &name);
-        self.entry(("symlink", request), reply, slot, async move { names.symlink(&user, parent, &name, target).await });
+        let key = self.dentry_key(parent, &name);
+        self.respond_entry(("symlink", request), reply, key, async move {
+            tree.symlink(&user, parent, &name, target).await
+        });
     }
 
     fn readlink(&self, request: &Request, inode: INodeNo, reply: ReplyData) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
-        let target = async move { names.read_link(&user, inode).await.map_err(FuseError::of_inode) };
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
+        let target = async move { tree.read_link(&user, inode).await.map_err(FuseError::stale_if_missing) };
         self.respond(("readlink", request), reply, target, |reply, target| reply.data(&target));
     }
 
@@ -338,50 +340,52 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
         let new = CreationMode { mode, umask };
-        let slot = self.slot(parent, &name);
-        self.entry(
-            ("mknod", request),
-            reply,
-            slot,
-            async move { names.make_node(&user, parent, &name, new, rdev).await },
-        );
+        let key = self.dentry_key(parent, &name);
+        self.respond_entry(("mknod", request), reply, key, async move {
+            tree.make_node(&user, parent, &name, new, rdev).await
+        });
     }
 
     fn link(&self, request: &Request, inode: INodeNo, newparent: INodeNo, newname: &OsStr, reply: ReplyEntry) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = newname.as_bytes().to_vec();
-        let slot = self.slot(newparent, &name);
-        self.entry(("link", request), reply, slot, async move { names.link(&user, inode, newparent, &name).await });
+        let key = self.dentry_key(newparent, &name);
+        self.respond_entry(
+            ("link", request),
+            reply,
+            key,
+            async move { tree.link(&user, inode, newparent, &name).await },
+        );
     }
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, clear_suid: bool, reply: ReplyOpen) {
-        let names = self.names.clone();
+        let tree = self.tree.clone();
         let files = self.files.clone();
-        let user = self.names.caller(request);
+        let user = self.tree.caller(request);
         let flags = HandleFlags(flags.0);
-        let inode = names.numbers.of_kernel(inode);
+        let inode = tree.ids.to_inode(inode);
         let coherence = self.coherence.clone();
-        let is_squashed = names.is_squashed(&user);
+        let is_squashed = tree.is_squashed(&user);
         let ticket = coherence.ticket();
         let clear_suid = clear_suid || is_squashed;
         let opened = async move {
-            names.check_squashed(&user, inode, flags.access_mask()).await.map_err(FuseError::of_inode)?;
-            let actor = names.users.actor(&user);
-            if let Some(handle) = files.open_again(inode, flags, &actor) {
+            tree.check_squashed(&user, inode, flags.access_mask()).await.map_err(FuseError::stale_if_missing)?;
+            let actor = tree.users.actor(&user);
+            if let Some(handle) = files.reopen_cached(inode, flags, &actor) {
                 return Ok(HandleGuard::new(files, handle));
             }
             let opened = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
-            let handle = opened.map_err(FuseError::of_inode)?;
+            let handle = opened.map_err(FuseError::stale_if_missing)?;
             Ok(HandleGuard::new(files, handle))
         };
         let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
-        self.respond((name, request), reply, opened, move |reply, opening| {
-            let handle = opening.into_handle();
+        self.respond((name, request), reply, opened, move |reply, guard| {
+            let handle = guard.into_handle();
             coherence.reply_opened(inode, ticket, |has_valid_pages| {
                 reply.opened(handle, page_cache(flags, has_valid_pages))
             });
@@ -400,21 +404,21 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let names = self.names.clone();
+        let tree = self.tree.clone();
         let files = self.files.clone();
-        let user = self.names.caller(request);
+        let user = self.tree.caller(request);
         let flags = HandleFlags(flags);
         let name = name.as_bytes().to_vec();
-        let numbers = self.names.numbers;
+        let ids = self.tree.ids;
         let coherence = self.coherence.clone();
-        let slot = self.slot(parent, &name);
-        let ticket = coherence.watch_and_ticket(slot.directory);
+        let key = self.dentry_key(parent, &name);
+        let ticket = coherence.watch_and_ticket(key.directory);
         let created = async move {
-            let place = names.in_directory(parent, &name)?;
+            let place = tree.child_place(parent, &name)?;
             let options = CreationMode { mode, umask }.file(&user);
             let (attributes, handle) = files
                 .create_file(
-                    (&names.client_for(&user), names.users.actor(&user)),
+                    (&tree.client_for(&user), tree.users.actor(&user)),
                     place,
                     options,
                     (flags, clear_suid),
@@ -426,12 +430,12 @@ impl fuser::Filesystem for MountedFilesystem {
         self.respond(
             ("create", request),
             reply,
-            self.guard_creation(slot.clone(), created),
-            move |reply, ((attributes, opening), guard)| {
+            self.guard_creation(key.clone(), created),
+            move |reply, ((attributes, handle_guard), guard)| {
                 guard.disarm();
-                let handle = opening.into_handle();
-                let attr = numbers.attributes(&attributes);
-                coherence.reply_entry(ticket, &slot, &attributes, |ttl| {
+                let handle = handle_guard.into_handle();
+                let attr = ids.attributes(&attributes);
+                coherence.reply_entry(ticket, &key, &attributes, |ttl| {
                     let ttl = ttl.name.min(ttl.attributes);
                     reply.created(&ttl, &attr, GENERATION, handle, page_cache(flags, false));
                 });
@@ -480,17 +484,17 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
-        self.files.acknowledge_loss(self.names.numbers.of_kernel(inode), handle);
+        self.files.acknowledge_loss(self.tree.ids.to_inode(inode), handle);
         let files = self.files.clone();
         // The locks must be released even if the program stops waiting.
         let flushed = self.complete(async move { files.flush(handle, owner).await });
-        self.empty(("flush", request), reply, flushed);
+        self.respond_empty(("flush", request), reply, flushed);
     }
 
     fn fsync(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        self.files.acknowledge_loss(self.names.numbers.of_kernel(inode), handle);
+        self.files.acknowledge_loss(self.tree.ids.to_inode(inode), handle);
         let files = self.files.clone();
-        self.empty(("fsync", request), reply, async move { files.sync(handle).await });
+        self.respond_empty(("fsync", request), reply, async move { files.sync(handle).await });
     }
 
     fn release(
@@ -523,11 +527,11 @@ impl fuser::Filesystem for MountedFilesystem {
         reply: ReplyEmpty,
     ) {
         let files = self.files.clone();
-        let clear_suid = self.names.clears_privileges(request);
-        let names = self.names.clone();
-        let user = self.names.caller(request);
-        self.empty(("fallocate", request), reply, async move {
-            names.check_space(&user, inode, files.added_by(handle, offset, length, mode)?).await?;
+        let clear_suid = self.tree.clears_privileges(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
+        self.respond_empty(("fallocate", request), reply, async move {
+            tree.check_space(&user, inode, files.allocation_size(handle, offset, length, mode)?).await?;
             files.allocate(handle, offset, length, mode, clear_suid).await
         });
     }
@@ -544,24 +548,23 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let names = self.names.clone();
+        let tree = self.tree.clone();
         let files = self.files.clone();
-        let user = self.names.caller(request);
+        let user = self.tree.caller(request);
         let flags = HandleFlags(flags);
-        let numbers = names.numbers;
+        let ids = tree.ids;
         let coherence = self.coherence.clone();
         let new = CreationMode { mode, umask }.file(&user);
         let created = async move {
-            let directory = names.numbers.of_kernel(parent);
-            let (attributes, handle) = files
-                .create_unnamed((&names.client_for(&user), names.users.actor(&user)), directory, new, flags)
-                .await?;
+            let directory = tree.ids.to_inode(parent);
+            let (attributes, handle) =
+                files.create_unnamed((&tree.client_for(&user), tree.users.actor(&user)), directory, new, flags).await?;
             Ok((attributes, HandleGuard::new(files, handle)))
         };
-        self.respond(("tmpfile", request), reply, created, move |reply, (attributes, opening)| {
+        self.respond(("tmpfile", request), reply, created, move |reply, (attributes, guard)| {
             coherence.count_lookup(attributes.inode);
-            let attr = numbers.attributes(&attributes);
-            let handle = opening.into_handle();
+            let attr = ids.attributes(&attributes);
+            let handle = guard.into_handle();
             reply.created(&Duration::ZERO, &attr, GENERATION, handle, page_cache(flags, false));
         });
     }
@@ -578,7 +581,7 @@ impl fuser::Filesystem for MountedFilesystem {
         size: u32,
         reply: ReplyIoctl,
     ) {
-        match FlagsIoctl::of(command) {
+        match FlagsIoctl::from_command(command) {
             Some(FlagsIoctl::Get) => reply.ioctl(0, &vec![0; size as usize]),
             Some(FlagsIoctl::Set) if data.iter().all(|byte| *byte == 0) => reply.ioctl(0, &[]),
             Some(FlagsIoctl::Set) => reply.error(Errno::EOPNOTSUPP),
@@ -606,15 +609,15 @@ impl fuser::Filesystem for MountedFilesystem {
         reply: ReplyWrite,
     ) {
         let files = self.files.clone();
-        let clear_suid = self.names.clears_privileges(request);
+        let clear_suid = self.tree.clears_privileges(request);
         let copied = async move { files.copy((from, offset), (to, to_offset), length, clear_suid).await };
         self.respond(("copy_file_range", request), reply, copied, |reply, copied| reply.written(copied));
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
-        let space = async move { names.free_space(&user, inode).await };
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
+        let space = async move { tree.free_space(&user, inode).await };
         self.respond(("statfs", request), reply, space, |reply, space| {
             reply.statfs(space.blocks, space.free, space.free, space.files, space.files_free, BLOCK, 255, BLOCK);
         });
@@ -630,39 +633,39 @@ impl fuser::Filesystem for MountedFilesystem {
         _: u32,
         reply: ReplyEmpty,
     ) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
         let value = value.to_vec();
-        self.empty(("setxattr", request), reply, async move {
-            names.set_xattr(&user, inode, &name, &value, flags).await.map_err(FuseError::of_inode)
+        self.respond_empty(("setxattr", request), reply, async move {
+            tree.set_xattr(&user, inode, &name, &value, flags).await.map_err(FuseError::stale_if_missing)
         });
     }
 
     fn getxattr(&self, request: &Request, inode: INodeNo, name: &OsStr, size: u32, reply: ReplyXattr) {
-        if let Some(errno) = self.names.missing_xattr(inode, name.as_bytes()) {
+        if let Some(errno) = self.tree.missing_xattr(inode, name.as_bytes()) {
             return reply.error(errno);
         }
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
-        let value = async move { names.xattr(&user, inode, &name).await.map_err(FuseError::of_inode) };
+        let value = async move { tree.xattr(&user, inode, &name).await.map_err(FuseError::stale_if_missing) };
         self.respond_sized(("getxattr", request), reply, size, value);
     }
 
     fn listxattr(&self, request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
-        let list = async move { names.xattr_names(&user, inode).await.map_err(FuseError::of_inode) };
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
+        let list = async move { tree.xattr_names(&user, inode).await.map_err(FuseError::stale_if_missing) };
         self.respond_sized(("listxattr", request), reply, size, list);
     }
 
     fn removexattr(&self, request: &Request, inode: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let names = self.names.clone();
-        let user = self.names.caller(request);
+        let tree = self.tree.clone();
+        let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
-        self.empty(("removexattr", request), reply, async move {
-            names.remove_xattr(&user, inode, &name).await.map_err(FuseError::of_inode)
+        self.respond_empty(("removexattr", request), reply, async move {
+            tree.remove_xattr(&user, inode, &name).await.map_err(FuseError::stale_if_missing)
         });
     }
 
@@ -679,7 +682,7 @@ impl fuser::Filesystem for MountedFilesystem {
         reply: ReplyLock,
     ) {
         let files = self.files.clone();
-        let inode = self.names.numbers.of_kernel(inode);
+        let inode = self.tree.ids.to_inode(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
         let found = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
         self.respond(("getlk", request), reply, found, move |reply, conflict| match conflict {
@@ -702,10 +705,10 @@ impl fuser::Filesystem for MountedFilesystem {
         reply: ReplyEmpty,
     ) {
         let files = self.files.clone();
-        let inode = self.names.numbers.of_kernel(inode);
+        let inode = self.tree.ids.to_inode(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
         // An unlock must happen even if the program gets an error because of an outage.
         let locked = self.complete(async move { files.lock(inode, handle, call, sleep).await });
-        self.empty(("setlk", request), reply, locked);
+        self.respond_empty(("setlk", request), reply, locked);
     }
 }

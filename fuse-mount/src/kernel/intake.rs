@@ -14,7 +14,7 @@ pub(crate) struct Intake {
     pub(crate) requests: TaskTracker,
 }
 
-/// The work of a reading thread on one request. If the intake is closed, dropping it stops the thread forever.
+/// Held while a reader thread handles a request. If the intake is closed, dropping it parks the thread permanently.
 pub(crate) struct IntakeGuard<'a>(&'a Intake);
 
 impl Drop for IntakeGuard<'_> {
@@ -29,7 +29,7 @@ impl Drop for IntakeGuard<'_> {
 }
 
 impl Intake {
-    pub(crate) const fn turn(&self) -> IntakeGuard<'_> {
+    pub(crate) const fn enter(&self) -> IntakeGuard<'_> {
         IntakeGuard(self)
     }
 
@@ -44,10 +44,11 @@ impl Intake {
     }
 }
 
-/// Sends each reading thread the request after which it stops. One that no thread takes waits until this process ends.
+/// Sends one request per reader thread, so that each wakes up and stops. An unread request blocks until this process
+/// exits.
 ///
-/// Even `SIGKILL` does not end the wait for a request that has been read. The calling thread therefore gives up all descriptors first:
-/// otherwise it would keep open the one whose closing fails that request.
+/// Even `SIGKILL` does not interrupt a request that has been read; only closing the FUSE descriptor does. This thread
+/// therefore closes its copies of all descriptors first.
 fn send_requests(point: &Path, count: usize) {
     // SAFETY: This thread gets a table of its own, so no other is affected, and it never uses a descriptor again.
     if unsafe { libc::syscall(libc::SYS_close_range, 0, u32::MAX, libc::CLOSE_RANGE_UNSHARE) } == 0 {

@@ -16,7 +16,7 @@ use crate::tree::stale_retries::StaleRetries;
 /// A mounted directory of the namespace.
 #[derive(Debug)]
 pub(crate) struct MountedFilesystem {
-    pub(crate) names: Arc<MountedTree>,
+    pub(crate) tree: Arc<MountedTree>,
     pub(crate) files: Arc<FileTable>,
     pub(crate) coherence: Arc<Coherence>,
     pub(crate) outage: Arc<Outage>,
@@ -28,15 +28,15 @@ pub(crate) struct MountedFilesystem {
 }
 
 impl MountedFilesystem {
-    pub(crate) fn new(names: MountedTree, files: Arc<FileTable>) -> Self {
+    pub(crate) fn new(tree: MountedTree, files: Arc<FileTable>) -> Self {
         let coherence = files.coherence.clone();
         let outage = files.outage.clone();
-        let names = Arc::new(names);
+        let tree = Arc::new(tree);
         // Prime the cache, so that df(1) works even if the cluster is lost before its first call.
-        let tree = names.clone();
-        tokio::spawn(async move { tree.free_space(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
+        let task_tree = tree.clone();
+        tokio::spawn(async move { task_tree.free_space(&User::of_process(), INodeNo::ROOT).await.map(drop).ok() });
         Self {
-            names,
+            tree,
             files,
             coherence,
             outage,
@@ -47,7 +47,7 @@ impl MountedFilesystem {
         }
     }
 
-    pub(crate) fn slot(&self, directory: INodeNo, name: &[u8]) -> DentryKey {
-        DentryKey { directory: self.names.numbers.of_kernel(directory), name: name.to_vec() }
+    pub(crate) fn dentry_key(&self, directory: INodeNo, name: &[u8]) -> DentryKey {
+        DentryKey { directory: self.tree.ids.to_inode(directory), name: name.to_vec() }
     }
 }

@@ -26,8 +26,8 @@ use crate::model::signals;
 /// The kernel identifies an inode by number and generation; our numbers are never reused.
 pub(crate) const GENERATION: Generation = Generation(0);
 
-/// The requests that change nothing. Any other takes effect even if its caller stops waiting, so `EINTR` would be untrue: only
-/// `SIGKILL` ends its wait. A wait for a lock handles signals itself.
+/// The read-only requests, which a signal may interrupt. Other requests take effect even if the caller stops waiting,
+/// so `EINTR` would be misleading and only `SIGKILL` interrupts them. Lock waits handle signals separately.
 const INTERRUPTIBLE: [&str; 12] = [
     "getattr",
     "getlk",
@@ -48,38 +48,47 @@ pub(crate) type EmptyResult = Result<(), FuseError>;
 
 /// A reply that can carry an errno.
 pub(crate) trait ErrorReply: Send + 'static {
-    fn refuse(self, errno: Errno);
+    fn send_error(self, errno: Errno);
 }
 
-macro_rules! refuse {
+macro_rules! impl_error_reply {
     ($($reply:ty),*) => {$(
         impl ErrorReply for $reply {
-            fn refuse(self, errno: Errno) {
+            fn send_error(self, errno: Errno) {
                 self.error(errno);
             }
         }
     )*};
 }
 
-refuse!(ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus, ReplyEmpty, ReplyEntry, ReplyLock);
-refuse!(ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr);
+impl_error_reply!(
+    ReplyAttr,
+    ReplyCreate,
+    ReplyData,
+    ReplyDirectory,
+    ReplyDirectoryPlus,
+    ReplyEmpty,
+    ReplyEntry,
+    ReplyLock
+);
+impl_error_reply!(ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr);
 
 fn reply_entry(
     coherence: &Arc<Coherence>,
-    numbers: KernelIds,
+    ids: KernelIds,
     ticket: CacheTicket,
-    slot: &DentryKey,
+    key: &DentryKey,
     attributes: &Attributes,
     reply: ReplyEntry,
 ) {
-    let attr = numbers.attributes(attributes);
-    coherence.reply_entry(ticket, slot, attributes, |ttl| {
+    let attr = ids.attributes(attributes);
+    coherence.reply_entry(ticket, key, attributes, |ttl| {
         reply.entry_with_ttls(&ttl.attributes, &ttl.name, &attr, GENERATION);
     });
 }
 
-fn reply_absent(coherence: &Coherence, ticket: CacheTicket, slot: &DentryKey, reply: ReplyEntry) {
-    coherence.reply_absent(ticket, slot, |ttl| match ttl {
+fn reply_absent(coherence: &Coherence, ticket: CacheTicket, key: &DentryKey, reply: ReplyEntry) {
+    coherence.reply_absent(ticket, key, |ttl| match ttl {
         Some(lifetime) => reply.entry_with_ttls(&Duration::ZERO, &lifetime, &attributes::negative_entry(), GENERATION),
         None => reply.error(Errno::ENOENT),
     });
@@ -101,27 +110,27 @@ enum FirstPoll<F: Future> {
 /// A name that is being created. Dropped without a reply to the kernel, it removes the negative dentry of the name.
 pub(crate) struct CreationGuard {
     coherence: Arc<Coherence>,
-    slot: Option<DentryKey>,
+    key: Option<DentryKey>,
 }
 
 impl CreationGuard {
     /// Disarms the guard, because the reply to the kernel replaces the negative dentry.
     pub(crate) fn disarm(mut self) {
-        self.slot = None;
+        self.key = None;
     }
 }
 
 impl Drop for CreationGuard {
     fn drop(&mut self) {
-        if let Some(slot) = self.slot.take() {
-            self.coherence.creation_failed(slot);
+        if let Some(key) = self.key.take() {
+            self.coherence.creation_failed(key);
         }
     }
 }
 
 impl MountedFilesystem {
-    /// Runs `operation` and replies with its result, or with an error as soon as the waiting thread is ended by a signal or no namenode
-    /// answers. An operation that was started before that is completed all the same.
+    /// Runs `operation` and replies with its result. Replies with an error early if a signal interrupts the caller or
+    /// an outage is declared. The operation then still runs to completion, unless it began during the outage.
     ///
     /// An operation that completes at once is answered on the thread that read the request, because waking another
     /// costs more than most operations.
@@ -130,15 +139,15 @@ impl MountedFilesystem {
         (name, request): (&'static str, &Request),
         reply: R,
         operation: impl Future<Output = Result<T, FuseError>> + Send + 'static,
-        accept: impl FnOnce(R, T) + Send + 'static,
+        on_success: impl FnOnce(R, T) + Send + 'static,
     ) {
-        let _turn = self.intake.turn();
+        let _intake = self.intake.enter();
         let outage = self.outage.clone();
         let thread = request.pid();
         let began_in_outage = outage.is_declared();
         let retries = self.stale_retries.clone();
         let finish = move |outage: &Arc<Outage>, reply: R, result| match result {
-            Ok(value) => accept(reply, value),
+            Ok(value) => on_success(reply, value),
             Err(failure) => {
                 debug!(name, ?failure, "refused");
                 if FuseError::is_timeout(&failure) {
@@ -147,7 +156,7 @@ impl MountedFilesystem {
                 if failure.errno() == Errno::ESTALE {
                     retries.record(thread);
                 }
-                reply.refuse(failure.errno());
+                reply.send_error(failure.errno());
             }
         };
         let mut operation = match self.poll_once(contain_panic(operation)) {
@@ -163,14 +172,14 @@ impl MountedFilesystem {
                 biased;
                 result = &mut operation => return finish(&outage, reply, result),
                 () = outage.declared() => Errno::EIO,
-                () = signals::ending(thread, !INTERRUPTIBLE.contains(&name)) => Errno::EINTR,
+                () = signals::wait_for_termination(thread, !INTERRUPTIBLE.contains(&name)) => Errno::EINTR,
             };
             // The outage may have begun after the last poll. A write then stops waiting and keeps its data, so it must not fail.
             if let Some(result) = operation.as_mut().now_or_never() {
                 return finish(&outage, reply, result);
             }
             debug!(name, ?given_up, "given up");
-            reply.refuse(given_up);
+            reply.send_error(given_up);
             if !began_in_outage {
                 drop(operation.await);
             }
@@ -200,27 +209,27 @@ impl MountedFilesystem {
         async move {
             match started {
                 Either::Left(result) => result.await,
-                Either::Right(task) => task.await.expect("it does not panic"),
+                Either::Right(task) => task.await.expect("panics are caught by contain_panic"),
             }
         }
     }
 
     /// Looks up an inode by its number, or the directory above it, for open_by_handle_at(2) and NFS servers.
     pub(crate) fn lookup_by_number(&self, request: &Request, inode: INodeNo, is_parent: bool, reply: ReplyEntry) {
-        let names = self.names.clone();
+        let tree = self.tree.clone();
         let coherence = self.coherence.clone();
-        let user = self.names.caller(request);
-        let numbers = names.numbers;
+        let user = self.tree.caller(request);
+        let ids = tree.ids;
         let found = async move {
             let inode = match is_parent && inode != INodeNo::ROOT {
-                true => names.parent(inode).ok_or(Errno::ESTALE)?,
+                true => tree.parent(inode).ok_or(Errno::ESTALE)?,
                 false => inode,
             };
-            names.attributes(&user, inode).await
+            tree.attributes(&user, inode).await
         };
         self.respond(("lookup", request), reply, found, move |reply, attributes| {
             coherence.count_lookup(attributes.inode);
-            reply.entry(&Duration::ZERO, &numbers.attributes(&attributes), GENERATION);
+            reply.entry(&Duration::ZERO, &ids.attributes(&attributes), GENERATION);
         });
     }
 
@@ -229,76 +238,76 @@ impl MountedFilesystem {
         &self,
         request: &Request,
         reply: ReplyEntry,
-        slot: DentryKey,
+        key: DentryKey,
         found: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
-        let numbers = self.names.numbers;
+        let ids = self.tree.ids;
         let coherence = self.coherence.clone();
-        let ticket = coherence.watch_and_ticket(slot.directory);
-        if coherence.is_absent(&slot) {
-            return reply_absent(&coherence, ticket, &slot, reply);
+        let ticket = coherence.watch_and_ticket(key.directory);
+        if coherence.is_absent(&key) {
+            return reply_absent(&coherence, ticket, &key, reply);
         }
         let found = found.map(|found| match found {
             Err(FuseError::Cluster(error)) if error.code() == Code::NotFound => Ok(None),
             found => found.map(Some),
         });
         self.respond(("lookup", request), reply, found, move |reply, found| match found {
-            Some(attributes) => reply_entry(&coherence, numbers, ticket, &slot, &attributes, reply),
-            None => reply_absent(&coherence, ticket, &slot, reply),
+            Some(attributes) => reply_entry(&coherence, ids, ticket, &key, &attributes, reply),
+            None => reply_absent(&coherence, ticket, &key, reply),
         });
     }
 
     /// Replies to a request that creates a name.
-    pub(crate) fn entry(
+    pub(crate) fn respond_entry(
         &self,
         name: (&'static str, &Request),
         reply: ReplyEntry,
-        slot: DentryKey,
+        key: DentryKey,
         creation: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
-        let numbers = self.names.numbers;
+        let ids = self.tree.ids;
         let coherence = self.coherence.clone();
-        let ticket = coherence.watch_and_ticket(slot.directory);
-        let creation = self.guard_creation(slot.clone(), creation);
+        let ticket = coherence.watch_and_ticket(key.directory);
+        let creation = self.guard_creation(key.clone(), creation);
         self.respond(name, reply, creation, move |reply, (attributes, guard)| {
             guard.disarm();
             // Only mkdir(2) returns a directory here.
             if attributes.is_directory() {
                 coherence.record_new_directory(attributes.inode);
             }
-            reply_entry(&coherence, numbers, ticket, &slot, &attributes, reply);
+            reply_entry(&coherence, ids, ticket, &key, &attributes, reply);
         });
     }
 
     /// Records that `creation` is about to create a name, and adds the name's guard to its result.
     pub(crate) fn guard_creation<T>(
         &self,
-        slot: DentryKey,
+        key: DentryKey,
         creation: impl Future<Output = Result<T, FuseError>> + Send + 'static,
     ) -> impl Future<Output = Result<(T, CreationGuard), FuseError>> + Send + 'static {
         let coherence = self.coherence.clone();
-        coherence.record_creation(&slot);
-        let guard = CreationGuard { coherence, slot: Some(slot) };
+        coherence.record_creation(&key);
+        let guard = CreationGuard { coherence, key: Some(key) };
         // An async block would hold two copies of the large future.
         creation.map_ok(|created| (created, guard))
     }
 
-    pub(crate) fn attributes(
+    pub(crate) fn respond_attributes(
         &self,
         name: (&'static str, &Request),
         reply: ReplyAttr,
         found: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
-        let numbers = self.names.numbers;
+        let ids = self.tree.ids;
         let coherence = self.coherence.clone();
         let ticket = coherence.ticket();
         self.respond(name, reply, found, move |reply, attributes| {
-            let attr = numbers.attributes(&attributes);
+            let attr = ids.attributes(&attributes);
             coherence.reply_attributes(ticket, &attributes, |ttl| reply.attr(&ttl, &attr));
         });
     }
 
-    pub(crate) fn empty(
+    pub(crate) fn respond_empty(
         &self,
         name: (&'static str, &Request),
         reply: ReplyEmpty,

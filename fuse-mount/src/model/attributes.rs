@@ -32,7 +32,7 @@ impl KernelIds {
         if inode == self.root { INodeNo::ROOT } else { INodeNo(inode.get()) }
     }
 
-    pub(crate) fn of_kernel(self, number: INodeNo) -> InodeId {
+    pub(crate) fn to_inode(self, number: INodeNo) -> InodeId {
         if number == INodeNo::ROOT { self.root } else { InodeId::new(number.0) }
     }
 
@@ -53,7 +53,7 @@ impl KernelIds {
             ctime: attributes.ctime.into(),
             crtime: SystemTime::UNIX_EPOCH,
             kind: file_type(attributes.kind),
-            perm: u16::try_from(attributes.mode & 0o7777).expect("twelve bits"),
+            perm: u16::try_from(attributes.mode & 0o7777).expect("the masked mode fits u16"),
             nlink: attributes.links,
             uid,
             gid,
@@ -66,15 +66,15 @@ impl KernelIds {
 
 /// Returns the attributes of a negative dentry, which the kernel recognizes by inode number 0.
 pub(crate) fn negative_entry() -> FileAttr {
-    of_number(INodeNo(0))
+    placeholder_attributes(INodeNo(0))
 }
 
 /// Returns the attributes of `.` and `..` in a listing. The kernel uses only the number.
 pub(crate) fn dot_entry(ino: INodeNo) -> FileAttr {
-    of_number(ino)
+    placeholder_attributes(ino)
 }
 
-fn of_number(ino: INodeNo) -> FileAttr {
+fn placeholder_attributes(ino: INodeNo) -> FileAttr {
     let epoch = SystemTime::UNIX_EPOCH;
     FileAttr {
         ino,

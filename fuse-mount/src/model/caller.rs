@@ -35,11 +35,11 @@ mod tests {
 
     #[test]
     fn thread_groups_are_read_from_proc() {
-        let mut own = User::of_process().groups;
-        let mut read = groups(std::process::id());
-        own.sort_unstable();
-        read.sort_unstable();
-        assert_eq!(read, own);
+        let mut expected = User::of_process().groups;
+        let mut actual = groups(std::process::id());
+        expected.sort_unstable();
+        actual.sort_unstable();
+        assert_eq!(actual, expected);
         assert!(groups(0).is_empty());
     }
 }

@@ -36,7 +36,7 @@ impl From<Errno> for FuseError {
 impl FuseError {
     /// Maps "not found" to `ESTALE`, for operations on an inode. The kernel then looks the name up again, because
     /// another machine may have replaced the file.
-    pub(crate) fn of_inode(self) -> Self {
+    pub(crate) fn stale_if_missing(self) -> Self {
         match self {
             Self::Cluster(error) if error.code() == Code::NotFound => Self::Errno(Errno::ESTALE),
             other => other,

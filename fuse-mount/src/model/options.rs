@@ -30,9 +30,9 @@ pub enum AccessTimes {
 /// The latest point at which a change becomes durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DurabilityMode {
-    /// Written data when close(2) returns, and any other change when its call does.
+    /// Data is durable when close(2) returns, and any other change when its system call returns.
     Close,
-    /// When fsync(2) returns, as on a local disk.
+    /// Changes are durable when fsync(2) returns, as on a local disk.
     Fsync,
 }
 
@@ -41,7 +41,7 @@ pub enum DurabilityMode {
 pub struct FuseOptions {
     /// The name of the cluster in mount(8) and df(1), which show `SOURCE:DIRECTORY`.
     pub source: String,
-    /// The name to show instead. `mount -a` recognizes a line of fstab as mounted only by its exact device.
+    /// Overrides the displayed device name. `mount -a` recognizes an fstab entry as mounted only by its exact device.
     pub device: Option<String>,
     /// The directory of the namespace that is mounted.
     pub subdir: Path,
@@ -75,9 +75,10 @@ pub struct FuseOptions {
 /// The component that checks the directories above a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PathChecks {
-    /// The cluster checks all of them, from its root.
+    /// The cluster checks every ancestor, starting at its root.
     Cluster,
-    /// Only the kernel checks, from where a path begins: a bind mount, a working directory or a descriptor.
+    /// Only the kernel checks, starting where the path is resolved from: a bind mount, a working directory or a
+    /// descriptor.
     Kernel,
 }
 

@@ -43,7 +43,7 @@ mod tests {
         let user = |uid, gid| User { uid, gid, groups: Vec::new() };
         let ids = PersonalIds::new(&user(1001, 100), &user(501, 20));
         assert_eq!(ids.to_local((1001, 100)), (501, 20));
-        assert_eq!(ids.to_local((501, 20)), (NOBODY, NOBODY), "another user of the cluster");
+        assert_eq!(ids.to_local((501, 20)), (NOBODY, NOBODY), "colliding cluster ids must map to nobody");
         assert_eq!(ids.to_local((0, 7)), (0, 7));
         assert_eq!(ids.to_cluster((Some(501), None)), (Some(1001), None));
         assert_eq!(ids.to_cluster((Some(0), Some(20))), (Some(0), Some(100)));

@@ -1,7 +1,7 @@
-//! Signals of threads that wait for a reply. `FUSE_INTERRUPT` does not say which signal a thread has, and `fuser` does not pass it on,
-//! so `/proc` is read while a request waits.
+//! Detects pending signals of threads that wait for a reply. `FUSE_INTERRUPT` does not identify the signal, and `fuser`
+//! does not expose it, so `/proc` is polled.
 //!
-//! Threads of a PID namespace that the daemon does not see have no signals here, and wait for their reply.
+//! Threads in a PID namespace that the daemon cannot see are never interrupted.
 
 use std::time::Duration;
 
@@ -23,13 +23,13 @@ const fn bit(signal: i32) -> u64 {
 struct PendingSignals(u64);
 
 impl PendingSignals {
-    fn of(thread: u32) -> Self {
+    fn for_thread(thread: u32) -> Self {
         let status = std::fs::read_to_string(format!("/proc/{thread}/status")).unwrap_or_default();
-        Self::read(&status)
+        Self::parse(&status)
     }
 
     /// Parses the content of proc_pid_status(5).
-    fn read(status: &str) -> Self {
+    fn parse(status: &str) -> Self {
         let mask = |name: &str| {
             let line = status.lines().find_map(|line| line.strip_prefix(name));
             line.and_then(|text| u64::from_str_radix(text.trim(), 16).ok()).unwrap_or(0)
@@ -39,20 +39,23 @@ impl PendingSignals {
 }
 
 /// Resolves when a thread has any pending signal.
-pub(crate) async fn any(thread: u32) {
-    while PendingSignals::of(thread) == PendingSignals(0) {
+pub(crate) async fn wait_for_signal(thread: u32) {
+    while PendingSignals::for_thread(thread) == PendingSignals(0) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Resolves when a thread is killed, or unless `only_killed` has another signal of [`TERMINATING`] pending after [`INTERRUPT_DELAY`]. Programs do not expect `EINTR` from
-/// file operations for other signals. A signal whose default action ends the program appears as `SIGKILL` of its threads.
-pub(crate) async fn ending(thread: u32, only_killed: bool) {
+/// Resolves when a thread is killed. Unless `only_killed` is set, the other [`TERMINATING`] signals also count after
+/// [`INTERRUPT_DELAY`].
+///
+/// Programs do not expect `EINTR` from file operations for any other signal. A signal whose default action is fatal
+/// appears as `SIGKILL` on each thread.
+pub(crate) async fn wait_for_termination(thread: u32, only_killed: bool) {
     let started = tokio::time::Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let mask = if only_killed || started.elapsed() < INTERRUPT_DELAY { KILL } else { TERMINATING };
-        if PendingSignals::of(thread).0 & mask != 0 {
+        if PendingSignals::for_thread(thread).0 & mask != 0 {
             return;
         }
     }
@@ -66,12 +69,12 @@ mod tests {
     fn blocked_and_ignored_signals_are_not_pending() {
         let status = "Name:\tcat\nSigPnd:\t0000000000000100\nShdPnd:\t0000000000004003\n\
                       SigBlk:\t0000000000000001\nSigIgn:\t0000000000000002\nSigCgt:\t0000000000000000\n";
-        assert_eq!(PendingSignals::read(status), PendingSignals(KILL | bit(libc::SIGTERM)));
+        assert_eq!(PendingSignals::parse(status), PendingSignals(KILL | bit(libc::SIGTERM)));
     }
 
     #[test]
     fn invisible_thread_has_no_signals() {
-        assert_eq!(PendingSignals::of(u32::MAX), PendingSignals(0));
-        assert_eq!(PendingSignals::of(0), PendingSignals(0));
+        assert_eq!(PendingSignals::for_thread(u32::MAX), PendingSignals(0));
+        assert_eq!(PendingSignals::for_thread(0), PendingSignals(0));
     }
 }

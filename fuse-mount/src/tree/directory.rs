@@ -16,7 +16,7 @@ use crate::coherence::{CacheTicket, Coherence, CompleteListing};
 use crate::model::errno::FuseError;
 
 /// The number of entries that precede the real ones: `.` and `..`.
-const DOTS: u64 = 2;
+const DOT_ENTRIES: u64 = 2;
 
 /// An open directory.
 #[derive(Debug)]
@@ -62,13 +62,13 @@ impl DirectoryReader {
         from: u64,
         plus: bool,
     ) -> Result<ListingSlice, FuseError> {
-        let position = from.saturating_sub(DOTS);
+        let position = from.saturating_sub(DOT_ENTRIES);
         let mut cursor = self.cursor.lock().await;
         if position == 0 {
             // After rewinddir(3), the listing must show the current content.
             *cursor = ListingCursor::default();
         }
-        let page = cursor.page_with(client, coherence, self.inode, position).await?;
+        let page = cursor.page_at(client, coherence, self.inode, position).await?;
         if position == 0 {
             cursor.since = cursor.page.as_ref().map(|page| (page.ticket, Instant::now()));
         }
@@ -105,16 +105,20 @@ impl ListingSlice {
 
     /// Returns the real entries, each with the offset of the next one.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, &Entry)> {
-        let position = self.from.saturating_sub(DOTS);
+        let position = self.from.saturating_sub(DOT_ENTRIES);
         let (first, entries) = self.page.as_deref().map_or((position, &[][..]), |page| (page.first, &page.entries));
-        let skipped = usize::try_from(position - first).expect("a page is small");
-        entries.iter().enumerate().skip(skipped).map(move |(index, entry)| (first + index as u64 + 1 + DOTS, entry))
+        let skipped = usize::try_from(position - first).expect("an offset within a page fits usize");
+        entries
+            .iter()
+            .enumerate()
+            .skip(skipped)
+            .map(move |(index, entry)| (first + index as u64 + 1 + DOT_ENTRIES, entry))
     }
 }
 
 impl ListingCursor {
     /// Returns the page that contains the entry at `position`, or `None` past the end.
-    async fn page_with(
+    async fn page_at(
         &mut self,
         client: &Client,
         coherence: &Arc<Coherence>,
@@ -129,7 +133,7 @@ impl ListingCursor {
                 Some((_, end, false)) if position >= end => return Ok(None),
                 Some((first, end, true)) if position >= end && first <= position => {
                     let page = self.page.as_ref().expect("a page is loaded");
-                    let last = page.entries.last().expect("an empty page promises no more");
+                    let last = page.entries.last().expect("only the last page can be empty");
                     let after = last.name.as_bytes().to_vec();
                     self.fetch(client, coherence, inode, (end, after)).await?;
                 }
@@ -154,7 +158,7 @@ impl ListingCursor {
         let (entries, more) = match client.list_readable(inode, &after).await {
             // A directory that was removed while open is empty.
             Err(error) if error.code() == Code::NotFound => (Vec::new(), false),
-            listed => listed?,
+            result => result?,
         };
         if self.starts.last().is_none_or(|(last, _)| *last < first) {
             self.starts.push((first, after));

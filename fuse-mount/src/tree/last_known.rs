@@ -1,5 +1,5 @@
-//! The last known value of something that the cluster returns. `df` and `ls` of the directory above a mount must not hang while no
-//! namenode answers.
+//! Falls back to the last known result of a query, so that `df`, and `ls` of the mount point's parent, do not hang
+//! while the namenodes are unreachable.
 
 use nonpoison::{Mutex, MutexGuard};
 use std::future::Future;
@@ -15,7 +15,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF_TIMEOUT: Duration = Duration::from_millis(20);
 const BACKOFF_PERIOD: Duration = Duration::from_secs(10);
 
-/// Chooses between a new value and an older one.
+/// Serves a stale value when a query is slow or fails temporarily.
 #[derive(Debug)]
 pub(crate) struct StaleFallback {
     outage: Arc<Outage>,
@@ -41,17 +41,17 @@ impl StaleFallback {
     /// Returns the result of `query`, or `known` if no namenode responds in time.
     pub(crate) async fn query_or<T>(
         &self,
-        known: Option<T>,
+        cached: Option<T>,
         query: impl Future<Output = Result<T, FuseError>>,
     ) -> Result<T, FuseError> {
-        let value = match known {
-            Some(known) if self.outage.is_declared() => return Ok(known),
-            Some(known) => match tokio::time::timeout(self.query_timeout(), query).await {
-                Ok(Err(failure)) if !failure.is_temporary() => return Err(failure),
+        let value = match cached {
+            Some(cached) if self.outage.is_declared() => return Ok(cached),
+            Some(cached) => match tokio::time::timeout(self.query_timeout(), query).await {
+                Ok(Err(error)) if !error.is_temporary() => return Err(error),
                 Ok(Ok(value)) => value,
                 Ok(Err(_)) | Err(_) => {
                     self.failing_since().get_or_insert_with(Instant::now);
-                    return Ok(known);
+                    return Ok(cached);
                 }
             },
             None => query.await?,
@@ -63,24 +63,24 @@ impl StaleFallback {
 
 #[derive(Debug)]
 pub(crate) struct LastKnown<T> {
-    freshness: StaleFallback,
-    known: Mutex<T>,
+    fallback: StaleFallback,
+    cached: Mutex<T>,
 }
 
 impl<T: Clone> LastKnown<T> {
-    pub(crate) fn new(outage: Arc<Outage>, known: T) -> Self {
-        Self { freshness: StaleFallback::new(outage), known: Mutex::new(known) }
+    pub(crate) fn new(outage: Arc<Outage>, cached: T) -> Self {
+        Self { fallback: StaleFallback::new(outage), cached: Mutex::new(cached) }
     }
 
-    fn known(&self) -> MutexGuard<'_, T> {
-        self.known.lock()
+    fn cached(&self) -> MutexGuard<'_, T> {
+        self.cached.lock()
     }
 
     /// Returns the result of `query`, or the last known value if no namenode responds in time.
     pub(crate) async fn refresh(&self, query: impl Future<Output = Result<T, FuseError>>) -> Result<T, FuseError> {
-        let known = self.known().clone();
-        let value = self.freshness.query_or(Some(known), query).await?;
-        self.known().clone_from(&value);
+        let cached = self.cached().clone();
+        let value = self.fallback.query_or(Some(cached), query).await?;
+        self.cached().clone_from(&value);
         Ok(value)
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct MountedTree {
     space_cache: SpaceCache,
     root: LastKnown<Attributes>,
     pub(crate) users: UserMap,
-    pub(crate) numbers: KernelIds,
+    pub(crate) ids: KernelIds,
     directories: Mutex<HashMap<u64, Arc<DirectoryHandle>>>,
     pub(crate) removed: RemovedDirectories,
     next_handle: AtomicU64,
@@ -83,7 +83,7 @@ impl MountedTree {
     pub(crate) fn new(
         client: Client,
         files: Arc<FileTable>,
-        (root, numbers): (Attributes, KernelIds),
+        (root, ids): (Attributes, KernelIds),
         users: UserMap,
     ) -> Self {
         Self {
@@ -92,7 +92,7 @@ impl MountedTree {
             space_cache: SpaceCache::new(files.outage.clone(), root.inode),
             root: LastKnown::new(files.outage.clone(), root),
             files,
-            numbers,
+            ids,
             directories: Mutex::default(),
             removed: RemovedDirectories::default(),
             next_handle: AtomicU64::new(first_handle()),
@@ -101,15 +101,15 @@ impl MountedTree {
 
     /// Returns the space that is available at an inode, in units of [`BLOCK`].
     pub(crate) async fn free_space(&self, user: &User, inode: INodeNo) -> Result<FreeSpace, FuseError> {
-        let ancestry = self.files.coherence.ancestry(self.numbers.of_kernel(inode));
+        let ancestry = self.files.coherence.ancestry(self.ids.to_inode(inode));
         let client = self.users.actor(user).client(&self.client);
         self.space_cache.get(&client, &ancestry, BLOCK.into()).await
     }
 
     /// Returns the parent of a directory if it is known.
     pub(crate) fn parent(&self, inode: INodeNo) -> Option<INodeNo> {
-        let parent = self.files.coherence.parent(self.numbers.of_kernel(inode))?;
-        Some(self.numbers.to_kernel(parent))
+        let parent = self.files.coherence.parent(self.ids.to_inode(inode))?;
+        Some(self.ids.to_kernel(parent))
     }
 
     /// Fails with `ENOSPC` if fewer bytes are free. Reserves nothing.
@@ -120,17 +120,17 @@ impl MountedTree {
 
     /// Returns the user of a request; on a personal mount, always the mount's own.
     pub(crate) fn caller(&self, request: &Request) -> User {
-        self.users.only_user().cloned().unwrap_or_else(|| caller::user_of(request))
+        self.users.personal_user().cloned().unwrap_or_else(|| caller::user_of(request))
     }
 
     /// Returns a client that acts on behalf of `user`.
     pub(crate) fn client_for(&self, user: &User) -> Client {
-        if self.users.only_user().is_some() {
+        if self.users.personal_user().is_some() {
             self.client.clone()
         } else if self.users.has_checked_paths(user.uid) {
             self.client.as_user_with_checked_paths(user.clone())
         } else {
-            self.client.as_user(self.users.in_cluster(user))
+            self.client.as_user(self.users.cluster_user(user))
         }
     }
 
@@ -150,12 +150,12 @@ impl MountedTree {
     /// Returns whether a change of content by the caller clears setuid and setgid. The cluster cannot decide this for
     /// open files, which are changed under the mount's identity.
     pub(crate) fn clears_privileges(&self, request: &Request) -> bool {
-        let uid = self.users.only_user().map_or_else(|| caller::uid(request), |user| user.uid);
+        let uid = self.users.personal_user().map_or_else(|| caller::uid(request), |user| user.uid);
         uid != 0 || self.users.is_squashed(uid)
     }
 
-    pub(crate) fn in_directory(&self, parent: INodeNo, name: &[u8]) -> Result<(InodeId, Name), FuseError> {
-        Ok((self.numbers.of_kernel(parent), self::name(name)?))
+    pub(crate) fn child_place(&self, parent: INodeNo, name: &[u8]) -> Result<(InodeId, Name), FuseError> {
+        Ok((self.ids.to_inode(parent), self::name(name)?))
     }
 
     /// Looks up a name. `is_retry` is set if the kernel is repeating a system call after `ESTALE`.
@@ -167,8 +167,8 @@ impl MountedTree {
         is_retry: bool,
     ) -> Result<Attributes, FuseError> {
         let client = self.client_for(user);
-        let place = self.in_directory(parent, name)?;
-        // The kernel does not check the rights of a squashed user, and a retry must see the present.
+        let place = self.child_place(parent, name)?;
+        // Prefetched entries skip the permission check that a squashed user needs, and may be too old for a retry.
         let may_prefetch = !is_retry && !self.is_squashed(user);
         if may_prefetch && let Some(found) = self.prefetched(&client, place.0, name).await {
             return Ok(self.files.overlay(found));
@@ -180,7 +180,7 @@ impl MountedTree {
         if is_retry && found.kind == Kind::File {
             found = self.pin(user, place.clone()).await.unwrap_or(found);
         }
-        if self.files.settle(found.inode).await? {
+        if self.files.flush_appends(found.inode).await? {
             found = client.lstat(place).await?;
         }
         Ok(self.files.overlay(found))
@@ -189,14 +189,14 @@ impl MountedTree {
     /// Returns the attributes of a name from a listing of its directory, whose next page is read if it is due.
     async fn prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
         let coherence = &self.files.coherence;
-        let slot = DentryKey { directory, name: name.to_vec() };
-        let found = coherence.take_prefetched(&slot);
+        let key = DentryKey { directory, name: name.to_vec() };
+        let found = coherence.take_prefetched(&key);
         // Dirty data can outlive the kernel's reference to its file, and would be stored after the page was read.
         if found.is_some() || self.files.write_back.is_dirty() {
             return found;
         }
         coherence.prefetch(client, directory).await;
-        coherence.take_prefetched(&slot)
+        coherence.take_prefetched(&key)
     }
 
     /// Looks a file up and opens it in one step, so that it outlives its name for [`RETRY_WINDOW`].
@@ -214,10 +214,10 @@ impl MountedTree {
     pub(crate) async fn attributes(&self, user: &User, inode: INodeNo) -> Result<Attributes, FuseError> {
         if inode == INodeNo::ROOT {
             let client = self.client_for(user);
-            return self.root.refresh(async { Ok(client.lstat(self.numbers.root).await?) }).await;
+            return self.root.refresh(async { Ok(client.lstat(self.ids.root).await?) }).await;
         }
-        let inode = self.numbers.of_kernel(inode);
-        if let Some(attributes) = self.removed.with(inode, |directory| directory.attributes.clone()) {
+        let inode = self.ids.to_inode(inode);
+        if let Some(attributes) = self.removed.with_directory(inode, |directory| directory.attributes.clone()) {
             return Ok(attributes);
         }
         if !self.is_squashed(user)
@@ -226,9 +226,9 @@ impl MountedTree {
         {
             return Ok(self.files.overlay(attributes));
         }
-        self.files.settle(inode).await?;
-        match (self.client_for(user).lstat(inode).await, self.files.of_inode(inode)) {
-            // Another machine removed it before the cluster knew that it is open here.
+        self.files.flush_appends(inode).await?;
+        match (self.client_for(user).lstat(inode).await, self.files.buffered_file(inode)) {
+            // Another client removed the file before this mount had registered its handle.
             (Err(error), Some(file)) if error.code() == Code::NotFound => {
                 Ok(Attributes { links: 0, ..file.attributes() })
             }
@@ -244,8 +244,8 @@ impl MountedTree {
     ) -> Result<Attributes, FuseError> {
         let SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid } = request;
         let clear_suid = clear_suid || self.is_squashed(user);
-        let number = self.numbers.of_kernel(inode);
-        let open = self.files.of_inode(number);
+        let number = self.ids.to_inode(inode);
+        let open = self.files.buffered_file(number);
         let _changing = self.files.coherence.mark_changing(number);
         if size.is_some() && open.is_some() {
             self.check_squashed(user, number, libc::W_OK).await?;
@@ -293,7 +293,7 @@ impl MountedTree {
             mtime_now: now(mtime),
             ..AttrChange::default()
         };
-        if let Some(attributes) = self.removed.with(number, |directory| directory.change(&change)) {
+        if let Some(attributes) = self.removed.with_directory(number, |directory| directory.change(&change)) {
             return Ok(attributes);
         }
         Ok(self.files.overlay(self.client_for(user).set_attr(number, change).await?))
@@ -306,13 +306,13 @@ impl MountedTree {
         name: &[u8],
         new: CreationMode,
     ) -> Result<Attributes, FuseError> {
-        if let Some(directory) = client::snapshots_of(self.numbers.of_kernel(parent)) {
+        if let Some(directory) = client::snapshots_of(self.ids.to_inode(parent)) {
             return self.create_snapshot(user, directory, name).await;
         }
         let uid = Some(user.uid);
         let gid = Some(user.gid);
         let options = MkdirOptions { parents: false, mode: new.permissions(), umask: new.umask, uid, gid };
-        Ok(self.client_for(user).mkdir(self.in_directory(parent, name)?, options).await?)
+        Ok(self.client_for(user).mkdir(self.child_place(parent, name)?, options).await?)
     }
 
     /// Takes a snapshot that includes the data which is still buffered in this mount.
@@ -331,11 +331,11 @@ impl MountedTree {
         name: &[u8],
         target: Vec<u8>,
     ) -> Result<Attributes, FuseError> {
-        Ok(self.client_for(user).symlink(&target, self.in_directory(parent, name)?).await?)
+        Ok(self.client_for(user).symlink(&target, self.child_place(parent, name)?).await?)
     }
 
     pub(crate) async fn read_link(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, FuseError> {
-        Ok(self.client_for(user).read_link(self.numbers.of_kernel(inode)).await?)
+        Ok(self.client_for(user).read_link(self.ids.to_inode(inode)).await?)
     }
 
     pub(crate) async fn link(
@@ -345,10 +345,10 @@ impl MountedTree {
         parent: INodeNo,
         name: &[u8],
     ) -> Result<Attributes, FuseError> {
-        let place = self.in_directory(parent, name)?;
-        self.store_before_naming(self.numbers.of_kernel(inode)).await;
-        let _changing = self.files.coherence.mark_changing(self.numbers.of_kernel(inode));
-        let attributes = self.client_for(user).link(self.numbers.of_kernel(inode), place).await?;
+        let place = self.child_place(parent, name)?;
+        self.store_before_naming(self.ids.to_inode(inode)).await;
+        let _changing = self.files.coherence.mark_changing(self.ids.to_inode(inode));
+        let attributes = self.client_for(user).link(self.ids.to_inode(inode), place).await?;
         Ok(self.files.overlay(attributes))
     }
 
@@ -362,7 +362,7 @@ impl MountedTree {
         device: u32,
     ) -> Result<Attributes, FuseError> {
         let client = self.client_for(user);
-        let place = self.in_directory(parent, name)?;
+        let place = self.child_place(parent, name)?;
         let kind = match new.mode & libc::S_IFMT {
             libc::S_IFIFO => Kind::Fifo,
             libc::S_IFSOCK => Kind::Socket,
@@ -386,12 +386,12 @@ impl MountedTree {
         directory: bool,
     ) -> Result<(), FuseError> {
         let client = self.client_for(user);
-        let place = self.in_directory(parent, name)?;
+        let place = self.child_place(parent, name)?;
         if let Some(owner) = client::snapshots_of(place.0).filter(|_| directory) {
             return Ok(client.delete_snapshot(owner, &String::from_utf8_lossy(name)).await?);
         }
         if !directory && self.files.coherence.is_file(&DentryKey { directory: place.0, name: name.to_vec() }) {
-            self.settle_holds().await?;
+            self.wait_for_open_files().await?;
             return Ok(client.remove_file(place).await?);
         }
         // Below level 3, the cluster does not check the kind itself.
@@ -401,7 +401,7 @@ impl MountedTree {
             (true, false) => Err(Errno::ENOTDIR.into()),
             _ => {
                 // Open files must be registered first, so that they survive the removal.
-                self.settle_holds().await?;
+                self.wait_for_open_files().await?;
                 if !directory {
                     return Ok(client.remove_file(place).await?);
                 }
@@ -413,11 +413,11 @@ impl MountedTree {
     }
 
     /// Waits until all open files are registered. Fails in an outage, after which the name might refer to another file.
-    async fn settle_holds(&self) -> Result<(), FuseError> {
+    async fn wait_for_open_files(&self) -> Result<(), FuseError> {
         tokio::select! {
             biased;
             () = self.files.outage.declared() => Err(Errno::EIO.into()),
-            () = self.files.holds.settle() => Ok(()),
+            () = self.files.holds.wait_for_registrations() => Ok(()),
         }
     }
 
@@ -429,14 +429,14 @@ impl MountedTree {
         flags: RenameFlags,
     ) -> Result<(), FuseError> {
         let client = self.client_for(user);
-        let from = self.in_directory(from.0, from.1)?;
-        let to = self.in_directory(to.0, to.1)?;
+        let from = self.child_place(from.0, from.1)?;
+        let to = self.child_place(to.0, to.1)?;
         self.store_before_move(&client, from.clone()).await;
         if flags == RenameFlags::RENAME_EXCHANGE {
             self.store_before_move(&client, to.clone()).await;
         }
         // Open files must be registered first, so that they survive being replaced.
-        self.settle_holds().await?;
+        self.wait_for_open_files().await?;
         let leaves_whiteout = flags.contains(RenameFlags::RENAME_WHITEOUT);
         match flags - RenameFlags::RENAME_WHITEOUT {
             RenameFlags::RENAME_EXCHANGE if !leaves_whiteout => return Ok(client.exchange(from, to).await?),
@@ -454,7 +454,8 @@ impl MountedTree {
             _ => return Err(Errno::EINVAL.into()),
         }
         if leaves_whiteout {
-            // Overlays hide a lower file by this device. It is a second step: for a moment the lower file is visible.
+            // overlayfs uses device 0:0 as a whiteout. Creating it is not atomic with the rename, so the lower file is
+            // briefly visible.
             let options = NodeOptions { mode: 0, umask: 0, device: 0 };
             client.mknod(from, Kind::CharDevice, options).await?;
         }
@@ -479,14 +480,14 @@ impl MountedTree {
         if self.files.is_mappable(inode) {
             self.files.coherence.write_out_pages(inode).await;
         }
-        if let Some(file) = self.files.of_inode(inode) {
+        if let Some(file) = self.files.buffered_file(inode) {
             drop(file.flush().await);
         }
     }
 
     pub(crate) fn open_directory(&self, user: User, inode: INodeNo) -> FileHandle {
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
-        let directory = DirectoryReader::new(self.numbers.of_kernel(inode));
+        let directory = DirectoryReader::new(self.ids.to_inode(inode));
         let open = DirectoryHandle { directory, client: self.client_for(&user) };
         self.directories.lock().insert(handle, Arc::new(open));
         FileHandle(handle)

@@ -1,6 +1,6 @@
 //! Directories that were removed through this mount while a program has them open, or as its working directory.
 //!
-//! The cluster has forgotten them, so their attributes live here until the kernel drops the inode.
+//! They no longer exist in the cluster, so their attributes are kept here until the kernel forgets the inode.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::SystemTime;
@@ -38,7 +38,11 @@ impl RemovedDirectories {
     }
 
     /// Calls `access` if the inode is a removed directory.
-    pub(crate) fn with<T>(&self, inode: InodeId, access: impl FnOnce(&mut RemovedDirectory) -> T) -> Option<T> {
+    pub(crate) fn with_directory<T>(
+        &self,
+        inode: InodeId,
+        access: impl FnOnce(&mut RemovedDirectory) -> T,
+    ) -> Option<T> {
         self.lock().get_mut(&inode).map(access)
     }
 

@@ -33,10 +33,10 @@ pub(crate) struct FreeSpace {
 
 impl FreeSpace {
     /// Returns the figures limited by a quota, for files with `copies` replicas and blocks of `unit` bytes.
-    fn within(self, quota: Quota, usage: Usage, copies: u64, unit: u64) -> Self {
+    fn limited_by(self, quota: Quota, usage: Usage, replication: u64, unit: u64) -> Self {
         let mut space = self;
         if let Some(bytes) = quota.raw_bytes {
-            let in_units = |bytes: u64| bytes / copies / unit;
+            let in_units = |bytes: u64| bytes / replication / unit;
             space.blocks = space.blocks.min(in_units(bytes));
             space.free = space.free.min(in_units(bytes.saturating_sub(usage.raw_bytes)));
         }
@@ -55,12 +55,12 @@ pub(crate) struct SpaceCache {
     /// The mounted directory.
     root: InodeId,
     cache: Mutex<HashMap<InodeId, (Instant, FreeSpace)>>,
-    freshness: StaleFallback,
+    fallback: StaleFallback,
 }
 
 impl SpaceCache {
     pub(crate) fn new(outage: Arc<Outage>, root: InodeId) -> Self {
-        Self { root, cache: Mutex::default(), freshness: StaleFallback::new(outage) }
+        Self { root, cache: Mutex::default(), fallback: StaleFallback::new(outage) }
     }
 
     fn cache(&self) -> MutexGuard<'_, HashMap<InodeId, (Instant, FreeSpace)>> {
@@ -87,14 +87,14 @@ impl SpaceCache {
             cache.insert(nearest, (Instant::now(), space));
             Ok(space)
         };
-        self.freshness.query_or(last, query).await
+        self.fallback.query_or(last, query).await
     }
 }
 
 /// Queries the space for files with the replication of the first of these inodes: its own, or that of its policy.
 async fn query_space(client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
-    let places = try_join_all(ancestry.iter().map(|place| client.lstat(*place))).await?;
-    let replication = match places.first() {
+    let ancestors = try_join_all(ancestry.iter().map(|inode| client.lstat(*inode))).await?;
+    let replication = match ancestors.first() {
         Some(directory) if directory.is_directory() => {
             // A user without the right to search the directory creates no files in it.
             let policy = client.directory_policy(directory.inode).await.ok();
@@ -108,9 +108,9 @@ async fn query_space(client: &Client, ancestry: &[InodeId], unit: u64) -> Result
     let blocks = writable.capacity.get() / unit;
     let free = writable.free.get() / unit;
     let space = FreeSpace { blocks, free, files: files + FILES_FREE, files_free: FILES_FREE };
-    let copies = u64::from(writable.replication.max(1));
-    let quotas = places.into_iter().filter_map(|Attributes { quota, usage, .. }| quota.zip(usage));
-    Ok(quotas.fold(space, |space, (quota, usage)| space.within(quota, usage, copies, unit)))
+    let replication = u64::from(writable.replication.max(1));
+    let quotas = ancestors.into_iter().filter_map(|Attributes { quota, usage, .. }| quota.zip(usage));
+    Ok(quotas.fold(space, |space, (quota, usage)| space.limited_by(quota, usage, replication, unit)))
 }
 
 #[cfg(test)]
@@ -122,10 +122,10 @@ mod tests {
         let space = FreeSpace { blocks: 1000, free: 800, files: 5000, files_free: 4000 };
         let usage = Usage { raw_bytes: 3 * 40 * 4096, files: 6, directories: 1, ..Usage::default() };
         let quota = |raw_bytes, inodes| Quota { raw_bytes, inodes };
-        let within = |quota| space.within(quota, usage, 3, 4096);
-        assert_eq!(within(quota(None, None)), space);
-        assert_eq!(within(quota(Some(3 * 100 * 4096), None)), FreeSpace { blocks: 100, free: 60, ..space });
-        assert_eq!(within(quota(Some(4096), Some(5))), FreeSpace { blocks: 0, free: 0, files: 5, files_free: 0 });
-        assert_eq!(within(quota(Some(u64::MAX), Some(10))), FreeSpace { files: 10, files_free: 3, ..space });
+        let limited_by = |quota| space.limited_by(quota, usage, 3, 4096);
+        assert_eq!(limited_by(quota(None, None)), space);
+        assert_eq!(limited_by(quota(Some(3 * 100 * 4096), None)), FreeSpace { blocks: 100, free: 60, ..space });
+        assert_eq!(limited_by(quota(Some(4096), Some(5))), FreeSpace { blocks: 0, free: 0, files: 5, files_free: 0 });
+        assert_eq!(limited_by(quota(Some(u64::MAX), Some(10))), FreeSpace { files: 10, files_free: 3, ..space });
     }
 }

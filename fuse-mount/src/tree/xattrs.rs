@@ -21,38 +21,38 @@ fn check_name(name: &[u8]) -> Result<(), FuseError> {
 
 /// Returns whether a name is in a supported namespace. The kernel has checked the permission to read it.
 fn is_supported(name: &[u8]) -> bool {
-    let classes: [&[u8]; 4] = [b"user.", b"trusted.", b"security.", b"system.posix_acl_"];
-    classes.iter().any(|class| name.starts_with(class))
+    let prefixes: [&[u8]; 4] = [b"user.", b"trusted.", b"security.", b"system.posix_acl_"];
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
 }
 
 /// Returns the error for an attribute of an inode that has none. `ls -l` requests the label of each file, unless the
 /// error shows that labels are unsupported.
-fn missing(name: &[u8]) -> Errno {
+fn missing_errno(name: &[u8]) -> Errno {
     if name == LABEL { Errno::EOPNOTSUPP } else { Errno::ENODATA }
 }
 
 impl MountedTree {
     /// Returns the error for an attribute that is known to be missing, without a request or a permission check.
     pub(crate) fn missing_xattr(&self, inode: INodeNo, name: &[u8]) -> Option<Errno> {
-        let is_missing = is_supported(name) && self.files.coherence.is_bare(self.numbers.of_kernel(inode));
-        (is_missing && check_name(name).is_ok()).then(|| missing(name))
+        let is_missing = is_supported(name) && self.files.coherence.has_no_xattrs(self.ids.to_inode(inode));
+        (is_missing && check_name(name).is_ok()).then(|| missing_errno(name))
     }
 
     /// Returns whether an inode is known to have neither extended attributes nor access control lists. `ls -l` queries
     /// them twice for each file, and the kernel before the first write. For the root this also works in an outage, so
     /// that `ls -l` of its parent does not hang.
-    async fn is_bare(&self, user: &User, inode: INodeNo) -> Result<bool, FuseError> {
-        let is_bare = self.files.coherence.is_bare(self.numbers.of_kernel(inode));
-        if is_bare || inode != INodeNo::ROOT {
-            return Ok(is_bare);
+    async fn has_no_xattrs(&self, user: &User, inode: INodeNo) -> Result<bool, FuseError> {
+        let has_no_xattrs = self.files.coherence.has_no_xattrs(self.ids.to_inode(inode));
+        if has_no_xattrs || inode != INodeNo::ROOT {
+            return Ok(has_no_xattrs);
         }
         let root = self.attributes(user, inode).await?;
         Ok(root.no_xattrs && !root.access_acl && !root.default_acl)
     }
 
     /// Stores the dirty data of a file, because a write clears its capabilities only when it reaches the cluster.
-    async fn settle_capabilities(&self, inode: INodeNo) {
-        if let Some(file) = self.files.of_inode(self.numbers.of_kernel(inode)) {
+    async fn flush_for_capabilities(&self, inode: INodeNo) {
+        if let Some(file) = self.files.buffered_file(self.ids.to_inode(inode)) {
             // A failure is reported to the writer.
             drop(file.flush().await);
         }
@@ -72,52 +72,52 @@ impl MountedTree {
             0 => XattrMode::Any,
             // Both flags together always fail: with `ENODATA` if the attribute is missing, and otherwise with `EEXIST`.
             CREATE_AND_REPLACE => {
-                client.xattr(self.numbers.of_kernel(inode), name).await?;
+                client.xattr(self.ids.to_inode(inode), name).await?;
                 return Err(Errno::EEXIST.into());
             }
             libc::XATTR_CREATE => XattrMode::Create,
             libc::XATTR_REPLACE => XattrMode::Replace,
             _ => return Err(Errno::EINVAL.into()),
         };
-        let inode = self.numbers.of_kernel(inode);
+        let inode = self.ids.to_inode(inode);
         let _changing = self.files.coherence.mark_changing(inode);
         self.files.coherence.mark_xattrs_changing(inode);
-        if let Some(set) = self.removed.with(inode, |directory| directory.set_xattr(name, value, mode)) {
-            return Ok(set?);
+        if let Some(result) = self.removed.with_directory(inode, |directory| directory.set_xattr(name, value, mode)) {
+            return Ok(result?);
         }
-        let set = client.set_xattr(inode, name, value, mode).await;
+        let result = client.set_xattr(inode, name, value, mode).await;
         self.files.coherence.mark_xattrs_changing(inode);
-        match set {
+        match result {
             // The kernel rejects oversized values, so the inode has too many attributes.
             Err(error) if error.code() == Code::TooLarge => Err(Errno::ENOSPC.into()),
-            set => Ok(set?),
+            result => Ok(result?),
         }
     }
 
     pub(crate) async fn xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<Vec<u8>, FuseError> {
         check_name(name)?;
         if let Some(value) =
-            self.removed.with(self.numbers.of_kernel(inode), |removed| removed.xattrs.get(name).cloned())
+            self.removed.with_directory(self.ids.to_inode(inode), |removed| removed.xattrs.get(name).cloned())
         {
-            return Ok(value.ok_or(missing(name))?);
+            return Ok(value.ok_or(missing_errno(name))?);
         }
-        if is_supported(name) && self.is_bare(user, inode).await? {
-            return Err(missing(name).into());
+        if is_supported(name) && self.has_no_xattrs(user, inode).await? {
+            return Err(missing_errno(name).into());
         }
         if name == CAPABILITY {
-            self.settle_capabilities(inode).await;
+            self.flush_for_capabilities(inode).await;
         }
-        Ok(self.client_for(user).xattr(self.numbers.of_kernel(inode), name).await?)
+        Ok(self.client_for(user).xattr(self.ids.to_inode(inode), name).await?)
     }
 
     /// Returns the names of all attributes, each terminated by a zero byte.
     pub(crate) async fn xattr_names(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, FuseError> {
-        let number = self.numbers.of_kernel(inode);
-        let names = match self.removed.with(number, |directory| directory.xattrs.keys().cloned().collect()) {
+        let number = self.ids.to_inode(inode);
+        let names = match self.removed.with_directory(number, |directory| directory.xattrs.keys().cloned().collect()) {
             Some(names) => names,
-            None if self.is_bare(user, inode).await? => Vec::new(),
+            None if self.has_no_xattrs(user, inode).await? => Vec::new(),
             None => {
-                self.settle_capabilities(inode).await;
+                self.flush_for_capabilities(inode).await;
                 self.client_for(user).xattr_names(number).await?
             }
         };
@@ -131,9 +131,9 @@ impl MountedTree {
 
     pub(crate) async fn remove_xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<(), FuseError> {
         check_name(name)?;
-        let inode = self.numbers.of_kernel(inode);
+        let inode = self.ids.to_inode(inode);
         let _changing = self.files.coherence.mark_changing(inode);
-        if let Some(value) = self.removed.with(inode, |directory| directory.xattrs.remove(name)) {
+        if let Some(value) = self.removed.with_directory(inode, |directory| directory.xattrs.remove(name)) {
             return Ok(value.map(drop).ok_or(Errno::ENODATA)?);
         }
         Ok(self.client_for(user).remove_xattr(inode, name).await?)

@@ -41,7 +41,7 @@ fn file() -> Attributes {
     attributes(FILE, Kind::File, 1)
 }
 
-fn slot(name: &str) -> DentryKey {
+fn key(name: &str) -> DentryKey {
     DentryKey { directory: DIRECTORY, name: name.as_bytes().to_vec() }
 }
 
@@ -58,8 +58,8 @@ fn now(state: &CacheState) -> CacheTicket {
     CacheTicket(state.clock)
 }
 
-fn grant(state: &mut CacheState, ticket: CacheTicket, slot: &DentryKey, attributes: &Attributes) -> (bool, bool) {
-    state.grant(ticket, slot, attributes, Instant::now())
+fn grant(state: &mut CacheState, ticket: CacheTicket, key: &DentryKey, attributes: &Attributes) -> (bool, bool) {
+    state.grant(ticket, key, attributes, Instant::now())
 }
 
 fn change(names: &[&str], children: &[(InodeId, bool)]) -> Changed {
@@ -74,8 +74,8 @@ fn change(names: &[&str], children: &[(InodeId, bool)]) -> Changed {
 
 fn names(invalidations: &Invalidations) -> Vec<String> {
     let name = |notice: &KernelNotice| match notice {
-        KernelNotice::Name(slot) => String::from_utf8(slot.name.clone()).expect("text"),
-        other => panic!("{other:?} is not a name"),
+        KernelNotice::Name(key) => String::from_utf8(key.name.clone()).expect("valid UTF-8"),
+        other => panic!("expected a name notice, got {other:?}"),
     };
     invalidations.names.iter().map(name).collect()
 }
@@ -85,21 +85,21 @@ fn names(invalidations: &Invalidations) -> Vec<String> {
 fn long_lifetime_needs_a_watch_and_a_current_ticket() {
     let mut state = watched(&[]);
     let early = now(&state);
-    assert_eq!(grant(&mut state, early, &slot("f"), &file()), (false, false), "not watched");
+    assert_eq!(grant(&mut state, early, &key("f"), &file()), (false, false), "not watched");
     let mut state = watched(&[DIRECTORY]);
-    assert_eq!(grant(&mut state, early, &slot("f"), &file()), (false, false), "the ticket is too old");
+    assert_eq!(grant(&mut state, early, &key("f"), &file()), (false, false), "the ticket is too old");
     let ticket = now(&state);
-    assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
     assert!(state.is_fresh(FILE, ticket));
     state.apply_change(change(&[], &[(FILE, false)]));
     assert!(!state.is_fresh(FILE, ticket), "a notification overtook the reply");
-    assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (false, false));
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (false, false));
     let ticket = now(&state);
-    assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
     assert!(state.is_fresh(FILE, ticket));
-    assert_eq!(grant(&mut state, ticket, &slot("other"), &file()), (false, false), "only one name is tracked");
+    assert_eq!(grant(&mut state, ticket, &key("other"), &file()), (false, false), "only one name is tracked");
     let many = attributes(InodeId::new(9), Kind::File, WATCHED_NAMES + 1);
-    assert_eq!(grant(&mut state, ticket, &slot("many"), &many), (true, false), "too many links to watch");
+    assert_eq!(grant(&mut state, ticket, &key("many"), &many), (true, false), "too many links to watch");
 }
 
 #[test]
@@ -107,41 +107,41 @@ fn directory_attributes_need_their_own_watch() {
     let child = InodeId::new(9);
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    assert_eq!(grant(&mut state, ticket, &slot("d"), &attributes(child, Kind::Directory, 2)), (true, false));
+    assert_eq!(grant(&mut state, ticket, &key("d"), &attributes(child, Kind::Directory, 2)), (true, false));
     let mut state = watched(&[DIRECTORY, child]);
     let ticket = now(&state);
-    assert_eq!(grant(&mut state, ticket, &slot("d"), &attributes(child, Kind::Directory, 2)), (true, true));
+    assert_eq!(grant(&mut state, ticket, &key("d"), &attributes(child, Kind::Directory, 2)), (true, true));
 }
 
 #[test]
 fn notification_invalidates_affected_entries() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    grant(&mut state, ticket, &slot("f"), &file());
+    grant(&mut state, ticket, &key("f"), &file());
     let invalidations = state.apply_change(change(&[], &[(FILE, true), (InodeId::new(99), true)]));
     assert_eq!(
         (names(&invalidations), invalidations.attributes, invalidations.pages),
         (vec![], vec![FILE], vec![FILE]),
-        "99 is not known"
+        "an untracked inode needs no invalidation"
     );
     let invalidations = state.apply_change(change(&["f", "new"], &[(FILE, false)]));
     assert_eq!(names(&invalidations), ["f", "new"]);
     assert_eq!((invalidations.attributes, invalidations.pages), (vec![FILE, DIRECTORY, FILE], vec![]));
     assert_eq!(state.name_count, 0);
-    assert!(!state.is_fresh(FILE, now(&state)), "it was renamed or removed");
+    assert!(!state.is_fresh(FILE, now(&state)), "a renamed or removed file must not be fresh");
 }
 
 #[test]
 fn caching_resumes_after_full_invalidation() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    grant(&mut state, ticket, &slot("f"), &file());
+    grant(&mut state, ticket, &key("f"), &file());
     let invalidations = state.invalidate_all();
     assert_eq!(names(&invalidations), ["f"]);
     assert_eq!((invalidations.attributes, invalidations.pages), (vec![DIRECTORY, FILE], vec![FILE]));
-    assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (false, false));
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (false, false));
     let ticket = now(&state);
-    assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
 }
 
 /// Checks invariant 5.
@@ -150,10 +150,10 @@ fn forgotten_inode_is_untracked() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
     for _ in 0..3 {
-        grant(&mut state, ticket, &slot("f"), &file());
+        grant(&mut state, ticket, &key("f"), &file());
     }
     state.forget(FILE, 2);
-    assert!(state.is_fresh(FILE, ticket), "it was looked up once more meanwhile");
+    assert!(state.is_fresh(FILE, ticket), "one lookup is still outstanding");
     state.forget(FILE, 1);
     assert_eq!((state.lookups.len(), state.nodes.len(), state.name_count), (0, 0, 0));
     assert!(state.directories[&DIRECTORY].names.is_empty());
@@ -164,14 +164,14 @@ fn forgotten_inode_is_untracked() {
 fn renamed_entry_is_tracked_under_its_new_name() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    grant(&mut state, ticket, &slot("f"), &file());
-    assert_eq!(state.drop_name(&slot("f")), Some(FILE));
-    assert_eq!(state.drop_name(&slot("f")), None);
+    grant(&mut state, ticket, &key("f"), &file());
+    assert_eq!(state.drop_name(&key("f")), Some(FILE));
+    assert_eq!(state.drop_name(&key("f")), None);
     assert!(!state.is_fresh(FILE, ticket));
-    assert_eq!(grant(&mut state, ticket, &slot("g"), &file()), (true, true));
+    assert_eq!(grant(&mut state, ticket, &key("g"), &file()), (true, true));
     // Another file replaces it under the same name.
     let other = InodeId::new(9);
-    assert_eq!(grant(&mut state, ticket, &slot("g"), &attributes(other, Kind::File, 1)), (true, true));
+    assert_eq!(grant(&mut state, ticket, &key("g"), &attributes(other, Kind::File, 1)), (true, true));
     assert!(!state.is_fresh(FILE, ticket) && state.is_fresh(other, ticket));
     assert_eq!(state.name_count, 1);
 }
@@ -181,7 +181,7 @@ fn renamed_entry_is_tracked_under_its_new_name() {
 fn ending_a_watch_invalidates_its_entries() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    grant(&mut state, ticket, &slot("f"), &file());
+    grant(&mut state, ticket, &key("f"), &file());
     let invalidations = state.end_watch(DIRECTORY);
     assert_eq!((names(&invalidations), invalidations.attributes), (vec!["f".to_owned()], vec![FILE, DIRECTORY]));
     assert!(!state.is_current(DIRECTORY, now(&state)) && !state.is_fresh(FILE, now(&state)));
@@ -195,23 +195,23 @@ fn negative_dentry_lasts_until_the_name_is_created() {
     let start = Instant::now();
     let until = start + Duration::from_secs(60);
     let early = now(&state);
-    assert!(!state.grant_absence(early, &slot("f"), start, until), "not watched");
+    assert!(!state.grant_absence(early, &key("f"), start, until), "not watched");
     let mut state = watched(&[DIRECTORY]);
-    assert!(!state.grant_absence(early, &slot("f"), start, until), "the ticket is too old");
+    assert!(!state.grant_absence(early, &key("f"), start, until), "the ticket is too old");
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &slot("f"), start, until));
+    assert!(state.grant_absence(ticket, &key("f"), start, until));
     assert_eq!(names(&state.apply_change(change(&["f"], &[]))), ["f"]);
-    assert!(!state.grant_absence(ticket, &slot("f"), start, until), "a notification overtook the reply");
+    assert!(!state.grant_absence(ticket, &key("f"), start, until), "a notification overtook the reply");
     assert_eq!(names(&state.invalidate_all()), Vec::<String>::new(), "nothing is cached");
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &slot("f"), start, until));
-    assert_eq!(grant(&mut state, ticket, &slot("f"), &file()), (true, true));
+    assert!(state.grant_absence(ticket, &key("f"), start, until));
+    assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
     assert_eq!(names(&state.invalidate_all()), ["f"], "only the positive entry remains");
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &slot("g"), start, until));
+    assert!(state.grant_absence(ticket, &key("g"), start, until));
     assert_eq!(names(&state.invalidate_all()), ["g"]);
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &slot("g"), start, until));
+    assert!(state.grant_absence(ticket, &key("g"), start, until));
     // Ending the watch invalidates negative dentries too (invariant 4).
     assert_eq!(names(&state.end_watch(DIRECTORY)), ["g"]);
 }
@@ -220,24 +220,27 @@ fn negative_dentry_lasts_until_the_name_is_created() {
 fn absence_of_xattrs_is_cached_until_a_change() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    assert!(!state.is_bare(FILE));
-    grant(&mut state, ticket, &slot("f"), &file());
-    assert!(state.is_bare(FILE));
+    assert!(!state.has_no_xattrs(FILE));
+    grant(&mut state, ticket, &key("f"), &file());
+    assert!(state.has_no_xattrs(FILE));
     state.apply_change(change(&[], &[(FILE, false)]));
-    assert!(!state.is_bare(FILE), "another mount may have set one");
+    assert!(!state.has_no_xattrs(FILE), "a remote change may have added an xattr");
     let ticket = now(&state);
-    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && state.is_bare(FILE));
+    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && state.has_no_xattrs(FILE));
     state.mark_xattrs_changing(FILE);
-    assert!(!state.is_bare(FILE));
-    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && !state.is_bare(FILE), "the ticket is too old");
+    assert!(!state.has_no_xattrs(FILE));
+    assert!(
+        state.grant_attributes(ticket, &file(), Instant::now()) && !state.has_no_xattrs(FILE),
+        "the ticket is too old"
+    );
     let ticket = now(&state);
-    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && state.is_bare(FILE));
+    assert!(state.grant_attributes(ticket, &file(), Instant::now()) && state.has_no_xattrs(FILE));
     for with_xattrs in [
         Attributes { no_xattrs: false, ..file() },
         Attributes { access_acl: true, ..file() },
         Attributes { default_acl: true, ..file() },
     ] {
-        assert!(state.grant_attributes(ticket, &with_xattrs, Instant::now()) && !state.is_bare(FILE));
+        assert!(state.grant_attributes(ticket, &with_xattrs, Instant::now()) && !state.has_no_xattrs(FILE));
     }
 }
 
@@ -251,21 +254,21 @@ fn absence_of_xattrs_is_cached_briefly_if_untracked() {
     let ticket = now(&state);
     let files = (100..1100).map(|number| attributes(InodeId::new(number), Kind::File, 1));
     for (number, file) in files.clone().enumerate() {
-        assert_eq!(state.grant(ticket, &slot(&number.to_string()), &file, start), (false, false));
+        assert_eq!(state.grant(ticket, &key(&number.to_string()), &file, start), (false, false));
     }
-    let count_bare = |state: &CacheState, at: Instant| {
-        files.clone().filter(|file| state.recently_bare.contains(file.inode, at, lifetime)).count()
+    let count_cached = |state: &CacheState, at: Instant| {
+        files.clone().filter(|file| state.no_xattr_cache.contains(file.inode, at, lifetime)).count()
     };
-    assert_eq!(count_bare(&state, start + lifetime / 2), 1000);
-    assert_eq!(count_bare(&state, start + lifetime), 0, "others may have set one");
+    assert_eq!(count_cached(&state, start + lifetime / 2), 1000);
+    assert_eq!(count_cached(&state, start + lifetime), 0, "all entries must have expired");
     state.mark_xattrs_changing(InodeId::new(100));
     state.apply_change(change(&[], &[(InodeId::new(101), false)]));
-    assert_eq!(count_bare(&state, start), 998);
+    assert_eq!(count_cached(&state, start), 998);
     // The reply predates the local change.
-    state.grant(ticket, &slot("0"), &attributes(InodeId::new(100), Kind::File, 1), start);
-    assert_eq!(count_bare(&state, start), 998);
+    state.grant(ticket, &key("0"), &attributes(InodeId::new(100), Kind::File, 1), start);
+    assert_eq!(count_cached(&state, start), 998);
     state.invalidate_all();
-    assert_eq!(count_bare(&state, start), 0);
+    assert_eq!(count_cached(&state, start), 0);
 }
 
 /// Only a directory's own watch reports its changes, and the parent's watch can outlive it.
@@ -274,10 +277,10 @@ fn unwatched_directory_may_have_xattrs() {
     let child = attributes(InodeId::new(9), Kind::Directory, 2);
     let mut state = watched(&[DIRECTORY, child.inode]);
     let ticket = now(&state);
-    assert_eq!(grant(&mut state, ticket, &slot("d"), &child), (true, true));
-    assert!(state.is_bare(child.inode));
+    assert_eq!(grant(&mut state, ticket, &key("d"), &child), (true, true));
+    assert!(state.has_no_xattrs(child.inode));
     state.end_watch(child.inode);
-    assert!(!state.is_bare(child.inode));
+    assert!(!state.has_no_xattrs(child.inode));
 }
 
 /// Checks invariant 6.
@@ -289,27 +292,27 @@ fn own_directory_is_complete_until_a_remote_change() {
     state.own.track(DIRECTORY);
     state.apply_change(change(&[], &[(FILE, false)]));
     state.complete_own_directory(DIRECTORY, ticket, empty());
-    assert!(!state.own.is_absent(&slot("f")), "the listing predates the notification");
+    assert!(!state.own.is_absent(&key("f")), "the listing predates the notification");
     let create_and_list = |state: &mut CacheState| {
         let ticket = now(state);
         state.own.track(DIRECTORY);
         state.complete_own_directory(DIRECTORY, ticket, empty());
-        assert!(state.own.is_absent(&slot("f")));
+        assert!(state.own.is_absent(&key("f")));
     };
     create_and_list(&mut state);
     state.apply_change(change(&[], &[(FILE, true)]));
-    assert!(state.own.is_absent(&slot("f")), "no name has changed");
+    assert!(state.own.is_absent(&key("f")), "no name has changed");
     state.apply_change(change(&["f"], &[]));
-    assert!(!state.own.is_absent(&slot("f")) && !state.own.is_absent(&slot("g")));
+    assert!(!state.own.is_absent(&key("f")) && !state.own.is_absent(&key("g")));
     create_and_list(&mut state);
     state.invalidate_all();
-    assert!(!state.own.is_absent(&slot("f")));
+    assert!(!state.own.is_absent(&key("f")));
     create_and_list(&mut state);
     state.end_watch(DIRECTORY);
-    assert!(!state.own.is_absent(&slot("f")));
+    assert!(!state.own.is_absent(&key("f")));
     state.own.track(DIRECTORY);
     state.complete_own_directory(DIRECTORY, ticket, Ok((Vec::new(), true)));
-    assert!(!state.own.is_absent(&slot("f")), "the listing is incomplete");
+    assert!(!state.own.is_absent(&key("f")), "the listing is incomplete");
 }
 
 /// Checks invariant 2 for listings.
@@ -321,7 +324,7 @@ fn listing_is_cached_until_it_changes_or_expires() {
     let later = start + Duration::from_secs(5);
     assert!(!state.is_listed(DIRECTORY, start), "never listed");
     state.record_listing(DIRECTORY, early, start, 1);
-    assert!(!state.is_listed(DIRECTORY, start), "its entry is not tracked");
+    assert!(!state.is_listed(DIRECTORY, start), "a listing with an untracked entry must not be cached");
     state.record_listing(DIRECTORY, early, start, 0);
     assert!(state.is_listed(DIRECTORY, start) && !state.is_listed(DIRECTORY, later));
     state.apply_change(change(&[], &[(FILE, true)]));
@@ -350,17 +353,17 @@ fn listing_is_as_old_as_its_oldest_attributes() {
     assert_eq!(since(&state, &[]), Some(at(9)));
     assert_eq!(since(&state, &["f"]), None);
     let other = attributes(InodeId::new(9), Kind::File, 1);
-    state.grant(ticket, &slot("f"), &file(), at(1));
-    state.grant(ticket, &slot("g"), &other, at(2));
+    state.grant(ticket, &key("f"), &file(), at(1));
+    state.grant(ticket, &key("g"), &other, at(2));
     assert_eq!((since(&state, &["g"]), since(&state, &["f", "g"])), (Some(at(2)), Some(at(1))));
-    assert!(state.grant_attributes(ticket, &file(), at(3)), "a getattr");
+    assert!(state.grant_attributes(ticket, &file(), at(3)), "getattr must get the long lifetime");
     assert_eq!((since(&state, &["f", "g"]), since(&state, &["f", "x"])), (Some(at(2)), None));
     state.apply_change(change(&[], &[(FILE, false)]));
-    assert_eq!(since(&state, &["f"]), None, "the kernel dropped them");
+    assert_eq!(since(&state, &["f"]), None, "the attributes were invalidated");
     let ticket = now(&state);
     let child = attributes(InodeId::new(10), Kind::Directory, 2);
-    state.grant(ticket, &slot("d"), &child, at(4));
-    assert_eq!(since(&state, &["d"]), None, "it is not watched itself");
+    state.grant(ticket, &key("d"), &child, at(4));
+    assert_eq!(since(&state, &["d"]), None, "the subdirectory has no watch");
     assert_eq!(state.cached_since(InodeId::new(10), std::iter::empty(), at(9)), None);
 }
 
@@ -371,7 +374,7 @@ fn oldest_names_are_evicted_first() {
     let ticket = now(&state);
     let look_up = |state: &mut CacheState, number: u64| {
         let file = attributes(InodeId::new(100 + number), Kind::File, 1);
-        grant(state, ticket, &slot(&number.to_string()), &file)
+        grant(state, ticket, &key(&number.to_string()), &file)
     };
     // Simulate a nearly full table.
     state.name_count = MAX_NAMES - EVICTION_BATCH - 4;
@@ -388,7 +391,7 @@ fn oldest_names_are_evicted_first() {
         .evict_oldest()
         .into_iter()
         .map(|notice| match notice {
-            KernelNotice::GivenUp(slot, inode) => (String::from_utf8(slot.name).expect("text"), inode.get() - 100),
+            KernelNotice::Evicted(key, inode) => (String::from_utf8(key.name).expect("valid UTF-8"), inode.get() - 100),
             other => panic!("{other:?}"),
         })
         .collect();
@@ -406,7 +409,7 @@ fn oldest_names_are_evicted_first() {
 #[test]
 fn dropped_and_forgotten_names_release_their_memory() {
     let removals: [fn(&mut CacheState, u64); 2] = [
-        |state, number| assert!(state.drop_name(&slot(&number.to_string())).is_some()),
+        |state, number| assert!(state.drop_name(&key(&number.to_string())).is_some()),
         |state, number| state.forget(InodeId::new(100 + number), 1),
     ];
     for remove in removals {
@@ -414,10 +417,10 @@ fn dropped_and_forgotten_names_release_their_memory() {
         let ticket = now(&state);
         for number in 0..1000 {
             let file = attributes(InodeId::new(100 + number), Kind::File, 1);
-            grant(&mut state, ticket, &slot(&number.to_string()), &file);
+            grant(&mut state, ticket, &key(&number.to_string()), &file);
         }
         (1..1000).for_each(|number| remove(&mut state, number));
-        assert!(state.is_file(&slot("0")));
+        assert!(state.is_file(&key("0")));
         assert!(state.directories[&DIRECTORY].names.capacity() < 8);
     }
 }
@@ -428,13 +431,16 @@ fn local_and_remote_changes_outdate_attributes() {
     let early = now(&state);
     state.mark_changing(FILE);
     let ticket = now(&state);
-    grant(&mut state, early, &slot("f"), &file());
-    assert!(!state.is_unchanged(FILE, early), "it was changed before it was tracked");
+    grant(&mut state, early, &key("f"), &file());
+    assert!(!state.is_unchanged(FILE, early), "a change before tracking began must count");
     assert!(state.is_unchanged(FILE, ticket));
     state.mark_changing(InodeId::new(9));
     assert!(state.is_unchanged(FILE, ticket));
     state.mark_changing(FILE);
-    assert!(!state.is_unchanged(FILE, ticket) && state.is_fresh(FILE, ticket), "the cluster does not report it");
+    assert!(
+        !state.is_unchanged(FILE, ticket) && state.is_fresh(FILE, ticket),
+        "a local change must outdate the attributes without a notification"
+    );
     let ticket = now(&state);
     assert!(state.is_unchanged(FILE, ticket));
     state.apply_change(change(&[], &[(FILE, false)]));
@@ -445,9 +451,9 @@ fn local_and_remote_changes_outdate_attributes() {
 fn entry_kind_is_known_while_it_is_tracked() {
     let mut state = watched(&[DIRECTORY]);
     let ticket = now(&state);
-    grant(&mut state, ticket, &slot("f"), &file());
-    grant(&mut state, ticket, &slot("d"), &attributes(InodeId::new(9), Kind::Directory, 2));
-    assert!(state.is_file(&slot("f")) && !state.is_file(&slot("d")) && !state.is_file(&slot("other")));
+    grant(&mut state, ticket, &key("f"), &file());
+    grant(&mut state, ticket, &key("d"), &attributes(InodeId::new(9), Kind::Directory, 2));
+    assert!(state.is_file(&key("f")) && !state.is_file(&key("d")) && !state.is_file(&key("other")));
     state.apply_change(change(&["f"], &[]));
-    assert!(!state.is_file(&slot("f")));
+    assert!(!state.is_file(&key("f")));
 }

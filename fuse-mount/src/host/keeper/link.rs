@@ -1,4 +1,4 @@
-//! The side of a mount. All calls block.
+//! The mount's client for the keeper protocol. All calls block.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -17,14 +17,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long a claim waits for the end of the process that serves the mount.
 const PREDECESSOR_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// All that a successor needs.
+/// The state and descriptors that a successor needs to resume a mount.
 #[derive(Debug)]
 pub(crate) struct Deposit {
     /// `MAJOR:MINOR` of the file system.
     pub(crate) device: String,
-    /// One line, which the keeper does not interpret.
+    /// A single line of text that is opaque to the keeper.
     pub(crate) state: String,
-    /// The first is that of `/dev/fuse`.
+    /// The descriptors to keep open, starting with `/dev/fuse`.
     pub(crate) descriptors: Vec<OwnedFd>,
 }
 
@@ -34,7 +34,7 @@ fn connect(socket: &Path) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Claims the deposit for a device, which is then this process's until it closes the returned connection.
+/// Claims the deposit for a device. The caller owns it until the returned connection is closed.
 ///
 /// Returns `None` if no keeper runs, or it has no such deposit.
 pub(crate) fn claim(socket: &Path, device: &str) -> io::Result<Option<(Deposit, UnixStream)>> {
@@ -70,14 +70,14 @@ fn keep(socket: &Path, deposit: &Deposit) -> io::Result<UnixStream> {
     }
 }
 
-/// Makes a deposit with each keeper that listens on a socket, until it is dropped.
+/// Keeps a mount registered with its keeper, across restarts of the keeper, until dropped.
 #[derive(Debug)]
 pub(crate) struct KeeperLink {
     is_kept: Arc<AtomicBool>,
 }
 
 impl KeeperLink {
-    /// `claimed` is the connection on which the deposit was claimed, if it was.
+    /// Starts the link. `claimed` is the connection from [`claim`] if the mount was resumed.
     pub(crate) fn start(socket: PathBuf, deposit: Deposit, claimed: Option<UnixStream>) -> io::Result<Self> {
         let stream = claimed.or_else(|| {
             keep(&socket, &deposit)
@@ -100,7 +100,7 @@ fn maintain(socket: &Path, deposit: &Deposit, mut stream: Option<UnixStream>, is
     let set = |value| is_kept.upgrade().inspect(|flag| flag.store(value, Ordering::Relaxed)).is_some();
     loop {
         if let Some(stream) = stream.filter(|_| set(true)) {
-            message::wait_for_end(&stream);
+            message::wait_for_close(&stream);
         }
         if !set(false) {
             return;

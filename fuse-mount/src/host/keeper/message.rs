@@ -1,4 +1,5 @@
-//! A line of text with file descriptors. The peers take turns, so each message arrives in one piece.
+//! Sends and receives a line of text with file descriptors. Requests and replies alternate, so each message arrives
+//! whole.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -42,10 +43,10 @@ pub(super) fn receive(stream: &UnixStream) -> io::Result<(String, Vec<OwnedFd>)>
     Ok((line.ok_or_else(malformed)?.to_owned(), descriptors))
 }
 
-/// Waits until the peer has closed the connection, which it keeps for as long as it runs.
-pub(super) fn wait_for_end(stream: &UnixStream) {
+/// Blocks until the peer closes the connection, which happens when it exits.
+pub(super) fn wait_for_close(stream: &UnixStream) {
     if stream.set_read_timeout(None).is_ok() {
-        // A reset is an end, too.
+        // A connection reset counts as a close.
         let _ = io::copy(&mut &*stream, &mut io::sink());
     }
 }

@@ -1,4 +1,4 @@
-//! The side of the keeper. It has a thread for each mount.
+//! The keeper's server, with one thread per mount.
 
 use std::collections::HashMap;
 use std::io;
@@ -19,14 +19,15 @@ const MAX_MOUNTS: usize = 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long requests wait for a successor before they fail.
 const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(60);
-/// A successor that ends sooner does not renew that timeout, so a loop of failing starts cannot block programs forever.
+/// The uptime after which a successor resets [`SUCCESSOR_TIMEOUT`]. This keeps a crash loop from blocking programs
+/// forever.
 const MIN_STABLE_UPTIME: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Holds the kernel connections of the mounts that name its socket in their option `keeper`.
 #[derive(Debug)]
 pub struct Keeper {
-    /// By device number.
+    /// The kept mounts, keyed by device number.
     mounts: Mutex<HashMap<String, Arc<KeptMount>>>,
 }
 
@@ -39,11 +40,11 @@ struct KeptMount {
     outage: Mutex<Option<MountOutage>>,
 }
 
-/// A time in which no process serves a mount.
+/// A period during which no process serves a mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct MountOutage {
     since: Instant,
-    /// Requests fail from then on.
+    /// The time after which requests are rejected.
     deadline: Instant,
 }
 
@@ -63,7 +64,7 @@ impl KeptMount {
 }
 
 impl Keeper {
-    /// Serves a socket until the process ends. Anybody who can connect to it can take over a mount.
+    /// Serves a socket until the process exits. Any process that can connect to it can take over a mount.
     pub fn start(listener: UnixListener) -> io::Result<()> {
         listener.set_nonblocking(false)?;
         let keeper = Arc::new(Self { mounts: Mutex::default() });
@@ -85,7 +86,7 @@ impl Keeper {
     fn serve(&self, stream: &UnixStream) -> io::Result<()> {
         stream.set_read_timeout(Some(REQUEST_TIMEOUT))?;
         let (request, descriptors) = message::receive(stream)?;
-        let (mount, earlier, replied) = match request.splitn(3, ' ').collect::<Vec<_>>()[..] {
+        let (mount, previous_outage, replied) = match request.splitn(3, ' ').collect::<Vec<_>>()[..] {
             ["keep", device, state] => {
                 (self.insert(device, state, descriptors)?, None, message::send(stream, "kept", &[]))
             }
@@ -101,13 +102,16 @@ impl Keeper {
         let started = Instant::now();
         if replied.is_ok() {
             info!(device = mount.device, "keeping a mount");
-            message::wait_for_end(stream);
+            message::wait_for_close(stream);
         }
         let since = Instant::now();
-        let earlier = earlier.filter(|_| since - started < MIN_STABLE_UPTIME);
+        let previous_outage = previous_outage.filter(|_| since - started < MIN_STABLE_UPTIME);
         self.await_successor(
             &mount,
-            MountOutage { since, deadline: earlier.map_or(since + SUCCESSOR_TIMEOUT, |earlier| earlier.deadline) },
+            MountOutage {
+                since,
+                deadline: previous_outage.map_or(since + SUCCESSOR_TIMEOUT, |previous_outage| previous_outage.deadline),
+            },
         );
         replied
     }
@@ -143,18 +147,18 @@ impl Keeper {
             |mounts: &HashMap<_, _>| mounts.get(&mount.device).is_some_and(|kept| Arc::ptr_eq(kept, mount));
         let mut buffer = Vec::new();
         while is_current(&self.mounts.lock()) && !mount.has_ended() {
-            let is_late = Instant::now() >= outage.deadline;
-            let has_request = is_late && mount.poll(POLL_INTERVAL).contains(PollFlags::IN);
-            let present = mount.outage.lock();
-            if *present != Some(outage) {
+            let is_expired = Instant::now() >= outage.deadline;
+            let has_request = is_expired && mount.poll(POLL_INTERVAL).contains(PollFlags::IN);
+            let current = mount.outage.lock();
+            if *current != Some(outage) {
                 return;
             }
             if has_request && buffer.is_empty() {
                 warn!(device = mount.device, "no process has resumed a mount; its requests fail until one does");
             }
             let has_failed = has_request && connection::refuse_request(&mount.descriptors[0], &mut buffer).is_err();
-            drop(present);
-            if !is_late || has_failed {
+            drop(current);
+            if !is_expired || has_failed {
                 std::thread::sleep(POLL_INTERVAL);
             }
         }
@@ -193,8 +197,9 @@ mod tests {
         assert_eq!(message::receive(&mount).expect("a reply").0, "kept");
         assert_eq!([claim("claim 0:9").0, claim("claim 0:8").0], ["busy", "unknown"]);
         drop(mount);
-        let (reply, descriptors) =
-            std::iter::repeat_with(|| claim("claim 0:9")).find(|(reply, _)| reply != "busy").expect("endless");
+        let (reply, descriptors) = std::iter::repeat_with(|| claim("claim 0:9"))
+            .find(|(reply, _)| reply != "busy")
+            .expect("the iterator is infinite");
         assert_eq!((reply.as_str(), descriptors.len()), ("granted any state", 1));
     }
 
@@ -211,10 +216,13 @@ mod tests {
     fn full_keeper_refuses_a_deposit() {
         let keeper = Keeper { mounts: Mutex::default() };
         let insert = |device| keeper.insert(device, "", vec![io::pipe().expect("a pipe").0.into()]);
-        let first = insert("0:1").expect("it is empty");
+        let first = insert("0:1").expect("the keeper has capacity");
         keeper.mounts.lock().extend((2..MAX_MOUNTS).map(|minor| (format!("0:{minor}"), first.clone())));
         assert!(insert("1:0").is_ok());
-        assert_eq!(insert("1:1").expect_err("it is full").to_string(), "a keeper holds at most 1024 mounts");
+        assert_eq!(
+            insert("1:1").expect_err("a full keeper must reject the mount").to_string(),
+            "a keeper holds at most 1024 mounts"
+        );
     }
 
     #[test]
@@ -222,7 +230,7 @@ mod tests {
         let keeper = Arc::new(Keeper { mounts: Mutex::default() });
         let (mut kernel, device) = UnixStream::pair().expect("a socket pair");
         kernel.set_read_timeout(Some(SUCCESSOR_TIMEOUT)).expect("a socket");
-        let mount = keeper.insert("0:9", "", vec![device.into()]).expect("it is empty");
+        let mount = keeper.insert("0:9", "", vec![device.into()]).expect("the keeper has capacity");
         let since = Instant::now();
         let outage = MountOutage { since, deadline: since + 3 * POLL_INTERVAL };
         let waiter = std::thread::spawn({
