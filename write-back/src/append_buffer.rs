@@ -106,7 +106,7 @@ impl AppendBuffer {
     /// Returns the remaining time to wait for the next write of a split call.
     pub(crate) fn continuation_wait(&self) -> Option<Duration> {
         let timeout = if self.is_awaited { AWAITED_CONTINUATION_TIMEOUT } else { CONTINUATION_TIMEOUT };
-        timeout.checked_sub(self.open_call?.elapsed()).filter(|left| !left.is_zero())
+        timeout.checked_sub(self.open_call?.elapsed()).filter(|remaining| !remaining.is_zero())
     }
 
     /// Takes all pending data for a commit. After `None`, the committing task must end.
@@ -155,15 +155,15 @@ mod tests {
     #[test]
     fn appends_during_a_commit_join_the_next_one_in_order() {
         let mut appends = AppendBuffer::default();
-        let [plain, clearing] = [false, true].map(|clear_suid| WriteOrigin { clear_suid, session: None });
-        assert!(appends.push(b"one ", plain), "the first append starts a committer");
+        let [normal, clearing] = [false, true].map(|clear_suid| WriteOrigin { clear_suid, session: None });
+        assert!(appends.push(b"one ", normal), "the first append starts a committer");
         let first = appends.take().expect("a batch");
-        assert!(!appends.push(b"two ", clearing) && !appends.push(b"three", plain), "the committer is running");
-        assert_eq!((&first.data[..], first.writes, first.origin), (&b"one "[..], 1, plain));
+        assert!(!appends.push(b"two ", clearing) && !appends.push(b"three", normal), "the committer is running");
+        assert_eq!((&first.data[..], first.writes, first.origin), (&b"one "[..], 1, normal));
         assert_eq!((appends.bytes(), appends.accepted()), (13, 3));
         let second = appends.take().expect("a second batch");
         assert_eq!((&second.data[..], second.writes, second.origin), (&b"two three"[..], 2, clearing));
         assert!(appends.take().is_none());
-        assert!(appends.push(b"four", plain), "the committer has ended");
+        assert!(appends.push(b"four", normal), "the committer has ended");
     }
 }

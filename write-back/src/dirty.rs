@@ -22,11 +22,12 @@ use run::DirtyRun;
 const RESERVE_THRESHOLD: usize = 1 << 20;
 const LARGE_WRITE: usize = 512 << 10;
 pub(crate) const PAGE: usize = 4096;
-/// The memory that a hole is charged. Each needs a command of its own, so this limits the work that a flush can find.
+/// The memory charged per hole. Each hole needs its own command, so this bounds the work of a flush.
 pub(crate) const HOLE_COST: usize = 64 << 10;
 
-/// Returns whether bytes are worth packets of their own, which datanodes can write directly.
-pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
+/// Returns whether a write is large and aligned enough to be sent without copying, so that datanodes can write it
+/// directly.
+pub(crate) fn is_zero_copy(data: &[u8]) -> bool {
     data.len() > LARGE_WRITE && data.len().is_multiple_of(PAGE)
 }
 
@@ -79,7 +80,7 @@ pub(crate) fn slices(runs: &[(u64, Bytes)], range: Range<u64>) -> impl Iterator<
     runs[first..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
         let from = range.start.max(*start);
         let to = range.end.min(end_of(*start, run));
-        (from, run.slice(index(from - start)..index(to - start)))
+        (from, run.slice(to_usize(from - start)..to_usize(to - start)))
     })
 }
 
@@ -114,10 +115,10 @@ impl DirtyData {
             return;
         }
         let end = end_of(offset, data);
-        self.cut(offset, end);
+        self.remove_range(offset, end);
         self.bytes += data.len() as u64;
         let before = self.runs.range_mut(..offset).next_back();
-        let at = match before {
+        let run_start = match before {
             Some((start, DirtyRun::Copied(run)))
                 if end_of(*start, run) == offset && run.len() + data.len() <= max_run =>
             {
@@ -133,34 +134,34 @@ impl DirtyData {
                 offset
             }
         };
-        let joined = self.runs[&at].len();
-        if matches!(self.runs.get(&end), Some(DirtyRun::Copied(next)) if joined + next.len() <= max_run)
-            && let (Some(next), Some(DirtyRun::Copied(run))) = (self.runs.remove(&end), self.runs.get_mut(&at))
+        let run_length = self.runs[&run_start].len();
+        if matches!(self.runs.get(&end), Some(DirtyRun::Copied(next)) if run_length + next.len() <= max_run)
+            && let (Some(next), Some(DirtyRun::Copied(run))) = (self.runs.remove(&end), self.runs.get_mut(&run_start))
         {
             run.extend_from_slice(&next);
         }
-        self.longest_run = self.longest_run.max(self.runs[&at].len());
+        self.longest_run = self.longest_run.max(self.runs[&run_start].len());
     }
 
     /// Adds written bytes without copying them.
     pub(crate) fn adopt(&mut self, offset: u64, data: Bytes) {
         let mut start = offset;
         let end = end_of(offset, &data);
-        self.cut(offset, end);
-        for (at, run) in self.runs.range(..offset).rev() {
+        self.remove_range(offset, end);
+        for (run_start, run) in self.runs.range(..offset).rev() {
             match run {
-                DirtyRun::Adopted(run) if end_of(*at, run) == start => start = *at,
+                DirtyRun::Adopted(run) if end_of(*run_start, run) == start => start = *run_start,
                 _ => break,
             }
         }
         self.bytes += data.len() as u64;
-        self.longest_run = self.longest_run.max(index(end - start));
+        self.longest_run = self.longest_run.max(to_usize(end - start));
         self.runs.insert(offset, DirtyRun::Adopted(data));
     }
 
     /// Replaces a range with a hole. It does not extend the file.
     pub(crate) fn punch(&mut self, range: Range<u64>) {
-        self.cut(range.start, range.end);
+        self.remove_range(range.start, range.end);
         match self.holes.last_mut() {
             Some(last) if last.start <= range.end && range.start <= last.end => {
                 *last = last.start.min(range.start)..last.end.max(range.end);
@@ -188,19 +189,19 @@ impl DirtyData {
     }
 
     /// Removes `from..to` from the runs.
-    fn cut(&mut self, from: u64, to: u64) {
+    fn remove_range(&mut self, from: u64, to: u64) {
         let first = self.runs.range(..from).next_back().filter(|(start, run)| end_of(**start, run) > from);
         let first = first.map_or(from, |(start, _)| *start);
-        let touched: Vec<u64> = self.runs.range(first..to).map(|(start, _)| *start).collect();
-        for start in touched {
-            let mut run = self.runs.remove(&start).expect("just listed");
+        let overlapping: Vec<u64> = self.runs.range(first..to).map(|(start, _)| *start).collect();
+        for start in overlapping {
+            let mut run = self.runs.remove(&start).expect("the run exists");
             let end = end_of(start, &run);
             self.bytes -= end.min(to) - start.max(from);
             if end > to {
-                self.runs.insert(to, run.split_off(index(to - start)));
+                self.runs.insert(to, run.split_off(to_usize(to - start)));
             }
             if start < from {
-                self.runs.insert(start, run.truncated(index(from - start)));
+                self.runs.insert(start, run.truncated(to_usize(from - start)));
             }
         }
     }
@@ -213,10 +214,10 @@ impl DirtyData {
         let part = |start: u64, run: &[u8]| {
             let from = start.max(offset);
             let to = end_of(start, run).min(end);
-            (from < to).then(|| (from, index(from - start)..index(to - start)))
+            (from < to).then(|| (from, to_usize(from - start)..to_usize(to - start)))
         };
         let mut pieces = Vec::new();
-        let zeros = |hole: Range<u64>| (hole.start, DirtyPiece::Zeros(index(hole.end - hole.start)));
+        let zeros = |hole: Range<u64>| (hole.start, DirtyPiece::Zeros(to_usize(hole.end - hole.start)));
         for batch in &self.batches {
             pieces.extend(overlaps(&batch.holes, offset..end).map(zeros));
             pieces.extend(slices(&batch.runs, offset..end).map(|(start, data)| (start, DirtyPiece::Data(data))));
@@ -234,9 +235,12 @@ impl DirtyData {
     /// Returns the offset and the bytes of a range that was written since the last batch.
     pub(crate) fn newest(&self, Range { start, end }: Range<u64>) -> (u64, Bytes) {
         let first = self.runs.range(..=start).next_back().map_or(start, |(first, _)| *first);
-        let mut data = BytesMut::with_capacity(index(end - start));
-        for (at, run) in self.runs.range(first..end) {
-            data.extend_from_slice(&run[index(start.max(*at) - at)..index(end.min(end_of(*at, run)) - at)]);
+        let mut data = BytesMut::with_capacity(to_usize(end - start));
+        for (run_start, run) in self.runs.range(first..end) {
+            data.extend_from_slice(
+                &run[to_usize(start.max(*run_start) - run_start)
+                    ..to_usize(end.min(end_of(*run_start, run)) - run_start)],
+            );
         }
         assert_eq!(data.len() as u64, end - start, "the runs cover the range");
         (start, data.freeze())
@@ -249,19 +253,23 @@ impl DirtyData {
 
     /// Returns whether every byte of the range is dirty, so that a read needs no request.
     pub(crate) fn covers(&self, offset: u64, length: u64) -> bool {
-        let mut at = offset;
+        let mut position = offset;
         let end = offset + length;
-        while at < end {
-            let run =
-                self.runs.range(..=at).next_back().map(|(start, run)| end_of(*start, run)).filter(|end| *end > at);
+        while position < end {
+            let run = self
+                .runs
+                .range(..=position)
+                .next_back()
+                .map(|(start, run)| end_of(*start, run))
+                .filter(|end| *end > position);
             let batch = || {
                 let runs = self.batches.iter().flat_map(|batch| &batch.runs);
-                runs.filter(|(start, run)| (*start..end_of(*start, run)).contains(&at))
+                runs.filter(|(start, run)| (*start..end_of(*start, run)).contains(&position))
                     .map(|(start, run)| end_of(*start, run))
                     .max()
             };
             match run.or_else(batch) {
-                Some(covered) => at = covered,
+                Some(covered) => position = covered,
                 None => return false,
             }
         }
@@ -277,15 +285,15 @@ impl DirtyData {
         }
         self.longest_run = min_length.saturating_sub(1);
         let runs: Vec<_> = self.runs.iter().collect();
-        let groups = runs.chunk_by(|(at, run), (next_at, next)| {
-            matches!((run, next), (DirtyRun::Adopted(run), DirtyRun::Adopted(_)) if end_of(**at, run) == **next_at)
+        let groups = runs.chunk_by(|(start, run), (next_start, next)| {
+            matches!((run, next), (DirtyRun::Adopted(run), DirtyRun::Adopted(_)) if end_of(**start, run) == **next_start)
         });
-        let long = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
-        let offsets: Vec<u64> = long.flatten().map(|(at, _)| **at).collect();
+        let eligible = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
+        let offsets: Vec<u64> = eligible.flatten().map(|(start, _)| **start).collect();
         if offsets.is_empty() && (min_length > 0 || self.holes.is_empty()) {
             return None;
         }
-        let run = |at: u64| (at, self.runs.remove(&at).expect("just listed").freeze());
+        let run = |start: u64| (start, self.runs.remove(&start).expect("the run exists").freeze());
         let runs = offsets.into_iter().map(run).collect();
         let batch = DirtyBatch { id: self.next_batch, runs, holes: std::mem::take(&mut self.holes) };
         self.next_batch += 1;
@@ -295,8 +303,8 @@ impl DirtyData {
 
     /// Drops a batch that was stored or discarded, and returns the number of bytes freed.
     pub(crate) fn release(&mut self, id: u64) -> u64 {
-        let at = self.batches.iter().position(|batch| batch.id == id).expect("a batch is released once");
-        let freed = self.batches.remove(at).expect("just found").bytes();
+        let position = self.batches.iter().position(|batch| batch.id == id).expect("a batch is released once");
+        let freed = self.batches.remove(position).expect("the index is in range").bytes();
         self.bytes -= freed;
         freed
     }
@@ -305,8 +313,8 @@ impl DirtyData {
 /// Overlays pieces on `buffer`, which begins at `offset` in the file. Holes may extend beyond its end.
 pub(crate) fn overlay(pieces: &[(u64, DirtyPiece)], offset: u64, buffer: &mut [u8]) {
     for (start, piece) in pieces {
-        let at = index(start - offset).min(buffer.len());
-        let rest = &mut buffer[at..];
+        let position = to_usize(start - offset).min(buffer.len());
+        let rest = &mut buffer[position..];
         match piece {
             DirtyPiece::Data(data) => rest[..data.len()].copy_from_slice(data),
             DirtyPiece::Zeros(length) => rest.iter_mut().take(*length).for_each(|byte| *byte = 0),
@@ -314,8 +322,8 @@ pub(crate) fn overlay(pieces: &[(u64, DirtyPiece)], offset: u64, buffer: &mut [u
     }
 }
 
-fn index(bytes: u64) -> usize {
-    usize::try_from(bytes).expect("it fits into memory")
+fn to_usize(bytes: u64) -> usize {
+    usize::try_from(bytes).expect("an in-memory length fits usize")
 }
 
 #[cfg(test)]

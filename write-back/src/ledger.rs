@@ -18,7 +18,7 @@ use types::journal::{MAX_RECORD, MAX_UNCOMMITTED};
 use crate::dirty::{DirtyBatch, slices};
 use crate::range_set::RangeSet;
 
-/// The records that start a batch, so that a sync rarely waits for the checkpoint.
+/// The number of records that triggers a batch, chosen so that a sync rarely waits for the checkpoint.
 const RECORDS_PER_BATCH: usize = MAX_UNCOMMITTED / 2;
 
 /// The ranges that some writes have touched.
@@ -87,7 +87,7 @@ pub(crate) enum SyncPlan {
     Append(Vec<Range<u64>>),
     /// Wait for the commit of the batches below this id.
     WaitFor(u64),
-    /// The unsynced bytes are too many for the journal, or include a hole.
+    /// Commit instead: the unsynced writes are too large for the journal, or include a hole.
     Commit,
 }
 

@@ -12,10 +12,10 @@ use types::{Code, InodeId};
 
 use crate::error::{Cause, Error};
 
-/// Files that are remembered. Any one of them fails a barrier.
+/// The maximum number of tracked files. One is enough to fail a barrier.
 const MAX_FILES: usize = 1024;
-/// Files that a report names.
-const NAMED: usize = 5;
+/// The maximum number of files that a report lists.
+const MAX_LISTED_FILES: usize = 5;
 
 /// The lost writes of all files.
 #[derive(Debug, Default)]
@@ -23,9 +23,9 @@ pub struct Losses(Mutex<LossRecord>);
 
 #[derive(Debug, Default)]
 struct LossRecord {
-    /// No `fsync` or `write` has returned these.
+    /// The losses that no `fsync` or `write` has reported yet.
     unsynced: BTreeMap<InodeId, Cause>,
-    /// The numbers of losses that the leader has not got, by file or directory.
+    /// The number of losses not yet reported to the leader, by file or directory.
     unpublished: BTreeMap<InodeId, u64>,
     /// All losses since the engine was started.
     total: usize,
@@ -40,21 +40,21 @@ impl LossRecord {
 }
 
 impl Losses {
-    fn record(&self) -> MutexGuard<'_, LossRecord> {
+    fn lock(&self) -> MutexGuard<'_, LossRecord> {
         self.0.lock()
     }
 
     pub(crate) fn total(&self) -> usize {
-        self.record().total
+        self.lock().total
     }
 
     /// Records that a file has lost written data.
     pub(crate) fn add(&self, inode: InodeId, error: &Error) {
-        // A removed file has nothing to lose.
+        // Data of a removed file does not count as lost.
         if error.has_code(Code::NotFound) {
             return;
         }
-        let mut record = self.record();
+        let mut record = self.lock();
         record.total += 1;
         if record.unsynced.len() < MAX_FILES {
             record.unsynced.insert(inode, error.cause());
@@ -62,27 +62,27 @@ impl Losses {
         record.add_unpublished(inode, 1);
     }
 
-    /// Forgets the loss of a file whose writer has got the error from write(2).
+    /// Clears the loss of a file after write(2) has returned the error.
     pub fn reported_to_writer(&self, inode: InodeId) {
-        let mut record = self.record();
+        let mut record = self.lock();
         record.unsynced.remove(&inode);
         record.unpublished.remove(&inode);
     }
 
     /// Queues a report of a file that a killed predecessor was writing. It does not count as a loss of this engine.
     pub fn add_inherited(&self, inode: InodeId) {
-        self.record().add_unpublished(inode, 1);
+        self.lock().add_unpublished(inode, 1);
     }
 
     /// Fails, once, if data was lost since the last barrier.
     pub fn barrier(&self) -> Result<(), Error> {
-        std::mem::take(&mut self.record().unsynced).pop_first().map_or(Ok(()), |(_, cause)| Err(cause.into()))
+        std::mem::take(&mut self.lock().unsynced).pop_first().map_or(Ok(()), |(_, cause)| Err(cause.into()))
     }
 
     /// Reports these losses and those of deferred changes to the leader. After a failure they are kept for the next attempt.
     pub async fn publish(&self, client: &Client, mount: &str) {
         let losses = {
-            let mut record = self.record();
+            let mut record = self.lock();
             client
                 .take_lost_changes()
                 .into_iter()
@@ -92,10 +92,10 @@ impl Losses {
         if losses.is_empty() {
             return;
         }
-        let inodes: Vec<InodeId> = losses.keys().copied().take(NAMED).collect();
+        let inodes: Vec<InodeId> = losses.keys().copied().take(MAX_LISTED_FILES).collect();
         if let Err(error) = client.admin().report_lost_writes(mount, losses.values().sum(), &inodes).await {
             debug!(%error, "lost writes are not reported yet");
-            let mut record = self.record();
+            let mut record = self.lock();
             losses.into_iter().for_each(|(inode, count)| record.add_unpublished(inode, count));
         }
     }
@@ -115,7 +115,7 @@ mod tests {
         assert!(losses.barrier().is_ok());
         losses.add(inode, &cause.into());
         losses.reported_to_writer(inode);
-        assert!(losses.barrier().is_ok() && losses.record().unpublished.is_empty());
+        assert!(losses.barrier().is_ok() && losses.lock().unpublished.is_empty());
         assert_eq!(losses.total(), 2);
     }
 }

@@ -3,7 +3,7 @@
 use tokio::sync::{Notify, Semaphore, watch};
 use types::ByteSize;
 
-/// A smaller limit would block writers whose writes have the maximum size.
+/// The minimum limit. A smaller one would block writes of the maximum size.
 const MIN_LIMIT: ByteSize = ByteSize::mib(8);
 
 /// Counts the dirty bytes of all files, with one permit for each byte.
@@ -12,7 +12,7 @@ pub(crate) struct MemoryBudget {
     permits: Semaphore,
     limit: usize,
     exhausted: Notify,
-    /// The bytes of blocked files, which may stay for a long time.
+    /// The dirty bytes of blocked files, which may not be released for a long time.
     pinned: watch::Sender<u64>,
 }
 
@@ -34,7 +34,7 @@ impl MemoryBudget {
     }
 
     pub(crate) fn release(&self, bytes: u64) {
-        self.permits.add_permits(usize::try_from(bytes).expect("it was in memory"));
+        self.permits.add_permits(usize::try_from(bytes).expect("a reserved size fits usize"));
     }
 
     pub(crate) fn used(&self) -> u64 {
@@ -54,7 +54,7 @@ impl MemoryBudget {
     /// Resolves while blocked files hold more than half of the memory.
     pub(crate) async fn mostly_pinned(&self) {
         let half = self.limit as u64 / 2;
-        self.pinned.subscribe().wait_for(|pinned| *pinned > half).await.expect("the sender is in this budget");
+        self.pinned.subscribe().wait_for(|pinned| *pinned > half).await.expect("self owns the sender");
     }
 
     /// Resolves when a writer has to wait for memory.

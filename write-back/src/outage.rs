@@ -1,4 +1,4 @@
-//! Detects that no namenode answers. From the first timeout until a namenode answers again, requests fail at once.
+//! Detects namenode outages. From the first timeout until a namenode responds again, requests fail immediately.
 
 use std::future::poll_fn;
 use std::pin::pin;

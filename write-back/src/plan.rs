@@ -4,7 +4,7 @@
 //! 1. Holes are punched first, because the runs of a batch are newer. The runs follow in the order of their offsets, so the file never
 //!    grows beyond data that is not committed.
 //! 2. A commit ends at a page boundary, unless one page exceeds a limit. After a crash each page is thus either old or new.
-//! 3. A retry continues behind the last successful commit.
+//! 3. A retry resumes after the last successful commit.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,9 +22,9 @@ use crate::store::{self, CommitTarget, UploadedBlocks};
 
 /// The limit of the namenode on the edits of one commit.
 const MAX_EDITS: usize = 1024;
-/// The most data of one commit, in full blocks. Packing may need twice as many.
+/// The maximum size of one commit, in full blocks. Packing may need twice as many.
 const MAX_COMMIT_BLOCKS: usize = 32;
-/// The most data of a batch that is uploaded and not committed, in full blocks. A session may hold 1,024 uncommitted blocks.
+/// The maximum uploaded but uncommitted data of a batch, in full blocks. A session may hold 1,024 uncommitted blocks.
 const MAX_UPLOADED_BLOCKS: usize = 64;
 const MAX_CONCURRENT_PUNCHES: usize = 64;
 
@@ -51,15 +51,15 @@ pub(crate) struct CommitPlan {
     target: CommitTarget,
     holes: Vec<Range<u64>>,
     steps: VecDeque<CommitStep>,
-    /// The only step is sent as inline content, unless the namenode finds that the file has grown.
+    /// Whether the single step is sent as inline content. Cleared if the namenode reports that the file has grown.
     is_inline: bool,
 }
 
 impl CommitPlan {
-    /// Plans a batch that is not empty. `inline_max` is absent if it must be stored in blocks.
+    /// Plans a non-empty batch. `inline_max` is `None` if the data must be stored in blocks.
     pub(crate) fn new(batch: &DirtyBatch, target: CommitTarget, inline_max: Option<u64>) -> Self {
-        let longest = target.longest_block();
-        let steps = split(&batch.runs, MAX_COMMIT_BLOCKS * longest, longest);
+        let max_block = target.max_block_length();
+        let steps = split(&batch.runs, MAX_COMMIT_BLOCKS * max_block, max_block);
         let is_inline = steps.len() == 1 && inline_max.is_some_and(|max| batch.end().max(target.length) <= max);
         Self { target, holes: batch.holes.clone(), steps, is_inline }
     }
@@ -67,7 +67,7 @@ impl CommitPlan {
     /// Returns the number of steps that are uploaded together, and their size in full blocks.
     fn window(&self) -> (usize, usize) {
         let totals = self.steps.iter().scan(0, |total, step| {
-            *total += step.bytes().div_ceil(self.target.longest_block());
+            *total += step.bytes().div_ceil(self.target.max_block_length());
             Some(*total)
         });
         (1..).zip(totals).take_while(|(_, total)| *total <= MAX_UPLOADED_BLOCKS).last().unwrap_or_default()
@@ -153,7 +153,9 @@ impl CommitPlan {
                 let position = if self.steps.len() == 1 { *position } else { 0 };
                 journal.commit(client, (blocks, &edits), position, options).await
             }
-            None => client.commit(self.target.inode, blocks, &edits, false, options).await.map(|done| done.attributes),
+            None => {
+                client.commit(self.target.inode, blocks, &edits, false, options).await.map(|written| written.attributes)
+            }
         };
         let step = &self.steps[0];
         match committed {
@@ -162,9 +164,9 @@ impl CommitPlan {
                 Ok(Some(attributes))
             }
             Err(error) if error.code() == Code::TooLarge && step.end() > MAX_FILE.get() => Err(Cause::TooLarge.into()),
-            // It replaces too many extents, which only the namenode can count. Two pages never do.
+            // The commit replaces too many extents, which only the namenode can count. Halve it; two pages always fit.
             Err(error) if error.code() == Code::TooLarge && step.bytes() > 2 * PAGE => {
-                let mut halves = split(&step.runs, step.bytes().div_ceil(2), self.target.longest_block());
+                let mut halves = split(&step.runs, step.bytes().div_ceil(2), self.target.max_block_length());
                 halves.extend(self.steps.drain(..).skip(1));
                 self.steps = halves;
                 Ok(None)
@@ -174,11 +176,11 @@ impl CommitPlan {
     }
 }
 
-/// Splits runs into steps of at most `max_bytes` and [`MAX_EDITS`], for blocks of at most `longest` bytes.
-fn split(runs: &[(u64, Bytes)], max_bytes: usize, longest: usize) -> VecDeque<CommitStep> {
+/// Splits runs into steps of at most `max_bytes` and [`MAX_EDITS`], for blocks of at most `max_block` bytes.
+fn split(runs: &[(u64, Bytes)], max_bytes: usize, max_block: usize) -> VecDeque<CommitStep> {
     let mut steps = VecDeque::new();
     let mut start = 0;
-    while let Some(end) = step_end(slices(runs, start..u64::MAX), max_bytes, longest) {
+    while let Some(end) = step_end(slices(runs, start..u64::MAX), max_bytes, max_block) {
         steps.push_back(CommitStep { runs: slices(runs, start..end).collect(), upload: None });
         start = end;
     }
@@ -186,21 +188,21 @@ fn split(runs: &[(u64, Bytes)], max_bytes: usize, longest: usize) -> VecDeque<Co
 }
 
 /// Returns the offset at which the first step of the runs ends (invariant 2), unless there are none.
-fn step_end(runs: impl Iterator<Item = (u64, Bytes)>, max_bytes: usize, longest: usize) -> Option<u64> {
+fn step_end(runs: impl Iterator<Item = (u64, Bytes)>, max_bytes: usize, max_block: usize) -> Option<u64> {
     let mut runs = runs.peekable();
     let start = runs.peek()?.0;
     let mut end = start;
     let mut bytes = 0;
     let mut edits = 0;
     for (offset, data) in runs {
-        let room = (max_bytes - bytes).min((MAX_EDITS - edits).saturating_mul(longest));
-        end = offset + data.len().min(room) as u64;
-        if data.len() > room {
+        let capacity = (max_bytes - bytes).min((MAX_EDITS - edits).saturating_mul(max_block));
+        end = offset + data.len().min(capacity) as u64;
+        if data.len() > capacity {
             let aligned = end - end % PAGE as u64;
             return Some(if aligned > start { aligned } else { end });
         }
         bytes += data.len();
-        edits += data.len().div_ceil(longest);
+        edits += data.len().div_ceil(max_block);
     }
     Some(end)
 }

@@ -1,4 +1,4 @@
-//! The engine's view of an interface that can take its lock again after its session has expired.
+//! The hook through which an interface reacquires its lock after its session has expired.
 
 use std::fmt::Debug;
 use std::pin::Pin;
@@ -8,7 +8,7 @@ use types::{SessionId, Timestamp};
 /// The result of [`SessionRenewal::confirm`].
 pub type Confirmation<'a> = Pin<Box<dyn Future<Output = Result<(), client::Error>> + Send + 'a>>;
 
-/// The lock under which all data of an engine is written, in whichever session holds it.
+/// A renewable lock that covers all writes of an engine.
 pub trait SessionRenewal: Debug + Send + Sync {
     /// Returns the session that holds the lock. It replaces the session of every write.
     fn session(&self) -> SessionId;

@@ -11,7 +11,7 @@ use types::{ByteSize, SessionId, Timestamp};
 use crate::actor::{Actor, WriteOrigin};
 use crate::append_buffer::AppendBuffer;
 use crate::cache::CacheTicket;
-use crate::dirty::{DirtyBatch, DirtyData, is_sent_as_is};
+use crate::dirty::{DirtyBatch, DirtyData, is_zero_copy};
 use crate::error::Cause;
 use crate::ledger::{BatchWrites, JournalLedger};
 use crate::sync_rate::SyncRate;
@@ -133,11 +133,11 @@ impl FileState {
         data: &Bytes,
         origin: WriteOrigin,
     ) -> (u64, [Option<FrozenBatch>; 2]) {
-        let of_other_session = if self.session == origin.session { None } else { self.freeze(0) };
+        let previous_batch = if self.session == origin.session { None } else { self.freeze(0) };
         self.session = origin.session;
         let before = self.dirty.bytes();
         let start = offset.unwrap_or_else(|| self.end_of_runs());
-        match is_sent_as_is(data) {
+        match is_zero_copy(data) {
             true => self.dirty.adopt(start, data.clone()),
             false => self.dirty.write(start, data, MAX_RUN),
         }
@@ -146,7 +146,7 @@ impl FileState {
         }
         self.record_write(data.len());
         self.clear_suid |= origin.clear_suid;
-        (self.dirty.bytes() - before, [of_other_session, self.freeze(MAX_RUN)])
+        (self.dirty.bytes() - before, [previous_batch, self.freeze(MAX_RUN)])
     }
 
     /// Buffers a hole. Returns the batch that had to be frozen before it.

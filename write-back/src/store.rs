@@ -6,15 +6,15 @@ use futures::future::try_join_all;
 use types::InodeId;
 
 use crate::boxed;
-use crate::dirty::{PAGE, is_sent_as_is};
+use crate::dirty::{PAGE, is_zero_copy};
 use crate::error::Error;
 
 /// The maximum length of a block that runs share: the maximum run, plus one write that may exceed it.
 const MAX_SHARED_BLOCK: usize = 17 << 20;
-/// The most blocks of one append. A session may hold 1,024 uncommitted blocks.
+/// The maximum number of blocks in one append. A session may hold 1,024 uncommitted blocks.
 const MAX_APPENDED_BLOCKS: usize = 256;
 
-/// The file that a batch is for.
+/// The file to which a batch is committed.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CommitTarget {
     pub(crate) inode: InodeId,
@@ -25,7 +25,7 @@ pub(crate) struct CommitTarget {
 }
 
 impl CommitTarget {
-    pub(crate) fn of(attributes: &Attributes) -> Self {
+    pub(crate) fn new(attributes: &Attributes) -> Self {
         let block_size = usize::try_from(attributes.block_size.get()).unwrap_or(usize::MAX);
         let inode = attributes.inode;
         let length = attributes.length.get();
@@ -33,13 +33,13 @@ impl CommitTarget {
     }
 
     /// Returns the maximum length of a block that runs share.
-    pub(crate) fn longest_block(self) -> usize {
+    pub(crate) fn max_block_length(self) -> usize {
         self.block_size.clamp(1, MAX_SHARED_BLOCK)
     }
 
     /// Returns the maximum length of the data of one [`append`].
-    pub(crate) fn longest_append(self) -> usize {
-        self.longest_block() * MAX_APPENDED_BLOCKS
+    pub(crate) fn max_append_length(self) -> usize {
+        self.max_block_length() * MAX_APPENDED_BLOCKS
     }
 }
 
@@ -57,7 +57,7 @@ pub(crate) async fn upload(
     runs: &[(u64, Bytes)],
 ) -> Result<UploadedBlocks, Error> {
     let client = &client.for_blocks_of(target.inode);
-    let packed = pack(runs, target.longest_block());
+    let packed = pack(runs, target.max_block_length());
     let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));
     Ok(UploadedBlocks { blocks: try_join_all(blocks).await?, edits: packed.edits })
 }
@@ -101,7 +101,7 @@ fn pack(runs: &[(u64, Bytes)], max_length: usize) -> PackedRuns {
                     block_offset: filled as u64,
                 }),
             }
-            let is_shared = runs.len() == 1 || (filled.is_multiple_of(PAGE) && is_sent_as_is(&piece));
+            let is_shared = runs.len() == 1 || (filled.is_multiple_of(PAGE) && is_zero_copy(&piece));
             offset += added;
             filled += piece.len();
             if is_shared {
@@ -125,7 +125,7 @@ pub(crate) async fn append(
     data: Bytes,
     options: ContentOptions,
 ) -> Result<Written, client::Error> {
-    if target.length <= client.defaults().inline_max.get() || !(1..=target.longest_block()).contains(&data.len()) {
+    if target.length <= client.defaults().inline_max.get() || !(1..=target.max_block_length()).contains(&data.len()) {
         return client.append_whole(target.inode, data, options).await;
     }
     let edit = Edit::Block { offset: 0, length: data.len() as u64, block: 0, block_offset: 0 };
@@ -154,29 +154,29 @@ mod tests {
             lengths in proptest::collection::vec((0_u64..9, 1_usize..40), 1..20),
             max_length in 1_usize..32,
         ) {
-            let mut at = 0;
+            let mut position = 0;
             let mut next = 0_u8;
             let mut expected = Vec::new();
             let mut runs = Vec::new();
             for (gap, length) in lengths {
-                at += gap;
+                position += gap;
                 let data: Vec<u8> = (0..length).map(|_| { next = next.wrapping_add(1); next }).collect();
-                expected.extend(data.iter().enumerate().map(|(index, byte)| (at + index as u64, *byte)));
-                runs.push((at, Bytes::from(data)));
-                at += length as u64;
+                expected.extend(data.iter().enumerate().map(|(index, byte)| (position + index as u64, *byte)));
+                runs.push((position, Bytes::from(data)));
+                position += length as u64;
             }
             let PackedRuns { blocks, edits } = pack(&runs, max_length);
             let blocks: Vec<_> = blocks.iter().map(|pieces| pieces.concat()).collect();
             prop_assert!(blocks.iter().all(|block| !block.is_empty() && block.len() <= max_length));
-            let mut found = Vec::new();
+            let mut actual = Vec::new();
             let mut used = std::collections::BTreeSet::new();
             for edit in edits {
-                let Edit::Block { offset, length, block, block_offset } = edit else { panic!("only blocks") };
+                let Edit::Block { offset, length, block, block_offset } = edit else { panic!("expected a block edit") };
                 used.insert(block);
                 let bytes = &blocks[block][block_offset as usize..(block_offset + length) as usize];
-                found.extend(bytes.iter().enumerate().map(|(index, byte)| (offset + index as u64, *byte)));
+                actual.extend(bytes.iter().enumerate().map(|(index, byte)| (offset + index as u64, *byte)));
             }
-            prop_assert_eq!(found, expected);
+            prop_assert_eq!(actual, expected);
             prop_assert_eq!(used.len(), blocks.len(), "every block is used");
         }
     }

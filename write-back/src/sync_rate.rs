@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use types::journal::MAX_RECORD;
 
-/// So many small syncs within [`WINDOW`] open a journal.
+/// The number of small syncs within [`WINDOW`] that opens a journal.
 const MIN_SYNCS: u32 = 3;
 const WINDOW: Duration = Duration::from_secs(1);
 
@@ -52,7 +52,10 @@ mod tests {
             rate.record_write(bytes);
             rate.record_sync(start + Duration::from_millis(millis))
         };
-        assert!(![0, 600, 1200, 1800].into_iter().any(|millis| sync(None, 1, millis)), "too rare");
+        assert!(
+            ![0, 600, 1200, 1800].into_iter().any(|millis| sync(None, 1, millis)),
+            "infrequent syncs must not open a journal"
+        );
         assert!(!sync(None, 0, 1900) && !sync(None, 1 << 20, 1900), "empty and large syncs do not count");
         assert!(sync(None, 1, 1900));
         assert!(![2000, 2001, 2002, 3000, 3001].into_iter().any(|millis| sync(

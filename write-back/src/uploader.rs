@@ -20,7 +20,7 @@ use crate::outage::Outage;
 use crate::renewal::SessionRenewal;
 use crate::verdict::RetryVerdict;
 
-/// An `op_timeout` that no outage reaches: a commit that was sent gets its one reply, however late.
+/// An effectively infinite `op_timeout`, so that the outcome of a commit is always learned, even after a long outage.
 pub const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 const MAX_CONCURRENT_UPLOADS: usize = 8;
 /// The maximum number of blocks that wait for earlier batches to commit. It leaves those batches enough of a session's
@@ -92,7 +92,7 @@ impl Uploader {
 
     /// Waits until `blocks` blocks may be uploaded ahead of their batch's turn to commit.
     pub(crate) async fn early_upload(&self, blocks: usize) -> SemaphorePermit<'_> {
-        let blocks = u32::try_from(blocks).expect("a plan uploads few blocks at a time");
+        let blocks = u32::try_from(blocks).expect("the block count fits u32");
         self.early_blocks.acquire_many(blocks).await.expect("the semaphore is never closed")
     }
 
@@ -197,7 +197,7 @@ impl Uploader {
             // Blocks that a session held expire with it and are uploaded again, unless the session had the lock of the writer.
             Code::SessionExpired if !self.has_lost_lock(file, session).await => RetryVerdict::Transient,
             Code::NoDatanodes if !self.is_full(file.replication()).await => RetryVerdict::Transient,
-            _ => RetryVerdict::of(class),
+            _ => RetryVerdict::classify(class),
         }
     }
 
@@ -210,7 +210,7 @@ impl Uploader {
         confirmed.is_err_and(|error| error.code() == Code::SessionExpired)
     }
 
-    /// Returns whether only space is missing for a block with this replication.
+    /// Returns whether a block with this replication is rejected only for lack of space.
     async fn is_full(&self, replication: u8) -> bool {
         let writable = self.client.admin().writable(Some(replication)).await;
         writable.is_ok_and(|writable| writable.refusal.is_some_and(|refusal| refusal.is_full))

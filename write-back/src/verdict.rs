@@ -15,7 +15,7 @@ pub(crate) enum RetryVerdict {
 
 impl RetryVerdict {
     /// Returns the verdict on an error. The match has no default, so that a new code needs a decision.
-    pub(crate) fn of(class: ErrorClass) -> Self {
+    pub(crate) fn classify(class: ErrorClass) -> Self {
         match class.code() {
             Code::NotPermitted if class.reason() == Some(Reason::SafeMode) => Self::Blocked,
 
@@ -42,7 +42,7 @@ impl RetryVerdict {
             Code::TooLarge => Self::Transient,
 
             Code::NoDatanodes | Code::NoSpace | Code::QuotaExceeded | Code::LeaseHeld => Self::Blocked,
-            // No commit should get these. An upgrade or a change of the configuration may end them.
+            // These are unexpected for a commit. An upgrade or a configuration change may resolve them.
             Code::InvalidArgument
             | Code::Incompatible
             | Code::NotSupported
@@ -69,7 +69,7 @@ impl RetryVerdict {
 
 /// Returns whether a request that failed with this error may succeed later.
 pub fn is_temporary(error: &client::Error) -> bool {
-    RetryVerdict::of(error.class()) != RetryVerdict::Final
+    RetryVerdict::classify(error.class()) != RetryVerdict::Final
 }
 
 #[cfg(test)]
@@ -90,7 +90,7 @@ mod tests {
         ];
         for reason in Reason::ALL {
             assert_eq!(
-                RetryVerdict::of((*reason).into()) == RetryVerdict::Final,
+                RetryVerdict::classify((*reason).into()) == RetryVerdict::Final,
                 reviewed.contains(reason),
                 "{reason:?}"
             );

@@ -50,7 +50,7 @@ impl WriteBack {
 
     /// Lets buffered data outlive its session if the lock can be taken again. The engine must have only one file.
     pub fn renew_sessions_with(&self, renewal: Arc<dyn SessionRenewal>) {
-        self.context.uploader.renewal.set(renewal).expect("an engine has one lock");
+        self.context.uploader.renewal.set(renewal).expect("session renewal is configured only once");
     }
 
     /// Starts to report kept and lost writes to the namenodes. `reporter` describes this interface to an operator.

@@ -13,10 +13,10 @@ pub(super) enum DirtyRun {
 }
 
 impl DirtyRun {
-    pub(super) fn split_off(&mut self, at: usize) -> Self {
+    pub(super) fn split_off(&mut self, offset: usize) -> Self {
         match self {
-            Self::Copied(bytes) => Self::Copied(bytes.split_off(at)),
-            Self::Adopted(bytes) => Self::remainder(&bytes.split_off(at)),
+            Self::Copied(bytes) => Self::Copied(bytes.split_off(offset)),
+            Self::Adopted(bytes) => Self::remainder(&bytes.split_off(offset)),
         }
     }
 
@@ -30,7 +30,8 @@ impl DirtyRun {
         }
     }
 
-    /// Copies what an overwrite has left of a buffer. It would otherwise keep memory that is no longer counted.
+    /// Copies the part of a buffer that survives an overwrite. A slice would pin memory that is no longer accounted
+    /// for.
     fn remainder(bytes: &[u8]) -> Self {
         Self::Copied(BytesMut::from(bytes))
     }

@@ -51,8 +51,8 @@ impl DirtyDataModel {
     fn visible(&self) -> Vec<Option<u8>> {
         let mut visible = vec![None; 300];
         for layer in self.layers() {
-            for (at, byte) in layer.iter().enumerate() {
-                visible[at] = byte.or(visible[at]);
+            for (position, byte) in layer.iter().enumerate() {
+                visible[position] = byte.or(visible[position]);
             }
         }
         visible
@@ -84,8 +84,8 @@ proptest! {
                         true => dirty.adopt(offset, data.clone().into()),
                         false => dirty.write(offset, &data, MAX_RUN),
                     }
-                    for (at, byte) in data.into_iter().enumerate() {
-                        model.runs[offset as usize + at] = Some(byte);
+                    for (position, byte) in data.into_iter().enumerate() {
+                        model.runs[offset as usize + position] = Some(byte);
                     }
                 }
                 DirtyDataOp::Punch { offset, length } => {
@@ -95,17 +95,17 @@ proptest! {
                 DirtyDataOp::Freeze { min_length } => {
                     if let Some(batch) = dirty.freeze(min_length) {
                         let mut layer = vec![None; 300];
-                        for at in batch.holes.iter().cloned().flatten() {
-                            model.runs[at as usize].take_if(|byte| *byte == 0);
-                            layer[at as usize] = Some(0);
+                        for position in batch.holes.iter().cloned().flatten() {
+                            model.runs[position as usize].take_if(|byte| *byte == 0);
+                            layer[position as usize] = Some(0);
                         }
-                        for touching in batch.runs.chunk_by(|(at, run), (next, _)| end_of(*at, run) == *next) {
-                            prop_assert!(touching.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
+                        for adjacent in batch.runs.chunk_by(|(position, run), (next, _)| end_of(*position, run) == *next) {
+                            prop_assert!(adjacent.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
                         }
                         for (offset, data) in &batch.runs {
-                            for (at, byte) in data.iter().enumerate() {
-                                layer[*offset as usize + at] = model.runs[*offset as usize + at].take();
-                                prop_assert_eq!(layer[*offset as usize + at], Some(*byte));
+                            for (position, byte) in data.iter().enumerate() {
+                                layer[*offset as usize + position] = model.runs[*offset as usize + position].take();
+                                prop_assert_eq!(layer[*offset as usize + position], Some(*byte));
                             }
                         }
                         model.batches.push((batch.id, layer));
@@ -128,10 +128,10 @@ proptest! {
             for (range, is_data) in dirty.changes(10..260) {
                 has_data[range.start as usize..range.end as usize].fill(Some(is_data));
             }
-            prop_assert!((10..260).all(|at| has_data[at] == visible[at].map(|byte| byte != 0)));
+            prop_assert!((10..260).all(|position| has_data[position] == visible[position].map(|byte| byte != 0)));
             prop_assert_eq!(dirty.bytes(), model.dirty_bytes() + hole_costs(&dirty));
-            let written: Vec<bool> = (0..300).map(|at| model.layers().any(|layer| is_data(layer[at]))).collect();
-            prop_assert_eq!(dirty.end(), written.iter().rposition(|is_written| *is_written).map_or(0, |at| at as u64 + 1));
+            let written: Vec<bool> = (0..300).map(|position| model.layers().any(|layer| is_data(layer[position]))).collect();
+            prop_assert_eq!(dirty.end(), written.iter().rposition(|is_written| *is_written).map_or(0, |position| position as u64 + 1));
             for (from, to) in [(0, 20), (30, 31), (50, 120)] {
                 prop_assert_eq!(dirty.covers(from as u64, (to - from) as u64), !written[from..to].contains(&false));
             }
@@ -143,10 +143,10 @@ proptest! {
 #[test]
 fn sequential_writes_merge_up_to_maximum_run() {
     let mut dirty = DirtyData::default();
-    for at in 0..10 {
-        dirty.write(at * 10, &[7; 10], MAX_RUN);
+    for position in 0..10 {
+        dirty.write(position * 10, &[7; 10], MAX_RUN);
     }
-    let lengths: Vec<_> = dirty.runs.iter().map(|(at, run)| (*at, run.len())).collect();
+    let lengths: Vec<_> = dirty.runs.iter().map(|(position, run)| (*position, run.len())).collect();
     assert_eq!(lengths, [(0, 50), (50, 50)]);
 }
 
@@ -154,10 +154,10 @@ fn sequential_writes_merge_up_to_maximum_run() {
 fn adopted_writes_are_frozen_together_without_a_copy() {
     let mut dirty = DirtyData::default();
     let data = Bytes::from(vec![7; 10]);
-    for at in 0..5 {
+    for position in 0..5 {
         assert!(dirty.freeze(MAX_RUN).is_none());
-        dirty.adopt(at * 10, data.clone());
+        dirty.adopt(position * 10, data.clone());
     }
-    let batch = dirty.freeze(MAX_RUN).expect("long enough");
+    let batch = dirty.freeze(MAX_RUN).expect("the adopted runs reach the minimum length");
     assert_eq!(batch.runs.iter().map(|(_, run)| run.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 5]);
 }

@@ -1,4 +1,4 @@
-//! The entry of new writes, which all interfaces share. A write is buffered, stored at once, or refused.
+//! Admission of new writes, shared by all interfaces. A write is buffered, written through, or rejected.
 //!
 //! Invariants:
 //! 1. While the cluster blocks the data of a file, new writes to it fail with that cause and leave nothing in memory.
@@ -21,7 +21,7 @@ use crate::uploader::RetryPolicy;
 /// The route of an admitted write: through the buffer, or directly to the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum WriteRoute {
-    /// Its memory is reserved.
+    /// The write is buffered; its memory is already reserved.
     Buffered,
     WriteThrough,
 }
@@ -83,7 +83,7 @@ impl BufferedFile {
         Ok(())
     }
 
-    /// Decides the way of a write of `bytes` (invariant 1).
+    /// Chooses the route for a write of `bytes` (invariant 1).
     pub(super) async fn admit(&self, bytes: usize) -> Result<WriteRoute, Cause> {
         let is_leased = {
             let state = self.lock();

@@ -24,14 +24,14 @@ use crate::error::{Cause, Error};
 use crate::store;
 use crate::uploader::RetryPolicy;
 
-/// The most data of other writers that is searched for an append whose reply was lost.
+/// The maximum number of bytes from other writers that are searched for an append whose reply was lost.
 const MAX_SEARCH: usize = 64 << 20;
 
 impl BufferedFile {
     /// Buffers an append, unless the cluster is known to refuse it. Waits for memory.
     pub async fn append(self: &Arc<Self>, data: &Bytes, origin: WriteOrigin) -> Result<(), Error> {
         // While the file is stalled, only the memory budget limits the buffer.
-        if self.lock().appends.is_full() && self.progress.borrow().obstacle().is_none() {
+        if self.lock().appends.is_full() && self.progress.borrow().wait_error().is_none() {
             // A permanent failure is reported below.
             drop(self.flush_appends().await);
         }
@@ -115,7 +115,7 @@ impl BufferedFile {
     ) -> Result<Attributes, Error> {
         let mut rest = data.clone();
         loop {
-            let part = rest.split_to(rest.len().min(self.commit_target().longest_append()));
+            let part = rest.split_to(rest.len().min(self.commit_target().max_append_length()));
             let attempt = || self.append_once(session, &part, length, options).boxed();
             let attributes = self.context.uploader.repeat(self, session, policy, attempt).await?;
             if rest.is_empty() {
@@ -132,12 +132,12 @@ impl BufferedFile {
         length: u64,
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
-        self.check_still_wanted().await?;
+        self.check_not_discarded().await?;
         let client = self.writer(&self.context.uploader.client(session));
         match store::append(&client, self.commit_target(), data.clone(), options).await {
             // The session expired before the reply came, so the data may be in the file.
             Err(error) if session.is_none() && matches!(error.code(), Code::SessionExpired | Code::Unknown) => {
-                let search = || async { find(&client.open(self.inode).await?, length, data).await }.boxed();
+                let search = || async { find_appended(&client.open(self.inode).await?, length, data).await }.boxed();
                 match self.context.uploader.repeat(self, None, RetryPolicy::WhileTransient, search).await {
                     Ok(found) => found.ok_or(error.into()),
                     // Another attempt could append the data twice.
@@ -155,7 +155,7 @@ impl BufferedFile {
 }
 
 /// Searches the file after offset `length` for appended data. Returns the file's attributes if the data is found.
-async fn find(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Error> {
+async fn find_appended(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Error> {
     let added = file.attributes().length.get().saturating_sub(length);
     let added =
         usize::try_from(added).ok().filter(|added| *added <= data.len() + MAX_SEARCH).ok_or(Cause::OutcomeUnknown)?;

@@ -32,7 +32,7 @@ impl BufferedFile {
         });
     }
 
-    /// Stores a batch without a journal. Fails only for a final reason.
+    /// Stores a batch without a journal. Retries until it succeeds or fails permanently.
     pub(super) async fn store_batch(
         &self,
         batch: &DirtyBatch,
@@ -60,18 +60,18 @@ impl BufferedFile {
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
         let mut plan = plan.lock().await;
-        let turn = || self.wait_for(|progress| progress.next_batch == id);
+        let wait_for_turn = || self.wait_for(|progress| progress.next_batch == id);
         let early_upload = tokio::select! {
             biased;
-            _ = turn() => None,
+            _ = wait_for_turn() => None,
             permit = self.context.uploader.early_upload(plan.upload_size()) => Some(permit),
         };
         if let Some(_permit) = early_upload {
-            // An error would be outdated when the turn comes, so the upload is repeated then.
+            // Ignore errors: a failed upload is retried when the batch is next to commit.
             drop(self.upload(&mut plan, session).await);
-            turn().await;
+            wait_for_turn().await;
         }
-        self.check_still_wanted().await?;
+        self.check_not_discarded().await?;
         self.commit_plan(&mut plan, session, checkpoint, options).await
     }
 

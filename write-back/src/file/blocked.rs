@@ -1,4 +1,4 @@
-//! A file whose data the cluster does not take at the moment. The data is kept, but must not stand in the way of freeing space.
+//! Handles files whose data the cluster temporarily rejects. The data is kept, but must not prevent freeing space.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use types::{Code, ErrorClass, ErrorKind};
 use super::BufferedFile;
 use crate::error::{Cause, Error};
 
-/// The time between two checks whether a blocked file still has a name.
+/// The interval at which a blocked file is checked for removal.
 const REMOVAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 impl BufferedFile {
-    /// Records the refusal that blocks the file, or its end.
+    /// Records the error that blocks the file, or unblocks it with `None`.
     pub(super) fn record_blocked(&self, class: Option<ErrorClass>) {
         if class.is_none() && self.progress.borrow().blocked.is_none() {
             return;
@@ -32,9 +32,12 @@ impl BufferedFile {
         }
     }
 
-    /// Resolves with the refusal while the file is blocked.
+    /// Waits until the file is blocked, and returns the cause.
     pub async fn blocked(&self) -> ErrorClass {
-        self.wait_for(|progress| progress.blocked.is_some()).await.blocked.expect("that was the condition")
+        self.wait_for(|progress| progress.blocked.is_some())
+            .await
+            .blocked
+            .expect("the wait ends only when the file is blocked")
     }
 
     /// Returns whether the cluster refuses the dirty data of this file for now.
@@ -54,7 +57,7 @@ impl BufferedFile {
     pub async fn removed_while_blocked(&self) {
         loop {
             self.blocked().await;
-            if self.writer(&self.context.client).lstat(self.inode).await.is_ok_and(|found| found.links == 0) {
+            if self.writer(&self.context.client).lstat(self.inode).await.is_ok_and(|attributes| attributes.links == 0) {
                 return;
             }
             tokio::time::sleep(REMOVAL_POLL_INTERVAL).await;
@@ -64,13 +67,13 @@ impl BufferedFile {
     /// Discards all dirty data without recording a loss. The caller must then empty the file.
     pub(super) async fn discard(self: &Arc<Self>) -> Result<(), Error> {
         self.lock().is_discarding = true;
-        let ended = self.context.uploader.while_progressing(self.wait_until_stored()).await;
+        let result = self.context.uploader.while_progressing(self.wait_until_stored()).await;
         self.lock().is_discarding = false;
-        Ok(ended?)
+        Ok(result?)
     }
 
-    /// Fails if dirty data is not to be stored any more. It precedes each attempt.
-    pub(super) async fn check_still_wanted(&self) -> Result<(), Error> {
+    /// Fails if the dirty data should no longer be stored. Called before each attempt.
+    pub(super) async fn check_not_discarded(&self) -> Result<(), Error> {
         self.check()?;
         if self.lock().is_discarding {
             return Err(Cause::Superseded.into());

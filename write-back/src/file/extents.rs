@@ -1,4 +1,5 @@
-//! Operations on the extents of a file. A change is either buffered or stores the dirty data first, so that it keeps its place.
+//! Operations on the extents of a file. To preserve the order of writes, each change is buffered or flushes dirty data
+//! first.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -22,15 +23,15 @@ pub struct DataMap {
 }
 
 impl BufferedFile {
-    /// Sets the length. A file whose dirty data finds no space can still be emptied.
+    /// Sets the length. Truncating to zero works even while dirty data is blocked for lack of space.
     pub async fn truncate(self: &Arc<Self>, length: u64, clear_suid: bool) -> Result<Attributes, Error> {
         let truncate = |client: Client, options| async move { client.truncate(self.inode, length, options).await };
         if length > 0 || !self.lacks_space() {
-            return self.change(clear_suid, truncate).await;
+            return self.flush_and_apply(clear_suid, truncate).await;
         }
         let emptied = async {
             self.discard().await?;
-            self.change(clear_suid, truncate).await
+            self.flush_and_apply(clear_suid, truncate).await
         };
         emptied.await.inspect_err(|error| self.fail(&mut self.lock(), error, None))
     }
@@ -46,7 +47,7 @@ impl BufferedFile {
     /// Turns a range into a hole. The length does not change.
     pub async fn punch(self: &Arc<Self>, offset: u64, length: u64, clear_suid: bool) -> Result<(), Error> {
         let punch = |client: Client, options| async move { client.punch(self.inode, offset, length, options).await };
-        self.change(clear_suid, punch).await.map(drop)
+        self.flush_and_apply(clear_suid, punch).await.map(drop)
     }
 
     /// Like [`Self::punch`], but buffered like a write.
@@ -59,7 +60,7 @@ impl BufferedFile {
             let client = self.writer(&self.context.uploader.client(origin.session));
             let length = range.end - range.start;
             let punch = |_, options| client.punch(self.inode, range.start, length, options);
-            return self.change(origin.clear_suid, punch).await.map(drop);
+            return self.flush_and_apply(origin.clear_suid, punch).await.map(drop);
         }
         let mut state = self.lock();
         let reserved = state.dirty.bytes() + HOLE_COST as u64;
@@ -84,7 +85,7 @@ impl BufferedFile {
         let clone = |client: Client, options| async move {
             client.clone_range(source.inode, range, self.inode, offset, options).await
         };
-        self.change(clear_suid, clone).await.map(drop)
+        self.flush_and_apply(clear_suid, clone).await.map(drop)
     }
 
     /// Returns one page of at most `limit` ranges that hold data, from `offset` on.
@@ -93,10 +94,11 @@ impl BufferedFile {
         Ok(self.reader().extents_up_to(self.inode, offset, limit).await?)
     }
 
-    /// Describes a prefix of a range that is not empty, from at most `limit` stored extents. It does not store dirty runs.
+    /// Maps a prefix of a non-empty range, using at most `limit` stored extents. Dirty runs are included without being
+    /// flushed.
     pub async fn data_map(&self, range: Range<u64>, limit: u32) -> Result<DataMap, Error> {
         self.flush_appends().await?;
-        // First: a batch may be committed and released during the request.
+        // Read the dirty ranges first, because a batch may be committed and released during the request.
         let changes = self.lock().dirty.changes(range.clone());
         let stored = self.reader().extents_up_to(self.inode, range.start, limit).await?;
         let last = stored.data.last().filter(|_| stored.more);
@@ -111,13 +113,13 @@ impl BufferedFile {
         Ok(DataMap { data: data.iter().map(|part| (part.start, part.end - part.start)).collect(), end })
     }
 
-    /// Returns an upper bound of the bytes below `end` that have no storage yet: holes, and those behind the end of the file.
+    /// Returns an upper bound on the unallocated bytes below `end`: holes, and the range past the end of the file.
     pub fn unallocated_below(&self, end: u64) -> u64 {
         let attributes = self.attributes();
         end.saturating_sub(attributes.length.get()).saturating_add(attributes.holes.get())
     }
 
-    async fn change<F: Future<Output = Result<Attributes, client::Error>>>(
+    async fn flush_and_apply<F: Future<Output = Result<Attributes, client::Error>>>(
         self: &Arc<Self>,
         clear_suid: bool,
         request: impl FnOnce(Client, ContentOptions) -> F,

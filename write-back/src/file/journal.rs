@@ -24,8 +24,8 @@ use crate::uploader::RetryPolicy;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The age at which a journal is replaced, so that it does not keep a datanode from being drained.
 const MAX_AGE: Duration = Duration::from_secs(300);
-/// The time without a journal after a refusal.
-const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
+/// The delay before opening a journal is retried after a failure.
+const REOPEN_DELAY: Duration = Duration::from_secs(5);
 
 /// The result of one attempt to sync through the journal.
 enum SyncAttempt {
@@ -128,7 +128,7 @@ impl BufferedFile {
                 tokio::select! {
                     () = journal.interrupted() => {}
                     _ = self.wait_for(|progress| progress.closes_journal) => {}
-                    _ = tokio::time::timeout(MAX_AGE, idle(&journal)) => {}
+                    _ = tokio::time::timeout(MAX_AGE, wait_until_idle(&journal)) => {}
                 }
                 let end = self.detach_journal(&journal);
                 self.wait_for(|progress| progress.next_batch >= end).await;
@@ -138,7 +138,7 @@ impl BufferedFile {
             }
             Err(error) => {
                 debug!(%error, "a file that is synced often gets no write journal");
-                self.lock().sync_rate.pause(Instant::now() + REFUSAL_PAUSE);
+                self.lock().sync_rate.pause(Instant::now() + REOPEN_DELAY);
             }
         }
         self.progress.send_modify(|progress| progress.has_journal = false);
@@ -208,19 +208,19 @@ impl BufferedFile {
                     self.store_batch(&DirtyBatch { id: batch.id, runs, holes: Vec::new() }, *session, options).await?;
                 }
                 RemainderPart::Append(in_doubt, data) => {
-                    uploader.watch(&**self, self.append_again(*session, in_doubt, &data, options)).await?;
+                    uploader.watch(&**self, self.replay_append(*session, in_doubt, &data, options)).await?;
                 }
             }
         }
         // Other clients may have changed any part of the file.
         self.lock().invalidate_block_map();
-        // Nothing is lost if the writer may no longer look at the file.
+        // The data is stored, so a failed `lstat`, for example after a permission change, is not an error.
         let current = self.writer(&uploader.client(None)).lstat(self.inode).await;
         Ok(current.unwrap_or_else(|_| self.lock().attributes.clone()))
     }
 
     /// Appends data of a recovered journal, unless the recovery has placed it at the offset `in_doubt`.
-    async fn append_again(
+    async fn replay_append(
         &self,
         session: Option<SessionId>,
         in_doubt: Option<u64>,
@@ -251,7 +251,7 @@ fn without_retry(error: Error) -> Error {
 }
 
 /// Resolves when the journal has had no new record for [`IDLE_TIMEOUT`].
-async fn idle(journal: &FileJournal) {
+async fn wait_until_idle(journal: &FileJournal) {
     loop {
         let length = journal.length();
         tokio::time::sleep(IDLE_TIMEOUT).await;

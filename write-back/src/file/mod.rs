@@ -131,7 +131,7 @@ struct StoreProgress {
 
 impl StoreProgress {
     /// Returns the error that waiting callers get while nothing can be stored (invariant 5).
-    fn obstacle(&self) -> Option<Cause> {
+    fn wait_error(&self) -> Option<Cause> {
         self.blocked.map(Cause::Blocked).or(self.is_stalled.then_some(Cause::Stalled))
     }
 }
@@ -329,12 +329,12 @@ impl BufferedFile {
 
     async fn wait_for(&self, condition: impl Fn(&StoreProgress) -> bool) -> StoreProgress {
         let mut progress = self.progress.subscribe();
-        *progress.wait_for(condition).await.expect("the sender is in this file")
+        *progress.wait_for(condition).await.expect("self owns the sender")
     }
 
     async fn wait_unless_stalled(&self, condition: impl Fn(&StoreProgress) -> bool) -> Result<(), Error> {
-        let progress = self.wait_for(|progress| condition(progress) || progress.obstacle().is_some()).await;
-        match progress.obstacle() {
+        let progress = self.wait_for(|progress| condition(progress) || progress.wait_error().is_some()).await;
+        match progress.wait_error() {
             Some(cause) if !condition(&progress) => Err(cause.into()),
             _ => Ok(()),
         }
@@ -345,7 +345,7 @@ impl BufferedFile {
     }
 
     fn commit_target(&self) -> CommitTarget {
-        CommitTarget::of(&self.lock().attributes)
+        CommitTarget::new(&self.lock().attributes)
     }
 
     /// Records a failure to store data. Callers get the first one (invariant 4); a lost lock does not fail the file for other writers.

@@ -15,7 +15,7 @@ use crate::dirty;
 use crate::error::{Cause, Error};
 use crate::state::BlockMap;
 
-/// The most block maps that one read tries. A new ticket does not prove that the map has changed.
+/// The maximum number of block maps that one read tries. A new ticket does not prove that the map has changed.
 const MAX_READ_ATTEMPTS: usize = 4;
 
 impl BufferedFile {
@@ -29,7 +29,7 @@ impl BufferedFile {
         // Replies may overtake each other.
         if !is_current {
             state.superseded_map.get_or_insert(map);
-        } else if state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket) {
+        } else if state.block_map.as_ref().is_none_or(|cached| cached.ticket <= ticket) {
             state.block_map = Some(map);
         }
     }
@@ -103,20 +103,20 @@ impl BufferedFile {
             if refresh && state.block_map.is_some() {
                 state.invalidate_block_map();
             }
-            if let Some(known) = state.block_map.as_ref().filter(|known| self.is_usable(known)) {
-                return Ok(known.clone());
+            if let Some(cached) = state.block_map.as_ref().filter(|cached| self.is_usable(cached)) {
+                return Ok(cached.clone());
             }
             let outdated = state.block_map.as_ref().or(state.superseded_map.as_ref()).filter(|_| !refresh);
             (state.block_map_version, ticket, outdated.cloned())
         };
         let reader = match (self.reader().open(self.inode).await, outdated) {
-            // Another client removed the file before the cluster knew that it is open here.
+            // Another client removed the file before its handle was registered.
             (Err(error), Some(outdated)) if error.code() == Code::NotFound => return Ok(outdated),
             (reader, _) => Arc::new(reader?),
         };
         let map = BlockMap { reader, ticket, fetched_at: Instant::now(), is_derived: false };
         let mut state = self.lock();
-        if state.block_map_version == version && state.block_map.as_ref().is_none_or(|known| known.ticket <= ticket) {
+        if state.block_map_version == version && state.block_map.as_ref().is_none_or(|cached| cached.ticket <= ticket) {
             state.block_map = Some(map.clone());
         }
         Ok(map)

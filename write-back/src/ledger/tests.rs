@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::dirty::DirtyData;
 
-const FILE: usize = 24;
+const FILE_SIZE: usize = 24;
 
 type Records = Vec<(u64, Bytes)>;
 
@@ -21,7 +21,7 @@ enum LedgerOp {
 
 fn step() -> impl Strategy<Value = LedgerOp> {
     prop_oneof![
-        3 => (0..FILE - 6, 1_usize..6).prop_map(|(offset, length)| LedgerOp::Write(offset, length)),
+        3 => (0..FILE_SIZE - 6, 1_usize..6).prop_map(|(offset, length)| LedgerOp::Write(offset, length)),
         2 => Just(LedgerOp::Sync),
         2 => Just(LedgerOp::Acknowledge),
         1 => Just(LedgerOp::Freeze),
@@ -29,7 +29,7 @@ fn step() -> impl Strategy<Value = LedgerOp> {
     ]
 }
 
-fn apply(file: &mut [u8; FILE], runs: &[(u64, Bytes)]) {
+fn apply(file: &mut [u8; FILE_SIZE], runs: &[(u64, Bytes)]) {
     runs.iter().for_each(|(offset, data)| file[*offset as usize..][..data.len()].copy_from_slice(data));
 }
 
@@ -39,12 +39,12 @@ struct LedgerModel {
     ledger: JournalLedger,
     batches: VecDeque<(DirtyBatch, BatchWrites, usize)>,
     committed_batches: u64,
-    written: [u8; FILE],
-    stored: [u8; FILE],
+    written: [u8; FILE_SIZE],
+    stored: [u8; FILE_SIZE],
     /// The content that a sync has acknowledged.
-    promised: [u8; FILE],
+    acknowledged: [u8; FILE_SIZE],
     /// The records of each sync, with the content at that time.
-    journal: Vec<(Records, [u8; FILE])>,
+    journal: Vec<(Records, [u8; FILE_SIZE])>,
     durable: usize,
     checkpoint: usize,
 }
@@ -56,9 +56,9 @@ impl LedgerModel {
             ledger: JournalLedger::new(0),
             batches: VecDeque::new(),
             committed_batches: 0,
-            written: [0; FILE],
-            stored: [0; FILE],
-            promised: [0; FILE],
+            written: [0; FILE_SIZE],
+            stored: [0; FILE_SIZE],
+            acknowledged: [0; FILE_SIZE],
             journal: Vec::new(),
             durable: 0,
             checkpoint: 0,
@@ -81,7 +81,7 @@ impl LedgerModel {
             }
             LedgerOp::Acknowledge => {
                 if let Some((_, content)) = self.journal.get(self.durable) {
-                    self.promised = *content;
+                    self.acknowledged = *content;
                     self.durable += 1;
                 }
             }
@@ -102,8 +102,8 @@ impl LedgerModel {
         }
     }
 
-    fn has_synced_bytes(&self, file: &[u8; FILE]) -> bool {
-        file.iter().zip(&self.promised).all(|(found, synced)| found >= synced)
+    fn has_synced_bytes(&self, file: &[u8; FILE_SIZE]) -> bool {
+        file.iter().zip(&self.acknowledged).all(|(actual, synced)| actual >= synced)
     }
 }
 
@@ -125,7 +125,7 @@ proptest! {
         model.run(&LedgerOp::Freeze, 0);
         for (batch, writes, _) in &model.batches {
             for part in writes.remainder(batch, model.durable as u64) {
-                let RemainderPart::Runs(runs) = part else { panic!("nothing was appended") };
+                let RemainderPart::Runs(runs) = part else { panic!("unexpected append") };
                 apply(&mut file, &runs);
             }
             prop_assert!(model.has_synced_bytes(&file), "after batch {}: {file:?}", batch.id);
@@ -145,7 +145,7 @@ fn remainder_omits_durable_records_and_separates_appends() {
         ledger.record_write(offset..offset + data.len() as u64, is_append);
         synced.map(|length| ledger.record_append(length));
     }
-    let batch = dirty.freeze(0).expect("it is dirty");
+    let batch = dirty.freeze(0).expect("the writes form a batch");
     let remainder = ledger.freeze(batch.id).remainder(&batch, 1);
     let runs = RemainderPart::Runs(vec![(11, "c".into())]);
     assert_eq!(
@@ -162,7 +162,7 @@ fn write_beyond_an_append_keeps_its_offset() {
         dirty.write(offset, data.as_bytes(), 100);
         ledger.record_write(offset..offset + 2, is_append);
     }
-    let batch = dirty.freeze(0).expect("it is dirty");
+    let batch = dirty.freeze(0).expect("the writes form a batch");
     let remainder = ledger.freeze(batch.id).remainder(&batch, 0);
     let runs = RemainderPart::Runs(vec![(20, "bb".into())]);
     assert_eq!(remainder, [RemainderPart::Append(None, "aa".into()), runs, RemainderPart::Append(None, "cc".into())]);

@@ -10,10 +10,10 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn steps_keep_all_bytes_in_order_and_all_pages_whole(
+    fn split_preserves_order_and_page_boundaries(
         shapes in prop::collection::vec((0_u64..20, prop_oneof![200 => 8_usize..20, 1 => 8_usize..30_000]), 1..2500),
         max_bytes in PAGE..100_000,
-        longest in prop_oneof![Just(16_usize), Just(PAGE), Just(1 << 20)],
+        max_block in prop_oneof![Just(16_usize), Just(PAGE), Just(1 << 20)],
     ) {
         let mut runs = Vec::new();
         let mut offset = 0;
@@ -21,11 +21,11 @@ proptest! {
             runs.push((offset + gap, (0..=u8::MAX).cycle().take(length).collect::<Bytes>()));
             offset += gap + length as u64;
         }
-        let steps = split(&runs, max_bytes, longest);
+        let steps = split(&runs, max_bytes, max_block);
         prop_assert!(steps.iter().flat_map(|step| bytes_of(&step.runs)).eq(bytes_of(&runs)));
         for step in &steps {
             prop_assert!((1..=max_bytes).contains(&step.bytes()));
-            prop_assert!(step.runs.iter().map(|(_, data)| data.len().div_ceil(longest)).sum::<usize>() <= MAX_EDITS);
+            prop_assert!(step.runs.iter().map(|(_, data)| data.len().div_ceil(max_block)).sum::<usize>() <= MAX_EDITS);
         }
         for (first, second) in steps.iter().zip(steps.iter().skip(1)) {
             prop_assert!((first.end() - 1) / (PAGE as u64) < second.runs[0].0 / PAGE as u64);
