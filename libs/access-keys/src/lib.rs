@@ -71,7 +71,10 @@ impl SealingKey {
         fill(&mut nonce)?;
         let associated_data = format!("{AAD_PREFIX}{id}");
         let payload = Payload { msg: secret.as_bytes(), aad: associated_data.as_bytes() };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload).expect("a short text can be encrypted");
+        let sealed = self
+            .cipher()
+            .encrypt(XNonce::from_slice(&nonce), payload)
+            .expect("the secret is within the cipher's length limit");
         Ok([&[VERSION][..], &nonce, &sealed].concat())
     }
 
@@ -137,8 +140,8 @@ mod tests {
         let path = dir.path().join("secrets.key");
         let key = SealingKey::create(&path).expect("created");
         assert!(SealingKey::create(&path).is_err(), "the file exists");
-        let sealed = SealingKey::load(&path).expect("private").seal("k", "s").expect("sealed");
-        assert_eq!(key.open("k", &sealed).expect("the same key").as_str(), "s");
+        let sealed = SealingKey::load(&path).expect("the key loads").seal("k", "s").expect("sealed");
+        assert_eq!(key.open("k", &sealed).expect("the loaded key matches").as_str(), "s");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o660)).expect("changed");
         assert!(matches!(SealingKey::load(&path), Err(SecretError::File(KeyFileError::Exposed { .. }))));
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).expect("changed");
