@@ -80,8 +80,8 @@ impl ConfigNode {
             }
             Err(error) => {
                 let offset = error.span().map_or(text.len(), |span| span.start);
-                let reason =
-                    lookalike(text, offset).unwrap_or_else(|| error.message().lines().collect::<Vec<_>>().join("; "));
+                let reason = describe_lookalike(text, offset)
+                    .unwrap_or_else(|| error.message().lines().collect::<Vec<_>>().join("; "));
                 Err(ConfigProblem {
                     origin: converter.origin(offset),
                     key: Vec::new(),
@@ -119,7 +119,7 @@ impl ConfigNode {
         if !matches!(self.value, ConfigValue::Table(_)) {
             *self = Self { value: ConfigValue::Table(BTreeMap::new()), origin: origin.clone() };
         }
-        let ConfigValue::Table(table) = &mut self.value else { unreachable!("made a table just above") };
+        let ConfigValue::Table(table) = &mut self.value else { unreachable!("the value was just set to a table") };
         let child = table
             .entry(first.clone())
             .or_insert_with(|| Self { value: ConfigValue::Table(BTreeMap::new()), origin: origin.clone() });
@@ -135,19 +135,19 @@ impl ConfigNode {
 
 /// Describes a character on the line at `offset` that only resembles TOML syntax, which is common in text copied from
 /// web pages.
-fn lookalike(text: &str, offset: usize) -> Option<String> {
+fn describe_lookalike(text: &str, offset: usize) -> Option<String> {
     let start = text.get(..offset)?.rfind('\n').map_or(0, |newline| newline + 1);
     // Strings and comments may contain any character.
     let syntax = text[start..].split(['\n', '"', '\'', '#']).next()?;
     syntax.chars().find_map(|character| {
-        let (name, plain) = match character {
+        let (name, replacement) = match character {
             '\u{a0}' | '\u{202f}' => ("a no-break space", "a plain space"),
             '\u{200b}' | '\u{feff}' => ("an invisible character", "nothing"),
             '\u{2018}' | '\u{2019}' | '\u{201c}'..='\u{201e}' => ("a typographic quote", "\""),
             _ if character.is_whitespace() && !character.is_ascii() => ("a special space", "a plain space"),
             _ => return None,
         };
-        Some(format!("the line has {name} (U+{:04X}); replace it with {plain}", u32::from(character)))
+        Some(format!("the line has {name} (U+{:04X}); replace it with {replacement}", u32::from(character)))
     })
 }
 

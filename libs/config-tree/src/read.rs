@@ -10,7 +10,7 @@ use super::{ConfigNode, ConfigProblem, ConfigValue, ValueOrigin};
 /// An error that is propagating up the tree. It keeps the innermost origin and collects keys from the inside out.
 #[derive(Debug)]
 pub(super) struct TreeDeserializeError {
-    what: String,
+    message: String,
     keys: Vec<String>,
     origin: Option<ValueOrigin>,
     /// Whether the message already contains the key, so that no keys are collected.
@@ -18,7 +18,7 @@ pub(super) struct TreeDeserializeError {
 }
 
 impl TreeDeserializeError {
-    fn at(mut self, key: Option<String>, origin: &ValueOrigin) -> Self {
+    fn with_location(mut self, key: Option<String>, origin: &ValueOrigin) -> Self {
         if !self.names_key {
             self.keys.extend(key);
         }
@@ -28,13 +28,13 @@ impl TreeDeserializeError {
 
     pub(super) fn into_problem(mut self, fallback: &ValueOrigin) -> ConfigProblem {
         self.keys.reverse();
-        ConfigProblem { origin: self.origin.unwrap_or_else(|| fallback.clone()), key: self.keys, what: self.what }
+        ConfigProblem { origin: self.origin.unwrap_or_else(|| fallback.clone()), key: self.keys, what: self.message }
     }
 }
 
 impl fmt::Display for TreeDeserializeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.what)
+        f.write_str(&self.message)
     }
 }
 
@@ -42,7 +42,7 @@ impl std::error::Error for TreeDeserializeError {}
 
 impl de::Error for TreeDeserializeError {
     fn custom<T: fmt::Display>(message: T) -> Self {
-        Self { what: message.to_string(), keys: Vec::new(), origin: None, names_key: false }
+        Self { message: message.to_string(), keys: Vec::new(), origin: None, names_key: false }
     }
 
     fn missing_field(field: &'static str) -> Self {
@@ -77,25 +77,25 @@ impl<'n> NodeDeserializer<'n> {
     ) -> Result<(), TreeDeserializeError> {
         let Some((key, node)) = table.iter().find(|(key, _)| !known.contains(&key.as_str())) else { return Ok(()) };
         let location = self.section.map(|name| format!(" in [{name}]")).unwrap_or_default();
-        let advice = match nearest(key, known) {
+        let advice = match closest_key(key, known) {
             Some(suggestion) => format!("did you mean {suggestion:?}?"),
             None if known.is_empty() => "this section has no keys".to_owned(),
             None => format!("known keys: {}", known.join(", ")),
         };
-        let what = format!("unknown key {key:?}{location}; {advice}");
-        Err(TreeDeserializeError { what, keys: Vec::new(), origin: Some(node.origin.clone()), names_key: true })
+        let message = format!("unknown key {key:?}{location}; {advice}");
+        Err(TreeDeserializeError { message, keys: Vec::new(), origin: Some(node.origin.clone()), names_key: true })
     }
 }
 
 /// Returns the known key closest to `key`, if it is close enough to be a typo.
-fn nearest(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
+fn closest_key(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
     let scored = known.iter().map(|known| (strsim::damerau_levenshtein(&key.to_lowercase(), known), *known));
     let (distance, name) = scored.min()?;
     (distance <= 1 + key.chars().count() / 3).then_some(name)
 }
 
 /// Defines the methods for scalar types, which parse untyped text as the requested type.
-macro_rules! numbers {
+macro_rules! deserialize_scalars {
     ($($method:ident => $visit:ident: $type:ty, $expected:literal;)*) => {
         $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
             match self.text() {
@@ -127,7 +127,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
         }
     }
 
-    numbers! {
+    deserialize_scalars! {
         deserialize_bool => visit_bool: bool, "true or false";
         deserialize_i8 => visit_i8: i8, "a whole number in range";
         deserialize_i16 => visit_i16: i16, "a whole number in range";
@@ -217,7 +217,7 @@ impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
         let Some(node) = self.rest.next() else { return Ok(None) };
         seed.deserialize(NodeDeserializer { node, section: None })
             .map(Some)
-            .map_err(|error| error.at(None, &node.origin))
+            .map_err(|error| error.with_location(None, &node.origin))
     }
 }
 
@@ -236,8 +236,8 @@ impl<'de> de::MapAccess<'de> for TableAccess<'_> {
     }
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, TreeDeserializeError> {
-        let (key, node) = self.value.take().expect("serde asks for a key before its value");
+        let (key, node) = self.value.take().expect("next_key_seed is called first");
         seed.deserialize(NodeDeserializer { node, section: Some(key) })
-            .map_err(|error| error.at(Some(key.to_owned()), &node.origin))
+            .map_err(|error| error.with_location(Some(key.to_owned()), &node.origin))
     }
 }
