@@ -62,8 +62,10 @@ mod tests {
     fn connections_are_limited_per_address() {
         let limiter = AddressLimiter::new(2);
         let [one, other] = ["192.0.2.1", "192.0.2.2"].map(|text| text.parse().expect("an address"));
-        let first = limiter.try_acquire(one).expect("free");
-        let _second = limiter.try_acquire("::ffff:192.0.2.1".parse().expect("the same")).expect("free");
+        let first = limiter.try_acquire(one).expect("the address is below its limit");
+        let _second = limiter
+            .try_acquire("::ffff:192.0.2.1".parse().expect("a valid address"))
+            .expect("the address is below its limit");
         assert!(limiter.try_acquire(one).is_none() && limiter.try_acquire(other).is_some());
         drop(first);
         assert!(limiter.try_acquire(one).is_some());

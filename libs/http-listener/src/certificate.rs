@@ -63,7 +63,7 @@ impl TlsSettings {
         let verifier = match client_authorities {
             Some(path) => {
                 let mut roots = RootCertStore::empty();
-                roots.add_parsable_certificates(sections::<CertificateDer<'static>>(path)?);
+                roots.add_parsable_certificates(read_pem_sections::<CertificateDer<'static>>(path)?);
                 let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
                 verifier.build().map_err(|_| file_error(path, "holds no certificate of an authority"))?
             }
@@ -95,11 +95,11 @@ impl TlsSettings {
     }
 
     pub(crate) fn load(&self) -> Result<LoadedCertificate, TlsError> {
-        let chain = sections::<CertificateDer<'static>>(&self.certificate)?;
+        let chain = read_pem_sections::<CertificateDer<'static>>(&self.certificate)?;
         if chain.is_empty() {
             return Err(file_error(&self.certificate, "holds no certificate; is it the key?"));
         }
-        let keys = sections::<PrivateKeyDer<'static>>(&self.key)?;
+        let keys = read_pem_sections::<PrivateKeyDer<'static>>(&self.key)?;
         if keys.is_empty() {
             return Err(file_error(&self.key, "holds no private key; is it the certificate?"));
         }
@@ -155,10 +155,10 @@ impl LoadedCertificate {
 /// rejects X.509 v1 and unknown critical extensions.
 fn find_leaf(chain: &[Certificate], key: &dyn SigningKey) -> Option<usize> {
     let public_key = key.public_key()?;
-    let belongs = |certificate: &Certificate| {
+    let matches_key = |certificate: &Certificate| {
         certificate.tbs_certificate().subject_public_key_info().to_der().is_ok_and(|der| der == *public_key)
     };
-    chain.iter().position(belongs)
+    chain.iter().position(matches_key)
 }
 
 /// Orders a chain as clients require: the certificate at `leaf` first, and each one followed by its issuer.
@@ -189,18 +189,18 @@ fn file_error(path: &Path, problem: impl ToString) -> TlsError {
 }
 
 /// Returns all sections of one type in a PEM file.
-fn sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
+fn read_pem_sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
     let bytes = std::fs::read(path).map_err(|error| file_error(path, error))?;
     // Names and comments between the sections may be in any encoding.
     let text = types::text::decode(&bytes).map_or(bytes, String::into_bytes);
-    let has = |part: &[u8]| text.windows(part.len()).any(|window| window == part);
-    if !has(b"-----BEGIN ") {
+    let contains = |part: &[u8]| text.windows(part.len()).any(|window| window == part);
+    if !contains(b"-----BEGIN ") {
         return Err(file_error(path, "is not a PEM file, which has lines with -----BEGIN"));
     }
     match T::pem_slice_iter(&text).collect::<Result<Vec<T>, _>>() {
         Ok(items) if !items.is_empty() => Ok(items),
         // Legacy encrypted keys have a header line inside the section, which fails as base64.
-        Ok(_) | Err(_) if has(b"ENCRYPTED") => {
+        Ok(_) | Err(_) if contains(b"ENCRYPTED") => {
             Err(file_error(path, "has a passphrase; remove it with: openssl pkey -in FILE -out NEW"))
         }
         Ok(items) => Ok(items),

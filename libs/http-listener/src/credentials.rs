@@ -20,7 +20,7 @@ mod tests {
     #[test]
     fn only_well_formed_basic_credentials_are_parsed() {
         let read = |value: &str| {
-            let headers = HeaderMap::from_iter([(AUTHORIZATION, value.parse().expect("legal"))]);
+            let headers = HeaderMap::from_iter([(AUTHORIZATION, value.parse().expect("a valid header value"))]);
             basic_credentials(&headers)
         };
         for value in ["Basic SzpzOnQ=", "basic  SzpzOnQ="] {

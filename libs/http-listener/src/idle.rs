@@ -93,10 +93,10 @@ mod tests {
         let mut stream = IdleTimeoutStream::new(stream, Duration::from_secs(10), ReadCount::default());
         for _ in 0..3 {
             tokio::time::sleep(Duration::from_secs(8)).await;
-            peer.write_all(b"x").await.expect("there is room");
-            assert_eq!(stream.read_u8().await.expect("in time"), b'x');
+            peer.write_all(b"x").await.expect("the write succeeds");
+            assert_eq!(stream.read_u8().await.expect("the read completes before the timeout"), b'x');
         }
-        let error = stream.read_u8().await.expect_err("nothing comes");
+        let error = stream.read_u8().await.expect_err("an idle read must time out");
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
     }
 
@@ -106,7 +106,10 @@ mod tests {
         let mut stream = IdleTimeoutStream::new(stream, Duration::from_secs(10), ReadCount::default());
         let slices = [IoSlice::new(b"ab"), IoSlice::new(b"cd")];
         assert!(stream.is_write_vectored());
-        assert_eq!(stream.write_vectored(&slices).await.expect("there is room"), 4);
-        assert_eq!(stream.write_vectored(&slices).await.expect_err("no room").kind(), io::ErrorKind::TimedOut);
+        assert_eq!(stream.write_vectored(&slices).await.expect("the write succeeds"), 4);
+        assert_eq!(
+            stream.write_vectored(&slices).await.expect_err("a blocked write must time out").kind(),
+            io::ErrorKind::TimedOut
+        );
     }
 }

@@ -23,7 +23,7 @@ pub(crate) struct InterimRequest(Arc<AtomicBool>);
 impl InterimRequest {
     /// Requests the interim response if needed. Must be called after the headers are read and before the response is
     /// written.
-    pub(crate) fn examine<B: Body>(&self, request: &Request<B>) {
+    pub(crate) fn request_if_expected<B: Body>(&self, request: &Request<B>) {
         let expects = request.headers().get(EXPECT);
         let expects = expects.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
         if expects && request.version() == Version::HTTP_11 && request.body().is_end_stream() {
@@ -119,11 +119,13 @@ mod tests {
         let requested = |expect: &str, version, body: &'static [u8]| {
             let request = Request::builder().version(version).header(EXPECT, expect);
             let flag = InterimRequest::default();
-            flag.examine(&request.body(Full::new(bytes::Bytes::from_static(body))).expect("legal"));
+            flag.request_if_expected(
+                &request.body(Full::new(bytes::Bytes::from_static(body))).expect("a valid request"),
+            );
             flag.0.load(Ordering::Relaxed)
         };
         assert!(requested("100-Continue", Version::HTTP_11, b""));
-        assert!(!requested("100-continue", Version::HTTP_11, b"x"), "hyper sends it when the body is read");
+        assert!(!requested("100-continue", Version::HTTP_11, b"x"), "hyper handles requests with a body");
         assert!(!requested("100-continue", Version::HTTP_10, b"") && !requested("", Version::HTTP_11, b""));
     }
 
@@ -133,17 +135,17 @@ mod tests {
         let requested = InterimRequest::default();
         let mut server = InterimStream::new(server, requested.clone());
         let request = Request::builder().header(EXPECT, "100-continue").body(Empty::<bytes::Bytes>::new());
-        let request = request.expect("legal");
-        requested.examine(&request);
-        server.write_all(b"first half, ").await.expect("there is room");
-        requested.examine(&request);
-        server.write_all(b"second half").await.expect("there is room");
-        server.flush().await.expect("there is room");
-        requested.examine(&request);
-        server.flush().await.expect("there is room");
+        let request = request.expect("a valid request");
+        requested.request_if_expected(&request);
+        server.write_all(b"first half, ").await.expect("the write succeeds");
+        requested.request_if_expected(&request);
+        server.write_all(b"second half").await.expect("the write succeeds");
+        server.flush().await.expect("the write succeeds");
+        requested.request_if_expected(&request);
+        server.flush().await.expect("the write succeeds");
         drop(server);
         let mut received = String::new();
-        peer.read_to_string(&mut received).await.expect("text");
+        peer.read_to_string(&mut received).await.expect("valid UTF-8");
         let interim = "HTTP/1.1 100 Continue\r\n\r\n";
         assert_eq!(received, format!("{interim}first half, second half{interim}"));
     }

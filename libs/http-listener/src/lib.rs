@@ -130,7 +130,7 @@ pub async fn accept<F>(
     let tracker = TaskTracker::new();
     loop {
         let accepted = async {
-            let permit = Arc::clone(&permits).acquire_owned().await.expect("it is never closed");
+            let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             (permit, listener.accept().await)
         };
         let (permit, accepted) = tokio::select! {
@@ -205,7 +205,7 @@ pub async fn serve_connection<S, F, B>(
     let first_request = has_request.clone();
     let service = hyper::service::service_fn(move |request| {
         has_request.cancel();
-        interim.examine(&request);
+        interim.request_if_expected(&request);
         let response = handler(request);
         async move { Ok::<_, Infallible>(response.await) }
     });

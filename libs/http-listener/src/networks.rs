@@ -47,7 +47,7 @@ mod tests {
     #[test]
     fn networks_parse_and_invalid_entries_are_reported() {
         let texts = ["10.0.0.7/8", " 192.0.2.7 ", "fd00::/8"].map(str::to_owned).to_vec();
-        let networks = Networks::try_from(texts).expect("legal");
+        let networks = Networks::try_from(texts).expect("valid networks");
         for (address, contained) in [
             ("10.255.0.1", true),
             ("::ffff:10.0.0.1", true),
@@ -59,7 +59,7 @@ mod tests {
             assert_eq!(networks.contains(address.parse().expect("an address")), contained, "{address}");
         }
         for invalid in ["10.0.0.0/33", "example.com", "", "10.0.0.0/255.0.0.0"] {
-            let error = Networks::try_from(vec![invalid.to_owned()]).expect_err("no network");
+            let error = Networks::try_from(vec![invalid.to_owned()]).expect_err("an invalid network must be rejected");
             assert!(error.contains(&format!("{invalid:?}")), "{error}");
         }
         assert!(!Networks::default().contains(IpAddr::from([127, 0, 0, 1])));

@@ -90,9 +90,9 @@ impl<B: Body<Data = Bytes> + Unpin> Body for PacedBody<B> {
             }
             Poll::Pending => {
                 let since = *this.since.get_or_insert_with(Instant::now);
-                let earned = Duration::from_secs_f64(this.received as f64 / this.pace.rate as f64);
-                let left = (this.pace.grace + earned).saturating_sub(this.waited);
-                this.deadline.as_mut().reset(since + left);
+                let allowance = Duration::from_secs_f64(this.received as f64 / this.pace.rate as f64);
+                let remaining = (this.pace.grace + allowance).saturating_sub(this.waited);
+                this.deadline.as_mut().reset(since + remaining);
                 match this.deadline.as_mut().poll(context) {
                     Poll::Ready(()) => Poll::Ready(Some(Err(BodyError::TooSlow))),
                     Poll::Pending => Poll::Pending,
@@ -121,19 +121,22 @@ mod tests {
 
     const PACE: MinBodyRate = MinBodyRate { rate: 100, grace: Duration::from_secs(10) };
 
-    /// Sends `pieces` frames of ten bytes at the interval `every`, and returns the number of bytes received.
-    async fn received(pieces: usize, every: Duration) -> Result<usize, BodyError<Infallible>> {
+    /// Sends `pieces` frames of ten bytes, one per `interval`, and returns the number of bytes received.
+    async fn received(pieces: usize, interval: Duration) -> Result<usize, BodyError<Infallible>> {
         let pieces = stream::iter(0..pieces).then(move |_| async move {
-            tokio::time::sleep(every).await;
+            tokio::time::sleep(interval).await;
             Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[0; 10])))
         });
         let paced = PacedBody::new(StreamBody::new(Box::pin(pieces)), PACE, Counter::default());
-        paced.collect().await.map(|whole| whole.to_bytes().len())
+        paced.collect().await.map(|body| body.to_bytes().len())
     }
 
     #[tokio::test(start_paused = true)]
     async fn client_at_minimum_rate_is_never_cut_off() {
-        assert_eq!(received(10_000, Duration::from_millis(100)).await.expect("100 bytes in a second"), 100_000);
+        assert_eq!(
+            received(10_000, Duration::from_millis(100)).await.expect("the minimum rate is sufficient"),
+            100_000
+        );
         assert_eq!(received(1, Duration::from_secs(9)).await.expect("within the grace time"), 10);
     }
 

@@ -27,7 +27,7 @@ pub struct TlsSession {
 }
 
 impl TlsSession {
-    pub(crate) fn of(connection: &rustls::ServerConnection) -> Self {
+    pub(crate) fn from_connection(connection: &rustls::ServerConnection) -> Self {
         let version = match connection.protocol_version() {
             Some(rustls::ProtocolVersion::TLSv1_3) => "TLSv1.3",
             Some(rustls::ProtocolVersion::TLSv1_2) => "TLSv1.2",
@@ -87,7 +87,7 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        request.body(()).expect("legal")
+        request.body(()).expect("a valid request")
     }
 
     #[test]
@@ -100,8 +100,8 @@ mod tests {
         let by_name = request(&[("host", "nn1.example:8030")]);
         assert!(local.is_trusted(&by_address, &networks) && listed.is_trusted(&by_address, &networks));
         assert!(!other.is_trusted(&by_address, &networks));
-        assert!(!local.is_trusted(&by_name, &networks), "the name may be that of another site");
-        assert!(HttpPeer { tls, ..listed }.is_trusted(&by_name, &networks), "the certificate has this name");
+        assert!(!local.is_trusted(&by_name, &networks), "a host name without TLS allows DNS rebinding");
+        assert!(HttpPeer { tls, ..listed }.is_trusted(&by_name, &networks), "TLS authenticates the host name");
         for name in ["forwarded", "x-forwarded-for", "x-real-ip", "via"] {
             let forwarded = request(&[("host", "127.0.0.1"), (name, "127.0.0.1")]);
             assert!(!local.is_trusted(&forwarded, &networks), "{name}");

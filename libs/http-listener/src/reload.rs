@@ -93,7 +93,7 @@ impl ServerCertificate {
             tokio::time::sleep(POLL_INTERVAL).await;
             let certificate = self.clone();
             // Use a blocking thread, because the disk may hang.
-            tokio::task::spawn_blocking(move || certificate.refresh()).await.expect("it does not panic");
+            tokio::task::spawn_blocking(move || certificate.refresh()).await.expect("the reload task panicked");
         }
     }
 
@@ -132,7 +132,7 @@ impl ServerCertificate {
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = builder.expect("the provider supports the versions that are the default");
+        let builder = builder.expect("the provider supports the default versions");
         let mut config = builder.with_no_client_auth().with_cert_resolver(Arc::clone(&self.0) as _);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         TlsAcceptor::from(Arc::new(config))

@@ -44,7 +44,7 @@ impl HttpListener {
         B::Data: Send,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
-        let Self { listener, certificate, limits, metrics: counted } = self;
+        let Self { listener, certificate, limits, metrics } = self;
         let acceptor = certificate.as_ref().map(ServerCertificate::acceptor);
         let stopped = stop.clone();
         let serve = |stream, address| {
@@ -59,11 +59,11 @@ impl HttpListener {
                 serve_connection(stream, address, limits, stop, move |request| handler(request, peer)).await;
             }
         };
-        let accepting = accept(listener, limits, counted.clone(), stop, serve);
+        let accepting = accept(listener, limits, metrics.clone(), stop, serve);
         let Some(certificate) = certificate else { return accepting.await };
         tokio::select! {
             () = accepting => {}
-            never = certificate.watch(|status| counted.observe(status)) => match never {},
+            never = certificate.watch(|status| metrics.observe(status)) => match never {},
         }
     }
 }
@@ -82,7 +82,7 @@ async fn negotiate(
             return Ok((Either::Left(stream), None));
         }
         let stream = acceptor.accept(stream).await?;
-        let session = TlsSession::of(stream.get_ref().1);
+        let session = TlsSession::from_connection(stream.get_ref().1);
         Ok::<_, std::io::Error>((Either::Right(stream), Some(session)))
     };
     match tokio::time::timeout(timeout, opened).await {

@@ -57,18 +57,18 @@ async fn get(stream: &mut TcpStream) -> String {
 
 #[tokio::test]
 async fn connection_over_address_limit_is_closed_and_counted() {
-    let running = serve(LIMITS, Arc::new(Semaphore::new(9))).await;
+    let server = serve(LIMITS, Arc::new(Semaphore::new(9))).await;
     let mut open = Vec::new();
     for _ in 0..2 {
-        open.push(TcpStream::connect(running.address).await.expect("connects"));
+        open.push(TcpStream::connect(server.address).await.expect("connects"));
     }
-    let mut third = TcpStream::connect(running.address).await.expect("the kernel connects");
-    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "invariant 1");
-    assert_eq!(running.metrics.refused.get(), 1);
-    assert!(get(&mut open[0]).await.ends_with("hello"), "the others are served");
-    running.stop.cancel();
-    running.accepting.await.expect("ends");
-    assert_eq!(running.metrics.open.get(), 0);
+    let mut third = TcpStream::connect(server.address).await.expect("the kernel connects");
+    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "the excess connection must be closed (invariant 1)");
+    assert_eq!(server.metrics.refused.get(), 1);
+    assert!(get(&mut open[0]).await.ends_with("hello"), "existing connections must still be served");
+    server.stop.cancel();
+    server.accepting.await.expect("the server task exits");
+    assert_eq!(server.metrics.open.get(), 0);
 }
 
 /// An idle keep-alive connection is not subject to the header timeout.
@@ -81,14 +81,18 @@ async fn header_timeout_does_not_apply_between_requests() {
     let handler = |_: Request<Incoming>| async { Response::new(Full::new(Bytes::from_static(b"hello"))) };
     let serving = tokio::spawn(serve_connection(server, peer, limits, CancellationToken::new(), handler));
     for _ in 0..3 {
-        client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("it is still open");
+        client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("the connection is open");
         let mut response = Vec::new();
         while !response.ends_with(b"hello") {
-            assert_ne!(client.read_buf(&mut response).await.expect("read"), 0, "invariant 2");
+            assert_ne!(
+                client.read_buf(&mut response).await.expect("read"),
+                0,
+                "an idle connection must stay open (invariant 2)"
+            );
         }
         tokio::time::sleep(HEADER_TIMEOUT * 5).await;
     }
-    client.write_all(b"GET / HTTP/1.1\r\nhost: ").await.expect("it is still open");
+    client.write_all(b"GET / HTTP/1.1\r\nhost: ").await.expect("the connection is open");
     let started = tokio::time::Instant::now();
     client.read_to_end(&mut Vec::new()).await.expect("closed");
     // The deadline also depends on the real clock, which is not paused.
@@ -97,20 +101,20 @@ async fn header_timeout_does_not_apply_between_requests() {
         "invariant 2: {:?}",
         started.elapsed()
     );
-    serving.await.expect("ends");
+    serving.await.expect("the server task exits");
 }
 
 #[tokio::test]
 async fn incomplete_headers_time_out() {
     let limits = HttpLimits { header_timeout: Duration::from_millis(50), ..LIMITS };
-    let running = serve(limits, Arc::new(Semaphore::new(9))).await;
-    let mut slow = TcpStream::connect(running.address).await.expect("connects");
+    let server = serve(limits, Arc::new(Semaphore::new(9))).await;
+    let mut slow = TcpStream::connect(server.address).await.expect("connects");
     slow.write_all(b"GET / HTTP/1.1\r\nhost: ").await.expect("sent");
     let mut response = Vec::new();
     slow.read_to_end(&mut response).await.expect("closed");
-    assert!(!response.ends_with(b"hello"), "invariant 2");
-    running.stop.cancel();
-    running.accepting.await.expect("ends");
+    assert!(!response.ends_with(b"hello"), "incomplete headers must not be served (invariant 2)");
+    server.stop.cancel();
+    server.accepting.await.expect("the server task exits");
 }
 
 #[tokio::test(start_paused = true)]
@@ -126,13 +130,13 @@ async fn silent_connection_is_closed_after_the_header_timeout() {
 #[tokio::test]
 async fn shutdown_waits_for_request_in_flight() {
     let gate = Arc::new(Semaphore::new(0));
-    let running = serve(LIMITS, gate.clone()).await;
-    let mut stream = TcpStream::connect(running.address).await.expect("connects");
+    let server = serve(LIMITS, gate.clone()).await;
+    let mut stream = TcpStream::connect(server.address).await.expect("connects");
     stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
-    running.request_received.notified().await;
-    running.stop.cancel();
+    server.request_received.notified().await;
+    server.stop.cancel();
     gate.add_permits(1);
-    running.accepting.await.expect("ends");
+    server.accepting.await.expect("the server task exits");
     let mut response = String::new();
     stream.read_to_string(&mut response).await.expect("read");
     assert!(response.ends_with("hello"), "invariant 3: {response}");
@@ -153,8 +157,8 @@ fn metrics_are_registered_under_their_names() {
 /// Some clients lose the next response unless `100 Continue` comes first.
 #[tokio::test]
 async fn empty_body_gets_100_continue() {
-    let running = serve(LIMITS, Arc::new(Semaphore::new(9))).await;
-    let mut stream = TcpStream::connect(running.address).await.expect("connects");
+    let server = serve(LIMITS, Arc::new(Semaphore::new(9))).await;
+    let mut stream = TcpStream::connect(server.address).await.expect("connects");
     for length in ["", "content-length: 0\r\n"] {
         let head = format!("PUT / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n{length}\r\n");
         stream.write_all(head.as_bytes()).await.expect("sent");
@@ -162,9 +166,9 @@ async fn empty_body_gets_100_continue() {
         while !response.ends_with(b"hello") {
             assert_ne!(stream.read_buf(&mut response).await.expect("read"), 0);
         }
-        let response = String::from_utf8(response).expect("text");
+        let response = String::from_utf8(response).expect("valid UTF-8");
         assert!(response.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200"), "invariant 5: {response}");
     }
-    running.stop.cancel();
-    running.accepting.await.expect("ends");
+    server.stop.cancel();
+    server.accepting.await.expect("the server task exits");
 }

@@ -15,7 +15,7 @@ struct PemFiles {
 }
 
 impl PemFiles {
-    fn of(certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
+    fn new(certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let settings = TlsSettings { certificate: dir.path().join("chain.pem"), key: dir.path().join("key.pem") };
         std::fs::write(&settings.certificate, certificate).expect("written");
@@ -30,32 +30,32 @@ impl PemFiles {
 }
 
 fn parameters(name: &str) -> CertificateParams {
-    CertificateParams::new(vec![name.to_owned()]).expect("a name of a host")
+    CertificateParams::new(vec![name.to_owned()]).expect("a valid host name")
 }
 
 /// Returns a self-signed certificate and its key as PEM.
 fn self_signed(parameters: &CertificateParams) -> (String, String) {
-    let key = KeyPair::generate().expect("random numbers");
+    let key = KeyPair::generate().expect("key generation succeeds");
     (parameters.self_signed(&key).expect("signed").pem(), key.serialize_pem())
 }
 
 #[test]
-fn files_of_any_tool_and_editor_are_accepted() {
+fn common_pem_variants_are_accepted() {
     let (certificate, key) = self_signed(&parameters("a.example"));
-    let saved = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let utf16 = |text: &str| saved(text).encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
+    let windows_text = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    let utf16 = |text: &str| windows_text(text).encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let latin1 = [b"friendlyName: b\xfccher\n", certificate.as_bytes(), ENCRYPTED_KEYS[1].as_bytes()].concat();
     let both = format!("{key}{certificate}");
     for (case, certificate, key) in [
         ("as written", certificate.clone().into_bytes(), key.clone().into_bytes()),
-        ("by an editor on Windows", saved(&certificate).into(), saved(&key).into()),
+        ("by an editor on Windows", windows_text(&certificate).into(), windows_text(&key).into()),
         ("in UTF-16", utf16(&certificate), utf16(&key)),
         ("one file for both", both.clone().into(), both.into()),
         ("exported, with a friendlyName", latin1, key.into()),
         ("PKCS #1", PKCS1.into(), PKCS1.into()),
         ("SEC 1", SEC1.into(), SEC1.into()),
     ] {
-        let loaded = PemFiles::of(certificate, key).load();
+        let loaded = PemFiles::new(certificate, key).load();
         assert_eq!(loaded.map(|identity| identity.rejection_reason(SystemTime::now())), Ok(None), "{case}");
     }
 }
@@ -68,7 +68,7 @@ fn chain_is_sorted_from_leaf_to_root() {
         parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         parameters
     };
-    let new_key = || KeyPair::generate().expect("random numbers");
+    let new_key = || KeyPair::generate().expect("key generation succeeds");
     let root = CertifiedIssuer::self_signed(authority("root"), new_key()).expect("signed");
     let middle = CertifiedIssuer::signed_by(authority("middle"), new_key(), &root).expect("signed");
     let key = new_key();
@@ -77,7 +77,7 @@ fn chain_is_sorted_from_leaf_to_root() {
     let pems = [leaf.pem(), middle.pem(), root.pem()];
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [1, 0, 2]] {
         let chain = order.map(|index| pems[index].as_str()).concat();
-        let identity = PemFiles::of(chain, key.serialize_pem()).load().expect("accepted");
+        let identity = PemFiles::new(chain, key.serialize_pem()).load().expect("accepted");
         assert_eq!(identity.certified.cert, expected, "{order:?}");
     }
 }
@@ -99,10 +99,10 @@ fn unusable_files_are_reported_with_the_cause() {
         ("\0\u{1}", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
         ("", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
     ] {
-        let error = PemFiles::of(certificate, key).load().expect_err(expected);
+        let error = PemFiles::new(certificate, key).load().expect_err(expected);
         assert!(error.starts_with(expected), "{error:?} for {expected:?}");
     }
-    let files = PemFiles::of(&certificate, &key);
+    let files = PemFiles::new(&certificate, &key);
     std::fs::remove_file(&files.settings.key).expect("removed");
     assert!(files.load().expect_err("no key").starts_with("key.pem: No such file"));
 }
@@ -111,7 +111,7 @@ fn unusable_files_are_reported_with_the_cause() {
 fn certificate_that_clients_reject_causes_a_warning() {
     let warnings = |parameters: &CertificateParams| {
         let (certificate, key) = self_signed(parameters);
-        let files = PemFiles::of(certificate, key);
+        let files = PemFiles::new(certificate, key);
         std::fs::set_permissions(&files.settings.key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
             .expect("the test owns the file");
         files.settings.check_files().expect("usable").concat()
@@ -136,5 +136,5 @@ fn key_matches_a_certificate_with_an_unknown_critical_extension() {
     let mut parameters = parameters("a.example");
     parameters.custom_extensions.push(extension);
     let (certificate, key) = self_signed(&parameters);
-    PemFiles::of(certificate, key).load().expect("the key is its own");
+    PemFiles::new(certificate, key).load().expect("the key matches the certificate");
 }

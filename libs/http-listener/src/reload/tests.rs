@@ -3,7 +3,7 @@ use rcgen::{CertificateParams, KeyPair};
 use super::*;
 
 fn write(settings: &TlsSettings, parameters: &CertificateParams) {
-    let key = KeyPair::generate().expect("random numbers");
+    let key = KeyPair::generate().expect("key generation succeeds");
     std::fs::write(&settings.certificate, parameters.self_signed(&key).expect("signed").pem()).expect("written");
     std::fs::write(&settings.key, key.serialize_pem()).expect("written");
 }
@@ -25,10 +25,13 @@ fn certificate_is_reloaded_once_its_files_are_stable() {
 
     write(&settings, &parameters);
     certificate.refresh();
-    assert_eq!(presented(&certificate), first, "it may not be whole yet");
+    assert_eq!(presented(&certificate), first, "a change must not be loaded until it is stable");
     certificate.refresh();
     let second = presented(&certificate);
-    assert!(second != first && certificate.status().problem.is_none(), "invariant 6");
+    assert!(
+        second != first && certificate.status().problem.is_none(),
+        "the new certificate must be served (invariant 6)"
+    );
 
     // Unusable files are ignored, and reported until they are fixed.
     let mut expired = parameters.clone();
@@ -42,7 +45,7 @@ fn certificate_is_reloaded_once_its_files_are_stable() {
         corrupt(&settings);
         certificate.refresh();
         certificate.refresh();
-        assert_eq!(presented(&certificate), second, "invariant 6");
+        assert_eq!(presented(&certificate), second, "unusable files must be ignored (invariant 6)");
         let problem = certificate.status().problem.expect(expected);
         assert!(problem.contains(expected), "{problem}");
     }

@@ -31,7 +31,7 @@ async fn get(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> String {
 async fn handler_sees_whether_the_client_uses_tls() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = TlsSettings { certificate: dir.path().join("chain.pem"), key: dir.path().join("key.pem") };
-    let key = KeyPair::generate().expect("random numbers");
+    let key = KeyPair::generate().expect("key generation succeeds");
     let parameters = CertificateParams::new(vec!["a.example".to_owned()]).expect("a name");
     let self_signed = parameters.self_signed(&key).expect("signed");
     std::fs::write(&settings.certificate, self_signed.pem()).expect("written");
@@ -54,11 +54,11 @@ async fn handler_sees_whether_the_client_uses_tls() {
     roots.add(self_signed.der().clone()).expect("a certificate");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-    let config = config.expect("known").with_root_certificates(roots).with_no_client_auth();
+    let config = config.expect("supported protocol versions").with_root_certificates(roots).with_no_client_auth();
     let connector = TlsConnector::from(Arc::new(config));
     let name = ServerName::try_from("a.example").expect("a name");
     let stream = TcpStream::connect(address).await.expect("connects");
-    let mut encrypted = connector.connect(name, stream).await.expect("the certificate is the right one");
+    let mut encrypted = connector.connect(name, stream).await.expect("the handshake succeeds");
     assert!(get(&mut encrypted).await.ends_with("TLSv1.3."));
 
     // Send garbage that starts like a TLS handshake.
@@ -67,5 +67,5 @@ async fn handler_sees_whether_the_client_uses_tls() {
     malformed.read_to_end(&mut Vec::new()).await.ok();
     assert!(get(&mut encrypted).await.ends_with("TLSv1.3."), "other connections are unaffected");
     stop.cancel();
-    running.await.expect("ends");
+    running.await.expect("the server task exits");
 }
