@@ -56,7 +56,8 @@ pub fn group_name(gid: u32) -> io::Result<Option<String>> {
     Ok(entry(Group::from_gid(Gid::from_raw(gid)))?.map(|group| group.name))
 }
 
-/// Some services report a missing entry as an error, as does a container without `/etc/passwd`; see getpwnam(3).
+/// Converts a lookup result. Some services, and containers without `/etc/passwd`, report a missing entry as an error;
+/// see getpwnam(3).
 fn entry<T>(result: nix::Result<Option<T>>) -> io::Result<Option<T>> {
     match result {
         Err(Errno::ENOENT | Errno::ESRCH) => Ok(None),
