@@ -73,12 +73,12 @@ impl KernelSocket {
     /// Finds the socket that is bound to `local` and connected to `remote`.
     fn find(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
         // The kernel also reports "not found" if sock_diag is missing or forbidden, so fall back to /proc.
-        Self::query(local, remote).or_else(|_| Self::read(local, remote))
+        Self::query_netlink(local, remote).or_else(|_| Self::scan_procfs(local, remote))
     }
 
     /// Looks up one socket through sock_diag. Returns `None` if it is no longer connected, and an error if it is not
     /// found.
-    fn query(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
+    fn query_netlink(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
         let socket = netlink_sys::Socket::new(NETLINK_SOCK_DIAG)?;
         socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
         let request = InetRequest {
@@ -122,7 +122,7 @@ impl KernelSocket {
     }
 
     /// Searches the socket tables in /proc. Any process may do this, but the cost grows with the number of sockets.
-    fn read(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
+    fn scan_procfs(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
         let v4 = procfs::net::tcp().map_err(io::Error::other)?;
         // This table is missing if the kernel has no IPv6.
         let v6 = procfs::net::tcp6().unwrap_or_default();
@@ -149,7 +149,7 @@ mod tests {
 
     use super::*;
 
-    const ANN: u32 = 1001;
+    const CLIENT_UID: u32 = 1001;
 
     #[expect(clippy::print_stdout, reason = "the test runner lists these lines")]
     fn skipped_without_root(test: &str) -> bool {
@@ -163,11 +163,11 @@ mod tests {
     /// Returns a client socket owned by `uid`, and the server's end of its connection. Requires root.
     async fn connection(listen: &str, uid: u32) -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind(listen).await.expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
         let socket = socket.expect("a socket");
         fchown(socket.as_fd(), Some(uid), None).expect("tests run as root");
-        let client = socket.connect(address).await.expect("it listens");
+        let client = socket.connect(address).await.expect("the connection succeeds");
         (client, listener.accept().await.expect("a connection").0)
     }
 
@@ -177,13 +177,13 @@ mod tests {
             return;
         }
         for listen in ["127.0.0.1:0", "[::1]:0"] {
-            let (client, server) = connection(listen, ANN).await;
-            assert_eq!(find(&server).expect("known"), ANN);
+            let (client, server) = connection(listen, CLIENT_UID).await;
+            assert_eq!(find(&server).expect("the owner is found"), CLIENT_UID);
             let local = server.local_addr().expect("bound");
             let peer = client.local_addr().expect("bound");
-            let queried = KernelSocket::query(peer, local).expect("the kernel answers");
-            assert_eq!(queried.map(|entry| entry.uid), Some(ANN));
-            assert_eq!(KernelSocket::read(peer, local).expect("readable"), queried);
+            let queried = KernelSocket::query_netlink(peer, local).expect("the sock_diag query succeeds");
+            assert_eq!(queried.map(|entry| entry.uid), Some(CLIENT_UID));
+            assert_eq!(KernelSocket::scan_procfs(peer, local).expect("readable"), queried);
         }
     }
 
@@ -193,13 +193,13 @@ mod tests {
         if skipped_without_root("closed_connection_has_no_owner") {
             return;
         }
-        let (client, server) = connection("127.0.0.1:0", ANN).await;
+        let (client, server) = connection("127.0.0.1:0", CLIENT_UID).await;
         let local = server.local_addr().expect("bound");
         let peer = client.local_addr().expect("bound");
         drop(client);
         assert!(matches!(find(&server), Err(OwnerError::Closed)));
         // This needs no scan of /proc, whose cost grows with all sockets of the machine.
-        assert_eq!(KernelSocket::query(peer, local).expect("the kernel answers"), None);
+        assert_eq!(KernelSocket::query_netlink(peer, local).expect("the sock_diag query succeeds"), None);
         // The client's side is in TIME_WAIT then, and the kernel reports it as root's.
         drop(server);
         assert_eq!(KernelSocket::find(peer, local).expect("readable"), None);
@@ -207,9 +207,9 @@ mod tests {
 
     /// Checks invariant 1 for a listener.
     #[tokio::test]
-    async fn listener_is_not_taken_for_a_connection() {
+    async fn listener_does_not_match_a_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-        let address = listener.local_addr().expect("it is bound");
+        let address = listener.local_addr().expect("the listener is bound");
         let unconnected = SocketAddr::from(([127, 0, 0, 1], 1));
         assert_eq!(KernelSocket::find(address, unconnected).expect("readable"), None);
     }
