@@ -16,8 +16,8 @@ use crate::LabelText;
 #[derive(Debug, Default)]
 pub struct QueueGauge {
     waiting: AtomicU64,
-    /// The time from which the age is measured: when the queue last became non-empty, or when the latest item that has
-    /// left had entered.
+    /// The time from which the age is measured: when the queue last became non-empty, or the enqueue time of the newest
+    /// dequeued item.
     since: AtomicU64,
 }
 
