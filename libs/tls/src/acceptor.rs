@@ -128,7 +128,7 @@ impl Acceptor {
     fn config_for(&self, client: &Arc<ClientKey>) -> Arc<ServerConfig> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
-            .expect("the cipher suites are those of TLS 1.3");
+            .expect("the provider supports TLS 1.3");
         let builder = match &self.admit {
             Some(admit) => builder.with_client_cert_verifier(Arc::new(ClientKeyVerifier {
                 provider: Arc::clone(&self.provider),

@@ -172,11 +172,20 @@ mod tests {
     #[test]
     fn own_host_name_must_not_resolve_to_loopback() {
         let [local, public] = ["127.0.1.1:7", "10.0.0.1:7"].map(|text| text.parse().expect("an address"));
-        assert_eq!(reachable_addresses("nn1", [local, public].into_iter()).expect("one is reachable"), [public]);
+        assert_eq!(
+            reachable_addresses("nn1", [local, public].into_iter()).expect("the public address is reachable"),
+            [public]
+        );
         let ipv6 = "[2001:db8::1]:7".parse().expect("an address");
-        assert_eq!(reachable_addresses("nn1", [ipv6, public, public].into_iter()).expect("both are"), [public, ipv6]);
+        assert_eq!(
+            reachable_addresses("nn1", [ipv6, public, public].into_iter()).expect("both addresses are reachable"),
+            [public, ipv6]
+        );
         assert!(
-            reachable_addresses("nn1", [local].into_iter()).expect_err("none is").to_string().contains("/etc/hosts")
+            reachable_addresses("nn1", [local].into_iter())
+                .expect_err("a loopback-only host must be rejected")
+                .to_string()
+                .contains("/etc/hosts")
         );
         assert_eq!(reachable_addresses("localhost", [local].into_iter()).expect("localhost is exempt"), [local]);
     }

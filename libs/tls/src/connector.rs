@@ -136,7 +136,7 @@ fn builder() -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientC
     let provider = provider();
     let verifier = Arc::new(ExpectedKey(Arc::clone(&provider)));
     let builder = ClientConfig::builder_with_provider(provider).with_protocol_versions(&[&rustls::version::TLS13]);
-    let builder = builder.expect("the cipher suites are those of TLS 1.3");
+    let builder = builder.expect("the provider supports TLS 1.3");
     builder.dangerous().with_custom_certificate_verifier(verifier)
 }
 

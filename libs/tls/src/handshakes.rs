@@ -47,8 +47,8 @@ impl Handshakes {
         let mut queue = self.lock();
         if queue.peers.len() >= MAX_PENDING {
             let is_same_network = |peer: &PendingHandshake| peer.network == network;
-            let has_many = queue.peers.iter().filter(|peer| is_same_network(peer)).count() >= NETWORK_SHARE;
-            let oldest = if has_many { queue.peers.iter().position(is_same_network) } else { None };
+            let exceeds_share = queue.peers.iter().filter(|peer| is_same_network(peer)).count() >= NETWORK_SHARE;
+            let oldest = if exceeds_share { queue.peers.iter().position(is_same_network) } else { None };
             queue.peers.remove(oldest.unwrap_or(0));
         }
         let (sender, evicted) = oneshot::channel();
@@ -108,11 +108,11 @@ mod tests {
         let handshakes = Handshakes::default();
         let mut others: Vec<HandshakeSlot> =
             (0..MAX_PENDING - NETWORK_SHARE).map(|index| handshakes.enter(address(index as u32))).collect();
-        let crowd = address(u32::MAX);
-        let mut crowded: Vec<HandshakeSlot> = (0..NETWORK_SHARE).map(|_| handshakes.enter(crowd)).collect();
-        assert!(!others.iter_mut().chain(&mut crowded).any(is_evicted), "there was room for all");
+        let busy_address = address(u32::MAX);
+        let mut crowded: Vec<HandshakeSlot> = (0..NETWORK_SHARE).map(|_| handshakes.enter(busy_address)).collect();
+        assert!(!others.iter_mut().chain(&mut crowded).any(is_evicted), "no handshake may be evicted below the limit");
 
-        crowded.push(handshakes.enter(crowd));
+        crowded.push(handshakes.enter(busy_address));
         assert!(is_evicted(&mut crowded[0]) && !is_evicted(&mut crowded[1]) && !others.iter_mut().any(is_evicted));
         let mut last = handshakes.enter(address(u32::MAX - 1));
         assert!(is_evicted(&mut others[0]) && !is_evicted(&mut others[1]) && !is_evicted(&mut crowded[1]));

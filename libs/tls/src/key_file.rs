@@ -103,10 +103,10 @@ mod tests {
         write_new(&path, &pair).expect("written");
         assert_eq!(fs::metadata(&path).expect("the file exists").mode() & 0o777, 0o600);
         assert_eq!(read(&path).expect("read"), pair);
-        let error = write_new(&path, &KeyPair::generate()).expect_err("it exists");
+        let error = write_new(&path, &KeyPair::generate()).expect_err("an existing key must not be replaced");
         assert!(matches!(error, KeyFileError::Exists { .. }), "{error}");
         assert_eq!(read(&path).expect("read"), pair);
-        assert_eq!(dir.path().read_dir().expect("listed").count(), 1, "nothing else is left");
+        assert_eq!(dir.path().read_dir().expect("listed").count(), 1, "no temporary file may remain");
         let missing_directory = write_new(&dir.path().join("no/node.key"), &pair).expect_err("no such directory");
         assert!(missing_directory.to_string().contains("No such file"), "{missing_directory}");
     }

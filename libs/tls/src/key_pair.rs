@@ -60,8 +60,8 @@ impl KeyPair {
     /// If the system's random number generator fails.
     pub fn generate() -> Self {
         let mut pkcs8 = Zeroizing::new([&PKCS8_PREFIX[..], &[0; 32]].concat());
-        getrandom::fill(&mut pkcs8[PKCS8_PREFIX.len()..]).expect("the system has random numbers");
-        Self::from_pkcs8(pkcs8).expect("every 32 bytes are an Ed25519 key")
+        getrandom::fill(&mut pkcs8[PKCS8_PREFIX.len()..]).expect("the system random number generator works");
+        Self::from_pkcs8(pkcs8).expect("any 32 bytes are a valid Ed25519 seed")
     }
 
     fn from_pkcs8(pkcs8: Zeroizing<Vec<u8>>) -> Result<Self, ParseKeyPairError> {

@@ -10,38 +10,38 @@ use tokio::net::{TcpListener, TcpStream};
 /// Accepts TCP connections at one or more addresses.
 #[derive(Debug)]
 pub struct Listener {
-    /// Never empty.
+    /// The bound sockets; never empty.
     sockets: Vec<TcpListener>,
-    /// Rotates the socket that is polled first, so that a busy one starves no other.
-    turn: AtomicUsize,
+    /// A counter that rotates the socket polled first, so that a busy one cannot starve the others.
+    next_socket: AtomicUsize,
 }
 
 impl From<TcpListener> for Listener {
     fn from(socket: TcpListener) -> Self {
-        Self { sockets: vec![socket], turn: AtomicUsize::new(0) }
+        Self { sockets: vec![socket], next_socket: AtomicUsize::new(0) }
     }
 }
 
 impl Listener {
-    /// Binds those of the addresses that belong to this machine, which must be at least one.
+    /// Binds all of `addresses` that are local to this machine. Fails if none is.
     ///
     /// # Panics
     /// If `addresses` is empty.
     pub async fn bind(addresses: &[SocketAddr]) -> Result<Self, (SocketAddr, io::Error)> {
         let mut sockets = Vec::new();
-        let mut foreign = None;
+        let mut first_error = None;
         for address in addresses {
             match TcpListener::bind(address).await {
                 Ok(socket) => sockets.push(socket),
                 Err(error) if matches!(error.kind(), ErrorKind::AddrInUse | ErrorKind::PermissionDenied) => {
                     return Err((*address, error));
                 }
-                Err(error) => foreign = foreign.or(Some((*address, error))),
+                Err(error) => first_error = first_error.or(Some((*address, error))),
             }
         }
         match sockets.is_empty() {
-            true => Err(foreign.expect("there is an address")),
-            false => Ok(Self { sockets, turn: AtomicUsize::new(0) }),
+            true => Err(first_error.expect("addresses is not empty")),
+            false => Ok(Self { sockets, next_socket: AtomicUsize::new(0) }),
         }
     }
 
@@ -51,7 +51,7 @@ impl Listener {
     }
 
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
-        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
+        let first = self.next_socket.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
         std::future::poll_fn(|context| {
             let sockets = self.sockets[first..].iter().chain(&self.sockets[..first]);
             sockets.map(|socket| socket.poll_accept(context)).find(Poll::is_ready).unwrap_or(Poll::Pending)

@@ -44,7 +44,7 @@ impl PublicKey {
     }
 
     pub(crate) fn server_name(self) -> ServerName<'static> {
-        ServerName::try_from(self.to_string()).expect("52 letters and digits are a host name")
+        ServerName::try_from(self.to_string()).expect("a base32 key is a valid host name")
     }
 }
 
@@ -98,14 +98,16 @@ mod tests {
 
     #[test]
     fn invalid_public_keys_are_rejected() {
-        let good = PublicKey([0xa7; 32]).to_string();
+        let valid = PublicKey([0xa7; 32]).to_string();
         // The unused bits of the last character must be zero.
-        let spare = format!("{}b", &good[..51]);
-        for text in ["", "a", &good[1..], &format!("{good}a"), &good.replace('t', "1"), &spare, &"é".repeat(26)] {
+        let trailing_bits = format!("{}b", &valid[..51]);
+        for text in
+            ["", "a", &valid[1..], &format!("{valid}a"), &valid.replace('t', "1"), &trailing_bits, &"é".repeat(26)]
+        {
             assert!(text.parse::<PublicKey>().is_err(), "{text}");
         }
         let error = "x".repeat(9999).parse::<PublicKey>().expect_err("too long");
-        assert!(error.to_string().len() < 200, "a long text is not repeated in full");
+        assert!(error.to_string().len() < 200, "the error must truncate long input");
         assert_eq!(PublicKey::from_spki(&[0; 44]), None);
         assert_eq!(PublicKey::from_spki(&SPKI_PREFIX), None);
     }

@@ -98,8 +98,8 @@ mod tests {
     fn listener(backlog: u32) -> (tokio::net::TcpListener, SocketAddr) {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
-        let listener = socket.listen(backlog).expect("it listens");
-        let address = listener.local_addr().expect("it has an address");
+        let listener = socket.listen(backlog).expect("listen succeeds");
+        let address = listener.local_addr().expect("the listener is bound");
         (listener, address)
     }
 
@@ -109,8 +109,8 @@ mod tests {
         // Probe rarely enough that the backlog does not fill up.
         let mut watch = PeerWatch::new(address, PROBE_DELAY * 10);
         let since = Instant::now();
-        let gone = timeout(PROBE_TIMEOUT * 2, watch.gone(Some(since))).await;
-        assert!(gone.is_err() && watch.last_success.is_some(), "a probe succeeded");
+        let result = timeout(PROBE_TIMEOUT * 2, watch.gone(Some(since))).await;
+        assert!(result.is_err() && watch.last_success.is_some(), "a probe succeeded");
     }
 
     /// The kernel ignores connection attempts when the backlog is full, which simulates a dead host.

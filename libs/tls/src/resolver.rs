@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 /// How long a caller waits for a lookup if the name has addresses from an earlier one.
 const FRESH_RESULT_WAIT: Duration = Duration::from_millis(200);
-/// The most names that are cached. Peers can supply names.
+/// The maximum number of cached names. The limit is needed because peers can supply names.
 const MAX_NAMES: usize = 256;
 
 static SYSTEM: OnceLock<Box<ProcessResolver>> = OnceLock::new();
@@ -51,7 +51,7 @@ pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
 /// Starts to resolve `HOST:PORT` ahead of the first connection, so that slow lookups of several names overlap.
 pub fn prefetch(address: &str) {
     if address.parse::<SocketAddr>().is_err() {
-        // The connection reports a failure.
+        // Errors are ignored here, and surface on the connection attempt.
         drop(resolver_of(std::process::id(), &SYSTEM).start_lookup(address));
     }
 }
@@ -113,7 +113,7 @@ impl Resolver {
         let lookup = Arc::clone(&self.lookup);
         let name = name.to_owned();
         let sender = state.clone();
-        // Not a blocking task: a runtime waits for those when it shuts down.
+        // Use a plain thread, because a runtime waits for its blocking tasks at shutdown.
         let thread = std::thread::Builder::new().name("resolver".to_owned());
         if let Err(error) = thread.spawn(move || record(&sender, lookup(&name))) {
             record(state, Err(error));
@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// Completes the lookup in progress, or a new one.
-    async fn answer(
+    async fn complete_lookup(
         resolver: &Resolver,
         server: &mpsc::Sender<io::Result<Vec<SocketAddr>>>,
         result: io::Result<Vec<SocketAddr>>,
@@ -170,10 +170,14 @@ mod tests {
     async fn result_of_an_abandoned_lookup_serves_later_attempts() {
         let (resolver, server) = scripted();
         assert!(resolver.resolve(NAME).now_or_never().is_none());
-        answer(&resolver, &server, Ok(addresses(1))).await;
-        assert_eq!(resolver.resolve(NAME).await.expect("known"), addresses(1), "the new lookup is still in progress");
-        answer(&resolver, &server, Ok(addresses(2))).await;
-        assert_eq!(resolver.resolve(NAME).await.expect("known"), addresses(2));
+        complete_lookup(&resolver, &server, Ok(addresses(1))).await;
+        assert_eq!(
+            resolver.resolve(NAME).await.expect("the name is cached"),
+            addresses(1),
+            "the new lookup is still in progress"
+        );
+        complete_lookup(&resolver, &server, Ok(addresses(2))).await;
+        assert_eq!(resolver.resolve(NAME).await.expect("the name is cached"), addresses(2));
     }
 
     #[tokio::test]
@@ -181,9 +185,9 @@ mod tests {
         let (resolver, server) = scripted();
         server.send(Err(io::Error::other("no such name"))).expect("the resolver exists");
         assert_eq!(resolver.resolve(NAME).await.expect_err("unknown").to_string(), "no such name");
-        answer(&resolver, &server, Ok(addresses(1))).await;
-        answer(&resolver, &server, Err(io::Error::other("no name server"))).await;
-        assert_eq!(resolver.resolve(NAME).await.expect("known"), addresses(1));
+        complete_lookup(&resolver, &server, Ok(addresses(1))).await;
+        complete_lookup(&resolver, &server, Err(io::Error::other("no name server"))).await;
+        assert_eq!(resolver.resolve(NAME).await.expect("the name is cached"), addresses(1));
     }
 
     #[test]

@@ -10,10 +10,10 @@ use tokio::net::TcpStream;
 
 use crate::resolver;
 
-/// How long one address has before the next is tried as well (RFC 8305).
+/// The delay before the next address is tried in parallel (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to `HOST:PORT`. An address of the host that drops packets does not hide the others.
+/// Connects to `HOST:PORT`. Its addresses are raced, so that one that drops packets does not block the others.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
     connect_to_any(resolver::resolve(address).await?).await
 }
@@ -42,7 +42,7 @@ fn alternate_families(addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     let (preferred, other): (Vec<_>, Vec<_>) =
         addresses.into_iter().partition(|address| address.is_ipv6() == prefers_ipv6);
-    let pairs = (0..preferred.len().max(other.len())).flat_map(|at| [preferred.get(at), other.get(at)]);
+    let pairs = (0..preferred.len().max(other.len())).flat_map(|index| [preferred.get(index), other.get(index)]);
     pairs.flatten().copied().collect()
 }
 
@@ -59,9 +59,9 @@ mod tests {
         let refused = || ready(Err(io::ErrorKind::ConnectionRefused.into())).boxed();
         let started = tokio::time::Instant::now();
         let attempts = [pending().boxed(), refused(), ready(Ok(3)).boxed()];
-        assert_eq!(race(attempts.into_iter()).await.expect("the third answers"), 3);
+        assert_eq!(race(attempts.into_iter()).await.expect("the third attempt succeeds"), 3);
         assert_eq!(started.elapsed(), ATTEMPT_DELAY);
-        let error = race([refused(), refused()].into_iter()).await.expect_err("none answers");
+        let error = race([refused(), refused()].into_iter()).await.expect_err("all attempts fail");
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
     }
 

@@ -21,7 +21,7 @@ async fn listen() -> (TcpListener, SocketAddr) {
 /// Accepts one connection, greets as a server of HTTP/2 does, and returns the connection.
 async fn serve_one(acceptor: Acceptor) -> (SocketAddr, JoinHandle<Result<AcceptedStream, AcceptError>>) {
     let (listener, address) = listen().await;
-    let served = tokio::spawn(async move {
+    let server_task = tokio::spawn(async move {
         let (stream, peer) = listener.accept().await?;
         let mut accepted = acceptor.accept(stream, peer).await?;
         match &mut accepted {
@@ -33,7 +33,7 @@ async fn serve_one(acceptor: Acceptor) -> (SocketAddr, JoinHandle<Result<Accepte
         }
         Ok(accepted)
     });
-    (address, served)
+    (address, server_task)
 }
 
 async fn connect(
@@ -50,16 +50,16 @@ async fn both_sides_prove_their_keys_and_exchange_bytes() {
     let client = KeyPair::generate();
     let known = client.public();
     let admit = move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Unknown) };
-    let (address, served) = serve_one(Acceptor::new(&server, admit)).await;
+    let (address, server_task) = serve_one(Acceptor::new(&server, admit)).await;
     let mut stream = connect(&Connector::new(&client), address, server.public()).await.expect("connected");
     let mut greeting = [0; GREETING.len()];
     stream.read_exact(&mut greeting).await.expect("the greeting is not lost");
     assert_eq!(greeting, GREETING);
     let connection = stream.get_ref().1;
     assert_eq!(connection.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_3));
-    match served.await.expect("no panic").expect("accepted") {
+    match server_task.await.expect("no panic").expect("accepted") {
         AcceptedStream::Tls { key, .. } => assert_eq!(key, Some(known)),
-        AcceptedStream::Plain(_) => panic!("the connection is encrypted"),
+        AcceptedStream::Plain(_) => panic!("expected a TLS connection"),
     }
 }
 
@@ -69,7 +69,7 @@ async fn both_sides_learn_why_a_key_was_refused() {
     let server = KeyPair::generate();
     for refusal in [KeyRefusal::Unknown, KeyRefusal::Revoked, KeyRefusal::Expired] {
         let client = KeyPair::generate();
-        let (address, served) = serve_one(Acceptor::new(&server, move |_| Err(refusal))).await;
+        let (address, server_task) = serve_one(Acceptor::new(&server, move |_| Err(refusal))).await;
         let error = connect(&Connector::new(&client), address, server.public()).await.expect_err("refused");
         let own = client.public();
         let expected = match refusal {
@@ -78,7 +78,7 @@ async fn both_sides_learn_why_a_key_was_refused() {
             KeyRefusal::Expired => ConnectError::ExpiredKey { own },
         };
         assert_eq!(error.to_string(), expected.to_string());
-        match served.await.expect("no panic").expect_err("refused") {
+        match server_task.await.expect("no panic").expect_err("refused") {
             AcceptError::Refused { key, refusal: reason } => assert_eq!((key, reason), (own, refusal)),
             other => panic!("{other}"),
         }
@@ -97,15 +97,18 @@ async fn server_with_wrong_key_gets_only_a_handshake() {
         reached.store(true, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     };
-    let (address, served) = serve_one(Acceptor::new(&server, admit)).await;
-    match connect(&Connector::new(&client), address, expected.public()).await.expect_err("an impostor") {
+    let (address, server_task) = serve_one(Acceptor::new(&server, admit)).await;
+    match connect(&Connector::new(&client), address, expected.public())
+        .await
+        .expect_err("the wrong server key must be rejected")
+    {
         ConnectError::WrongKey { expected: requested, found } => {
             assert_eq!((requested, found), (expected.public(), server.public()));
         }
         other => panic!("{other}"),
     }
-    served.await.expect("no panic").expect_err("the client has left");
-    assert!(!admit_called.load(std::sync::atomic::Ordering::Relaxed), "the client did not show its key");
+    server_task.await.expect("no panic").expect_err("the client aborts the handshake");
+    assert!(!admit_called.load(std::sync::atomic::Ordering::Relaxed), "the client must not reveal its key");
 }
 
 /// Knowing a public key is not enough: the handshake is signed.
@@ -125,34 +128,36 @@ async fn peer_without_the_secret_key_is_refused() {
     };
     let provider = || Arc::new(rustls::crypto::ring::default_provider());
 
-    let borrowed = Arc::new(rustls::sign::CertifiedKey::new(vec![spki(&server)], signer.clone()));
+    let mismatched_key = Arc::new(rustls::sign::CertifiedKey::new(vec![spki(&server)], signer.clone()));
     let impostor = rustls::ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("TLS 1.3")
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(rustls::server::AlwaysResolvesServerRawPublicKeys::new(borrowed)));
+        .with_cert_resolver(Arc::new(rustls::server::AlwaysResolvesServerRawPublicKeys::new(mismatched_key)));
     let (listener, address) = listen().await;
-    let served = tokio::spawn(async move {
+    let server_task = tokio::spawn(async move {
         let (stream, _) = listener.accept().await.expect("a client");
         tokio_rustls::TlsAcceptor::from(Arc::new(impostor)).accept(stream).await.map(drop)
     });
-    let error = connect(&Connector::anonymous(), address, server.public()).await.expect_err("an impostor");
+    let error = connect(&Connector::anonymous(), address, server.public())
+        .await
+        .expect_err("an invalid server signature must be rejected");
     assert!(matches!(error, ConnectError::Tls(rustls::Error::InvalidCertificate(_))), "{error}");
-    served.await.expect("no panic").expect_err("the client has left");
+    server_task.await.expect("no panic").expect_err("the client aborts the handshake");
 
     // The reverse case: the server receives the right public key with another key's signature.
-    let borrowed = Arc::new(rustls::sign::CertifiedKey::new(vec![spki(&client)], signer));
+    let mismatched_key = Arc::new(rustls::sign::CertifiedKey::new(vec![spki(&client)], signer));
     let config = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("TLS 1.3")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))
-        .with_client_cert_resolver(Arc::new(rustls::client::AlwaysResolvesClientRawPublicKeys::new(borrowed)));
-    let (address, served) = serve_one(Acceptor::new(&server, |_| Ok(()))).await;
+        .with_client_cert_resolver(Arc::new(rustls::client::AlwaysResolvesClientRawPublicKeys::new(mismatched_key)));
+    let (address, server_task) = serve_one(Acceptor::new(&server, |_| Ok(()))).await;
     let stream = TcpStream::connect(address).await.expect("the server listens");
     let name = server.public().to_string().try_into().expect("a name");
     let handshake = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
-    let error = served.await.expect("no panic").expect_err("a thief");
+    let error = server_task.await.expect("no panic").expect_err("an invalid client signature must be rejected");
     assert!(matches!(error, AcceptError::Tls(rustls::Error::InvalidCertificate(_))), "{error}");
     handshake.expect("the client's side of the handshake ends first").read_u8().await.expect_err("closed");
 }
@@ -203,30 +208,33 @@ impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
 #[tokio::test]
 async fn both_sides_must_agree_on_client_keys() {
     let server = KeyPair::generate();
-    let (address, served) = serve_one(Acceptor::for_anyone(&server)).await;
+    let (address, server_task) = serve_one(Acceptor::for_anyone(&server)).await;
     let mut stream = connect(&Connector::anonymous(), address, server.public()).await.expect("connected");
-    stream.read_exact(&mut [0; GREETING.len()]).await.expect("greeted");
-    assert!(matches!(served.await, Ok(Ok(AcceptedStream::Tls { key: None, .. }))));
+    stream.read_exact(&mut [0; GREETING.len()]).await.expect("the greeting is received");
+    assert!(matches!(server_task.await, Ok(Ok(AcceptedStream::Tls { key: None, .. }))));
 
-    let (address, served) = serve_one(Acceptor::new(&server, |_| Ok(()))).await;
+    let (address, server_task) = serve_one(Acceptor::new(&server, |_| Ok(()))).await;
     let error = connect(&Connector::anonymous(), address, server.public()).await.expect_err("no key");
     assert!(matches!(error, ConnectError::KeyRequired), "{error}");
-    served.await.expect("no panic").expect_err("no key");
+    server_task.await.expect("no panic").expect_err("no key");
 
-    let (address, served) = serve_one(Acceptor::for_anyone(&server)).await;
+    let (address, server_task) = serve_one(Acceptor::for_anyone(&server)).await;
     let connector = Connector::new(&KeyPair::generate());
-    let error = connect(&connector, address, server.public()).await.expect_err("another kind of server");
+    let error =
+        connect(&connector, address, server.public()).await.expect_err("the server does not request a client key");
     assert!(matches!(error, ConnectError::NoKeyAsked), "{error}");
-    served.await.expect("no panic").expect_err("the client has left");
+    server_task.await.expect("no panic").expect_err("the client aborts the handshake");
 }
 
 #[tokio::test]
 async fn plain_connection_is_detected_without_losing_bytes() {
     for greeting in [&b"PRI * HTTP/2.0"[..], b"As\x02\x01"] {
-        let (address, served) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
+        let (address, server_task) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(greeting).await.expect("sent");
-        let Ok(Ok(AcceptedStream::Plain(mut accepted))) = served.await else { panic!("it is a plain connection") };
+        let Ok(Ok(AcceptedStream::Plain(mut accepted))) = server_task.await else {
+            panic!("expected a connection without TLS")
+        };
         let mut received = vec![0; greeting.len()];
         accepted.read_exact(&mut received).await.expect("received");
         assert_eq!(received, greeting);
@@ -236,11 +244,11 @@ async fn plain_connection_is_detected_without_losing_bytes() {
 #[tokio::test]
 async fn malformed_handshake_closes_the_connection() {
     for garbage in [&[22; 64][..], &[22, 3, 1, 0xff, 0xff, 1], b"\x16\x03\x01\x00\x05hello"] {
-        let (address, served) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
+        let (address, server_task) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(garbage).await.expect("sent");
         stream.shutdown().await.expect("half closed");
-        let error = served.await.expect("no panic").expect_err("malformed");
+        let error = server_task.await.expect("no panic").expect_err("malformed");
         assert!(matches!(error, AcceptError::Tls(_) | AcceptError::Io(_)), "{error}");
     }
 }
@@ -264,13 +272,14 @@ async fn server_without_tls_is_recognized() {
 async fn silent_peer_times_out_on_both_sides() {
     let (listener, address) = listen().await;
     let connector = Connector::new(&KeyPair::generate());
-    let error = connect(&connector, address, KeyPair::generate().public()).await.expect_err("silent");
+    let error =
+        connect(&connector, address, KeyPair::generate().public()).await.expect_err("the handshake must time out");
     assert!(matches!(error, ConnectError::TimedOut), "{error}");
     drop(listener);
 
-    let (address, served) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
+    let (address, server_task) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
     let silent = TcpStream::connect(address).await.expect("connected");
-    let error = served.await.expect("no panic").expect_err("silent");
+    let error = server_task.await.expect("no panic").expect_err("the handshake must time out");
     assert!(matches!(error, AcceptError::TimedOut), "{error}");
     drop(silent);
 }
@@ -280,7 +289,7 @@ async fn silent_peer_times_out_on_both_sides() {
 async fn idle_connections_do_not_lock_out_clients() {
     // Both ends of each connection use a descriptor of this process.
     let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).expect("up to the hard limit");
+    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).expect("the descriptor limit is raised");
     let server = KeyPair::generate();
     let client = KeyPair::generate();
     let (listener, address) = listen().await;
@@ -291,9 +300,9 @@ async fn idle_connections_do_not_lock_out_clients() {
     }
     let serving = tokio::spawn(async move {
         loop {
-            match futures::StreamExt::next(&mut incoming).await.expect("it never ends").1 {
+            match futures::StreamExt::next(&mut incoming).await.expect("the listener stays open").1 {
                 Ok(AcceptedStream::Tls { mut stream, .. }) => {
-                    stream.write_all(GREETING).await.expect("greeted");
+                    stream.write_all(GREETING).await.expect("the greeting is sent");
                     stream.flush().await.expect("flushed");
                     return stream;
                 }
@@ -304,8 +313,9 @@ async fn idle_connections_do_not_lock_out_clients() {
     });
     let connector = Connector::new(&client);
     let connected = connect(&connector, address, server.public());
-    let connected =
-        tokio::time::timeout(Duration::from_secs(4), connected).await.expect("before the idle ones time out");
+    let connected = tokio::time::timeout(Duration::from_secs(4), connected)
+        .await
+        .expect("the client connects before the idle connections time out");
     connected.expect("served");
     serving.await.expect("no panic");
 }

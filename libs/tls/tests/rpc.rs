@@ -11,7 +11,7 @@ use tower::{Service as _, ServiceExt as _};
 
 async fn grpc_status(mut channel: Channel) -> String {
     let request = http::Request::post("/ashlar.Nothing/Call").body(tonic::body::Body::empty()).expect("a request");
-    let reply = channel.ready().await.expect("ready").call(request).await.expect("answered");
+    let reply = channel.ready().await.expect("ready").call(request).await.expect("the call succeeds");
     reply.headers()["grpc-status"].to_str().expect("a number").to_owned()
 }
 
@@ -33,10 +33,10 @@ async fn call_succeeds_over_tls_and_refusal_has_a_reason() {
     let channel = endpoint.connect_with_connector(connector(&client)).await.expect("connected");
     assert_eq!(grpc_status(channel).await, "12", "the method is not implemented");
 
-    let stranger = KeyPair::generate();
-    let error = endpoint.connect_with_connector(connector(&stranger)).await.expect_err("refused");
+    let revoked = KeyPair::generate();
+    let error = endpoint.connect_with_connector(connector(&revoked)).await.expect_err("refused");
     let cause = std::error::Error::source(&error).expect("the connector's error").to_string();
-    assert!(cause.contains(&format!("the key {} has been revoked", stranger.public())), "{cause}");
+    assert!(cause.contains(&format!("the key {} has been revoked", revoked.public())), "{cause}");
     serving.abort();
 }
 
