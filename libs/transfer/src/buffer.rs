@@ -48,8 +48,8 @@ impl Buffers {
     }
 
     fn take_used(&self) -> Buffer {
-        let kept = self.pool.free.lock().pop();
-        let bytes = kept.unwrap_or_else(|| Vec::with_capacity(self.pool.capacity));
+        let recycled = self.pool.free.lock().pop();
+        let bytes = recycled.unwrap_or_else(|| Vec::with_capacity(self.pool.capacity));
         Buffer { bytes, pool: Arc::clone(&self.pool) }
     }
 }
@@ -119,13 +119,13 @@ mod tests {
         assert!(buffers.pool.free.lock().is_empty());
         assert_eq!(&part[..], b"bc");
         drop(part);
-        let again = buffers.take();
-        assert!(again.is_empty());
-        assert_eq!(again.as_ref().as_ptr(), address);
-        drop(again);
-        assert!(buffers.take_for(5).bytes.capacity() < 64, "a short packet does not keep a long buffer");
+        let reused = buffers.take();
+        assert!(reused.is_empty());
+        assert_eq!(reused.as_ref().as_ptr(), address);
+        drop(reused);
+        assert!(buffers.take_for(5).bytes.capacity() < 64, "a short packet must not use a pooled buffer");
         assert_eq!(buffers.take_for(64).as_ref().as_ptr(), address);
-        assert!(buffers.take_filled(5).bytes.capacity() < 64, "nor does a short read");
+        assert!(buffers.take_filled(5).bytes.capacity() < 64, "a short read must not use a pooled buffer");
         let filled = buffers.take_filled(40);
         assert_eq!((filled.as_ref().as_ptr(), filled.len()), (address, 40));
     }

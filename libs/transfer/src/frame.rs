@@ -22,7 +22,7 @@ pub const MAX_BODY: usize = PACKET_HEAD + 4 * (MAX_DATA / CHUNK) + MAX_DATA;
 const MAGIC: [u8; 2] = *b"As";
 const VERSION: u8 = 2;
 /// The number of header bytes that the header checksum covers.
-const CHECKED: usize = 12;
+const HEADER_CRC_OFFSET: usize = 12;
 /// The size of a packet's head: sequence (8), offset (8), data length (4), flags (1), zeros (3).
 const PACKET_HEAD: usize = 24;
 /// The size of a piece's head: offset (8), data length (4), zeros (4).
@@ -125,15 +125,15 @@ impl Header {
     /// Encodes the header for a body of `length` bytes that begins with `head`.
     fn encode(kind: FrameKind, length: usize, head: &[u8]) -> [u8; HEADER] {
         let (min, max) = kind.body_limits();
-        assert!((min..=max).contains(&length), "a {kind:?} body of {length} bytes is never built");
+        assert!((min..=max).contains(&length), "invalid length {length} for a {kind:?} body");
         let mut bytes = [0; HEADER];
         bytes[..2].copy_from_slice(&MAGIC);
         bytes[2] = VERSION;
         bytes[3] = kind.number();
         bytes[4..8].copy_from_slice(&(length as u32).to_le_bytes());
-        bytes[8..CHECKED].copy_from_slice(&crc32fast::hash(head).to_le_bytes());
-        let header_crc = crc32fast::hash(&bytes[..CHECKED]);
-        bytes[CHECKED..].copy_from_slice(&header_crc.to_le_bytes());
+        bytes[8..HEADER_CRC_OFFSET].copy_from_slice(&crc32fast::hash(head).to_le_bytes());
+        let header_crc = crc32fast::hash(&bytes[..HEADER_CRC_OFFSET]);
+        bytes[HEADER_CRC_OFFSET..].copy_from_slice(&header_crc.to_le_bytes());
         bytes
     }
 
@@ -152,7 +152,7 @@ impl Header {
         if version != VERSION {
             return Err(FrameError::Version { found: version });
         }
-        if u32_at(bytes, CHECKED) != crc32fast::hash(&bytes[..CHECKED]) {
+        if u32_at(bytes, HEADER_CRC_OFFSET) != crc32fast::hash(&bytes[..HEADER_CRC_OFFSET]) {
             return Err(FrameError::DamagedHeader);
         }
         let kind = match kind {
@@ -304,15 +304,21 @@ pub fn decode_body(header: Header, body: Bytes) -> Result<Frame, FrameError> {
             if body[21..PACKET_HEAD] != [0; 3] {
                 return Err(FrameError::Reserved { kind: FrameKind::Packet });
             }
-            let (offset, words, data) = split(FrameKind::Packet, &body, 8, PACKET_HEAD)?;
-            Ok(Frame::Packet(Packet { sequence: u64_at(&body, 0), offset, flags: Flags(flags), words, data }))
+            let (offset, checksums, data) = split_data_frame(FrameKind::Packet, &body, 8, PACKET_HEAD)?;
+            Ok(Frame::Packet(Packet {
+                sequence: u64_at(&body, 0),
+                offset,
+                flags: Flags(flags),
+                words: checksums,
+                data,
+            }))
         }
         FrameKind::Piece => {
             if body[12..PIECE_HEAD] != [0; 4] {
                 return Err(FrameError::Reserved { kind: FrameKind::Piece });
             }
-            let (offset, words, data) = split(FrameKind::Piece, &body, 0, PIECE_HEAD)?;
-            Ok(Frame::Piece(ReadPiece { offset, words, data }))
+            let (offset, checksums, data) = split_data_frame(FrameKind::Piece, &body, 0, PIECE_HEAD)?;
+            Ok(Frame::Piece(ReadPiece { offset, words: checksums, data }))
         }
     }
 }
@@ -339,13 +345,18 @@ fn decode_control(body: &[u8]) -> Result<Control, FrameError> {
     Ok(control)
 }
 
-/// Validates a data frame. Returns the offset that is stored at `at`, and the checksums and the data after `head`
+/// Validates a data frame. Returns the offset that is stored at `position`, and the checksums and the data after `head`
 /// bytes.
-fn split(kind: FrameKind, body: &Bytes, at: usize, head: usize) -> Result<(BlockOffset, Bytes, Bytes), FrameError> {
-    let offset = u64_at(body, at);
-    let length = u32_at(body, at + 8) as usize;
-    let words = 4 * length.div_ceil(CHUNK);
-    if length > MAX_DATA || head + words + length != body.len() {
+fn split_data_frame(
+    kind: FrameKind,
+    body: &Bytes,
+    position: usize,
+    head: usize,
+) -> Result<(BlockOffset, Bytes, Bytes), FrameError> {
+    let offset = u64_at(body, position);
+    let length = u32_at(body, position + 8) as usize;
+    let checksum_bytes = 4 * length.div_ceil(CHUNK);
+    if length > MAX_DATA || head + checksum_bytes + length != body.len() {
         return Err(FrameError::Data { kind, data: length, body: body.len() });
     }
     if length > 0 && !offset.is_multiple_of(CHUNK as u64) {
@@ -354,15 +365,15 @@ fn split(kind: FrameKind, body: &Bytes, at: usize, head: usize) -> Result<(Block
     if offset > i64::MAX as u64 - MAX_DATA as u64 {
         return Err(FrameError::Overflow { kind });
     }
-    Ok((BlockOffset::new(offset), body.slice(head..head + words), body.slice(head + words..)))
+    Ok((BlockOffset::new(offset), body.slice(head..head + checksum_bytes), body.slice(head + checksum_bytes..)))
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
+fn u32_at(bytes: &[u8], position: usize) -> u32 {
+    u32::from_le_bytes(bytes[position..position + 4].try_into().expect("four bytes"))
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
+fn u64_at(bytes: &[u8], position: usize) -> u64 {
+    u64::from_le_bytes(bytes[position..position + 8].try_into().expect("eight bytes"))
 }
 
 #[cfg(test)]

@@ -195,7 +195,7 @@ impl Failed {
     pub fn new(storage: StorageId, code: Code, message: impl std::fmt::Display) -> Self {
         let mut message = message.to_string();
         if message.len() > MAX_REASON {
-            let end = (0..=MAX_REASON).rev().find(|at| message.is_char_boundary(*at)).expect("0 is a boundary");
+            let end = (0..=MAX_REASON).rev().find(|index| message.is_char_boundary(*index)).expect("0 is a boundary");
             message.truncate(end);
         }
         Self { storage, code, message }
@@ -323,9 +323,9 @@ mod tests {
             token: token(nodes),
         };
         let first = setup(1, vec![hop(2, &[1, 3]), hop(3, &[1, 2])], &[1, 2, 3]);
-        let (next, second) = first.for_next().expect("there is another hop");
+        let (next, second) = first.for_next().expect("a next hop");
         assert_eq!((next, &second), (&first.downstream[0], &setup(2, vec![hop(3, &[2])], &[2, 3])));
-        let (next, third) = second.for_next().expect("there is another hop");
+        let (next, third) = second.for_next().expect("a next hop");
         assert_eq!((next, &third), (&second.downstream[0], &setup(3, Vec::new(), &[3])));
         assert_eq!(third.for_next(), None);
     }

@@ -83,14 +83,14 @@ impl ReadMachine {
     }
 
     fn reply(&mut self, reply: &ReadReply) -> Result<(), ReadError> {
-        let (start, wanted) = self.requested_range();
+        let (start, requested_end) = self.requested_range();
         let total = reply.total.get();
-        if total < wanted {
-            return Err(ReadError::Short { wanted, total });
+        if total < requested_end {
+            return Err(ReadError::Short { wanted: requested_end, total });
         }
         let chunk = CHUNK as u64;
         let first = start - start % chunk;
-        let end = wanted.checked_next_multiple_of(chunk).unwrap_or(u64::MAX).min(total);
+        let end = requested_end.checked_next_multiple_of(chunk).unwrap_or(u64::MAX).min(total);
         if reply.offset.get() != first || reply.length.get() != end.saturating_sub(first) {
             return Err(ReadError::Protocol { problem: "the reply covers another range than the request" });
         }
@@ -108,9 +108,9 @@ impl ReadMachine {
         }
         piece.verify(self.request.block).map_err(ReadError::Corrupt)?;
         self.phase = if to == end { ReadPhase::Done } else { ReadPhase::Pieces { next: to, end } };
-        let (start, wanted) = self.requested_range();
+        let (start, requested_end) = self.requested_range();
         let skip = start.saturating_sub(from).min(to - from) as usize;
-        let keep = wanted.min(to).saturating_sub(from) as usize;
+        let keep = requested_end.min(to).saturating_sub(from) as usize;
         Ok(piece.data.split_to(keep).slice(skip.min(keep)..))
     }
 }
@@ -152,14 +152,14 @@ mod tests {
     }
 
     fn content(length: usize) -> Bytes {
-        (0..length).map(|at| (at / 7) as u8).collect::<Vec<_>>().into()
+        (0..length).map(|index| (index / 7) as u8).collect::<Vec<_>>().into()
     }
 
     fn piece(content: &Bytes, from: usize, to: usize) -> Frame {
         let data = content.slice(from..to);
-        let mut words = Vec::new();
-        append_words(block(), (from / CHUNK) as u64, &data, &mut words);
-        Frame::Piece(ReadPiece { offset: BlockOffset::new(from as u64), words: words.into(), data })
+        let mut checksums = Vec::new();
+        append_words(block(), (from / CHUNK) as u64, &data, &mut checksums);
+        Frame::Piece(ReadPiece { offset: BlockOffset::new(from as u64), words: checksums.into(), data })
     }
 
     /// Checks invariant 4.
@@ -171,7 +171,8 @@ mod tests {
         let mut received = Vec::new();
         for (from, to) in [(4096, 8192), (8192, 3 * 4096 + 100)] {
             assert!(!reader.is_done());
-            received.extend_from_slice(&reader.handle(piece(&content, from, to)).expect("good").expect("bytes"));
+            received
+                .extend_from_slice(&reader.handle(piece(&content, from, to)).expect("a valid piece").expect("bytes"));
         }
         assert!(reader.is_done());
         assert_eq!(received, content[5000..12300]);
@@ -186,20 +187,20 @@ mod tests {
     #[test]
     fn gaps_repeats_and_damage_are_refused() {
         let content = content(2 * CHUNK);
-        let problem = |result| matches!(result, Err(ReadError::Protocol { .. }));
+        let is_protocol_error = |result| matches!(result, Err(ReadError::Protocol { .. }));
         let start = || {
             let mut reader = read(0, 8192);
             assert_eq!(reader.handle(reply(0, 8192, 8192)), Ok(None));
             reader
         };
-        assert!(problem(start().handle(piece(&content, 4096, 8192))));
-        assert!(problem(start().handle(piece(&content, 0, 100))));
-        assert!(problem(start().handle(reply(0, 8192, 8192))));
-        assert!(problem(read(0, 8192).handle(reply(4096, 4096, 8192))));
+        assert!(is_protocol_error(start().handle(piece(&content, 4096, 8192))));
+        assert!(is_protocol_error(start().handle(piece(&content, 0, 100))));
+        assert!(is_protocol_error(start().handle(reply(0, 8192, 8192))));
+        assert!(is_protocol_error(read(0, 8192).handle(reply(4096, 4096, 8192))));
         let mut reader = start();
-        let Frame::Piece(mut bad) = piece(&content, 0, 8192) else { unreachable!("built above") };
+        let Frame::Piece(mut bad) = piece(&content, 0, 8192) else { unreachable!("expected a piece") };
         bad.data = [&content[..8191], &[!content[8191]]].concat().into();
-        assert!(matches!(reader.handle(Frame::Piece(bad)), Err(ReadError::Corrupt(found)) if found.chunk == 1));
+        assert!(matches!(reader.handle(Frame::Piece(bad)), Err(ReadError::Corrupt(mismatch)) if mismatch.chunk == 1));
     }
 
     #[test]

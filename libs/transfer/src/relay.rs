@@ -154,10 +154,10 @@ impl RelayMachine {
         match input {
             RelayInput::Packet(packet) => self.handle_packet(now, packet, &mut out),
             RelayInput::Stored { sequence } => {
-                let found = self.pending.iter_mut().find(|pending| pending.sequence == sequence);
-                let found = found.expect("a stored packet is pending");
-                found.stored = true;
-                self.slowest = self.slowest.max(now.saturating_sub(found.since));
+                let packet = self.pending.iter_mut().find(|pending| pending.sequence == sequence);
+                let packet = packet.expect("a stored packet is pending");
+                packet.stored = true;
+                self.slowest = self.slowest.max(now.saturating_sub(packet.since));
                 self.acknowledge(&mut out);
             }
             RelayInput::StoreFailed { code, reason } => self.fail(self.storage, code, &reason, &mut out),
@@ -214,8 +214,8 @@ impl RelayMachine {
         if packet.data.is_empty() {
             return if offset == length { Ok(self.received) } else { invalid(format!("an empty packet at {offset}")) };
         }
-        let short = (length % CHUNK as u64) as usize;
-        if offset != length - short as u64 || packet.data.len() < short {
+        let partial_length = (length % CHUNK as u64) as usize;
+        if offset != length - partial_length as u64 || packet.data.len() < partial_length {
             return invalid(format!(
                 "a packet of {} bytes at {offset} does not continue the {length} bytes received",
                 packet.data.len()
@@ -225,11 +225,13 @@ impl RelayMachine {
             return Err((Code::TooLarge, format!("the block ends at {}, not at {}", self.max_length, packet.end())));
         }
         packet.verify(self.block).map_err(|mismatch| (Code::Corrupt, mismatch.to_string()))?;
-        if partial.is_some_and(|known| known != word(self.block, offset / CHUNK as u64, &packet.data[..short])) {
+        if partial
+            .is_some_and(|expected| expected != word(self.block, offset / CHUNK as u64, &packet.data[..partial_length]))
+        {
             return invalid(format!("the packet changes bytes below {length}"));
         }
         let partial = (!packet.data.len().is_multiple_of(CHUNK)).then(|| {
-            let last = packet.words.last_chunk().expect("a packet with data has words");
+            let last = packet.words.last_chunk().expect("a packet with data has checksums");
             u32::from_le_bytes(*last)
         });
         Ok(Extent { length: packet.end(), partial })
@@ -271,8 +273,8 @@ impl RelayMachine {
     fn acknowledge(&mut self, out: &mut Vec<RelayOutput>) {
         let downstream_next = if self.next_hop.is_some() { self.downstream_next } else { self.next_sequence };
         let mut last = None;
-        while let Some(done) = self.pending.pop_front_if(|first| first.stored && first.sequence < downstream_next) {
-            last = Some(done);
+        while let Some(packet) = self.pending.pop_front_if(|first| first.stored && first.sequence < downstream_next) {
+            last = Some(packet);
         }
         let Some(last) = last else { return };
         out.push(RelayOutput::Acked(last.extent));
@@ -301,9 +303,9 @@ impl RelayMachine {
 
     /// Merges a downstream report, keeping the maximum per hop. Several may arrive between two reports of this hop.
     fn merge_report(&mut self, alive: &Alive) {
-        for (at, time) in alive.store_times.iter().take(MAX_HOPS - 1).enumerate() {
-            match self.slowest_downstream.get_mut(at) {
-                Some(known) => *known = (*known).max(*time),
+        for (index, time) in alive.store_times.iter().take(MAX_HOPS - 1).enumerate() {
+            match self.slowest_downstream.get_mut(index) {
+                Some(slowest) => *slowest = (*slowest).max(*time),
                 None => self.slowest_downstream.push(*time),
             }
         }

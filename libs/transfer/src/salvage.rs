@@ -12,7 +12,7 @@ use crate::ReadError;
 pub struct DamagedChunks(BTreeMap<StorageId, BTreeSet<u64>>);
 
 impl DamagedChunks {
-    /// Records a failed read. A replica that has failed for another reason than a damaged chunk is not offered any more.
+    /// Records a failed read. A replica that fails for any reason other than a damaged chunk is no longer a candidate.
     pub fn record(&mut self, replica: StorageId, error: Option<&ReadError>) {
         match error {
             Some(ReadError::Corrupt(mismatch)) => {
@@ -44,15 +44,15 @@ mod tests {
 
     fn damage_at(chunk: u64) -> ReadError {
         let block = BlockId::new(InodeId::new(7), 0);
-        let mut words = Vec::new();
-        append_words(block, chunk, &[0; CHUNK], &mut words);
-        ReadError::Corrupt(verify(block, chunk, &[1; CHUNK], &words).expect_err("the bytes differ"))
+        let mut checksums = Vec::new();
+        append_words(block, chunk, &[0; CHUNK], &mut checksums);
+        ReadError::Corrupt(verify(block, chunk, &[1; CHUNK], &checksums).expect_err("the bytes differ"))
     }
 
     proptest! {
         /// A failed read returns no bytes, as when the whole range is one piece.
         #[test]
-        fn block_is_read_up_to_the_first_chunk_that_all_replicas_lack(
+        fn salvage_stops_at_first_unrecoverable_chunk(
             replicas in prop::collection::vec(prop::collection::btree_set(0..CHUNKS, 1..6), 1..4),
         ) {
             let mut known = DamagedChunks::default();

@@ -67,9 +67,14 @@ impl SlowHopDetector {
         }
         self.slow = self.slow.take().filter(|slow| slow.last + MAX_REPORT_GAP >= now);
         let hops: Vec<(Duration, StorageId)> = times.iter().copied().zip(pipeline).collect();
-        let (at, (time, hop)) = hops.iter().copied().enumerate().max_by_key(|(_, (time, _))| *time).expect("two hops");
-        let others = hops.iter().enumerate().filter(|(other, _)| *other != at).map(|(_, (time, _))| *time);
-        let others = others.max().expect("two hops");
+        let (slowest, (time, hop)) = hops
+            .iter()
+            .copied()
+            .enumerate()
+            .max_by_key(|(_, (time, _))| *time)
+            .expect("the pipeline has at least two hops");
+        let others = hops.iter().enumerate().filter(|(other, _)| *other != slowest).map(|(_, (time, _))| *time);
+        let others = others.max().expect("the pipeline has at least two hops");
         if time < MIN_SLOW_TIME || time < others.saturating_mul(SLOW_FACTOR) {
             (self.slow, self.earlier) = (None, None);
             return None;
@@ -127,12 +132,12 @@ mod tests {
         let mut first = SlowHopDetector::new(Duration::from_secs(10), None);
         assert!((0..=7).all(|second| report(&mut first, second, &[30, 400, 40]).is_none()));
         let mut second = SlowHopDetector::new(Duration::from_secs(10), first.slow_hop());
-        assert!((0..3).all(|at| report(&mut second, at, &[30, 400, 40]).is_none()));
+        assert!((0..3).all(|time| report(&mut second, time, &[30, 400, 40]).is_none()));
         assert_eq!(report(&mut second, 3, &[30, 400, 40]), Some(PIPELINE[1]));
 
         let mut cleared = SlowHopDetector::new(Duration::from_secs(10), first.slow_hop());
         assert_eq!(report(&mut cleared, 0, &[30, 40, 40]), None);
-        assert!((1..11).all(|at| report(&mut cleared, at, &[30, 400, 40]).is_none()));
+        assert!((1..11).all(|time| report(&mut cleared, time, &[30, 400, 40]).is_none()));
     }
 
     /// Checks invariant 1.
@@ -140,19 +145,21 @@ mod tests {
     fn hop_that_is_not_an_outlier_is_kept() {
         let mut detector = SlowHopDetector::new(Duration::from_secs(10), None);
         for second in 0..60 {
-            assert_eq!(report(&mut detector, second, &[1, 1, 99]), None, "fast enough");
+            assert_eq!(report(&mut detector, second, &[1, 1, 99]), None, "a hop below the minimum time is not slow");
         }
         for second in 60..120 {
-            assert_eq!(report(&mut detector, second, &[1, 5000, 4000]), None, "two are slow");
+            assert_eq!(report(&mut detector, second, &[1, 5000, 4000]), None, "neither of two slow hops is an outlier");
         }
         for second in 120..180 {
             assert_eq!(report(&mut detector, second, &[5000, 1]), None, "the report is incomplete");
             assert_eq!(report(&mut detector, second, &[]), None);
         }
-        let mut alone = SlowHopDetector::new(Duration::from_secs(10), None);
+        let mut single_hop = SlowHopDetector::new(Duration::from_secs(10), None);
         let slow = [Duration::from_secs(9)];
         assert!(
-            (0..60).all(|at| alone.report(Duration::from_secs(at), PIPELINE[..1].iter().copied(), &slow).is_none())
+            (0..60).all(|time| single_hop
+                .report(Duration::from_secs(time), PIPELINE[..1].iter().copied(), &slow)
+                .is_none())
         );
     }
 
@@ -163,9 +170,9 @@ mod tests {
             let mut detector = SlowHopDetector::new(Duration::from_secs(10), None);
             for (second, times) in (0..).zip(&rounds) {
                 if let Some(hop) = report(&mut detector, second, times) {
-                    let at = PIPELINE.iter().position(|other| *other == hop).expect("a hop of the pipeline");
-                    prop_assert!((0..3).all(|other| other == at || times[at] >= 10 * times[other]));
-                    prop_assert!(times[at] >= 100 && second >= 10);
+                    let index = PIPELINE.iter().position(|other| *other == hop).expect("a hop of the pipeline");
+                    prop_assert!((0..3).all(|other| other == index || times[index] >= 10 * times[other]));
+                    prop_assert!(times[index] >= 100 && second >= 10);
                 }
             }
         }

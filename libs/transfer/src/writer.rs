@@ -184,7 +184,10 @@ impl WriteMachine {
         let slow_hops = SlowHopDetector::new(options.slow_hop_after, options.slow_before);
         assert!(!hops.is_empty(), "a pipeline has at least one hop");
         let packet = options.packet;
-        assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
+        assert!(
+            packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet),
+            "the packet size must be whole chunks, at most MAX_DATA"
+        );
         Self {
             options,
             generation,
@@ -209,7 +212,10 @@ impl WriteMachine {
 
     /// Sets the data size of future packets in bytes: whole chunks, at most [`MAX_DATA`].
     pub fn set_packet(&mut self, packet: usize) {
-        assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
+        assert!(
+            packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet),
+            "the packet size must be whole chunks, at most MAX_DATA"
+        );
         self.options.packet = packet;
     }
 
@@ -376,15 +382,15 @@ impl WriteMachine {
     }
 
     fn handle_ack(&mut self, ack: Ack, out: &mut Vec<WriterOutput>) {
-        let found = self.unacked.iter().position(|pending| pending.packet.sequence == ack.sequence);
-        let Some(at) = found.filter(|at| self.unacked[*at].packet.end() == ack.length.get()) else {
+        let position = self.unacked.iter().position(|pending| pending.packet.sequence == ack.sequence);
+        let Some(index) = position.filter(|index| self.unacked[*index].packet.end() == ack.length.get()) else {
             return self.fail_first_hop(Code::Incompatible, format!("{ack:?} matches no packet"), out);
         };
         self.acked = ack.length.get();
         self.corrupt_attempts = 0;
         out.push(WriterOutput::Acked { length: ack.length });
         let mut finished = false;
-        for pending in self.unacked.drain(..=at) {
+        for pending in self.unacked.drain(..=index) {
             finished |= pending.packet.flags.has(Flags::FINISH);
             let length = ByteSize::new(pending.packet.end());
             out.extend(pending.tickets.into_iter().map(|ticket| WriterOutput::Flushed { ticket, length }));
@@ -396,9 +402,14 @@ impl WriteMachine {
     }
 
     fn write(&mut self, mut bytes: Bytes, out: &mut Vec<WriterOutput>) {
-        assert!(!self.finishing, "nothing is written behind the end");
-        let room = self.options.max_length.get() - self.length().get();
-        assert!(bytes.len() as u64 <= room, "{} takes {room} more bytes, not {}", self.options.block, bytes.len());
+        assert!(!self.finishing, "write after finish");
+        let remaining = self.options.max_length.get() - self.length().get();
+        assert!(
+            bytes.len() as u64 <= remaining,
+            "{} has space for {remaining} more bytes, got {}",
+            self.options.block,
+            bytes.len()
+        );
         while !bytes.is_empty() {
             if self.tail.is_empty() && bytes.len() >= self.options.packet {
                 let data = bytes.split_to(self.options.packet);
@@ -415,7 +426,7 @@ impl WriteMachine {
     }
 
     fn flush(&mut self, ticket: u64, sync: bool, out: &mut Vec<WriterOutput>) {
-        assert!(!self.finishing, "nothing is flushed behind the end");
+        assert!(!self.finishing, "flush after finish");
         let sync = sync || self.options.level == DurabilityLevel::Always;
         let flags = if sync { Flags::FLUSH.with(Flags::SYNC) } else { Flags::FLUSH };
         if self.tail.len() > self.tail_sent || sync {
@@ -428,7 +439,7 @@ impl WriteMachine {
     }
 
     fn finish(&mut self, out: &mut Vec<WriterOutput>) {
-        assert!(!self.finishing, "a block ends once");
+        assert!(!self.finishing, "the block is already finishing");
         self.finishing = true;
         self.emit_tail(Flags::FINISH, None, out);
     }
@@ -461,9 +472,9 @@ impl WriteMachine {
         ticket: Option<u64>,
         out: &mut Vec<WriterOutput>,
     ) {
-        let mut words = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
-        append_words(self.options.block, offset.get() / CHUNK as u64, &data, &mut words);
-        let packet = Packet { sequence: self.next_sequence, offset, flags, words: words.into(), data };
+        let mut checksums = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
+        append_words(self.options.block, offset.get() / CHUNK as u64, &data, &mut checksums);
+        let packet = Packet { sequence: self.next_sequence, offset, flags, words: checksums.into(), data };
         self.next_sequence += 1;
         let is_early = self.phase == PipelinePhase::SettingUp && self.unacked.len() < self.early_packets();
         if self.phase == PipelinePhase::Streaming || is_early {
@@ -475,9 +486,9 @@ impl WriteMachine {
     fn resume(&mut self, generation: GenStamp, token: Token, hops: Vec<Hop>, out: &mut Vec<WriterOutput>) {
         assert!(
             self.phase == PipelinePhase::Lost && !hops.is_empty(),
-            "only a failed pipeline is resumed, with some hop"
+            "resume requires a lost pipeline and at least one hop"
         );
-        assert!(generation > self.generation, "every pipeline has its own generation");
+        assert!(generation > self.generation, "resume requires a newer generation");
         self.generation = generation;
         self.token = token;
         self.hops = hops;
@@ -494,8 +505,8 @@ impl WriteMachine {
     fn fail_first_hop(&mut self, code: Code, reason: String, out: &mut Vec<WriterOutput>) {
         let failed = Failed::new(self.hops[0].storage, code, reason);
         let was_ready = self.resumed || self.phase == PipelinePhase::Streaming;
-        let may_return = self.hops.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
-        if self.options.keeps_last_hop && may_return && was_ready && self.phase != PipelinePhase::Lost {
+        let may_recover = self.hops.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
+        if self.options.keeps_last_hop && may_recover && was_ready && self.phase != PipelinePhase::Lost {
             self.phase = PipelinePhase::Lost;
             out.extend([
                 WriterOutput::Disconnect,

@@ -17,10 +17,10 @@ fn storage(number: u8) -> StorageId {
 
 fn packet() -> Packet {
     let data = Bytes::from_static(b"123456789");
-    let mut words = Vec::new();
-    append_words(block(), 2, &data, &mut words);
+    let mut checksums = Vec::new();
+    append_words(block(), 2, &data, &mut checksums);
     let flags = Flags::FLUSH.with(Flags::SYNC);
-    Packet { sequence: 5, offset: BlockOffset::new(8192), flags, words: words.into(), data }
+    Packet { sequence: 5, offset: BlockOffset::new(8192), flags, words: checksums.into(), data }
 }
 
 fn wire(packet: &Packet) -> Vec<u8> {
@@ -87,8 +87,8 @@ fn controls() -> Vec<Control> {
 /// Other versions of this software send these golden bytes.
 #[test]
 fn control_frames_are_stable() {
-    let found: Vec<_> = controls().iter().map(|control| hex(&control.to_frame())).collect();
-    assert_eq!(found, GOLDEN_CONTROLS);
+    let actual: Vec<_> = controls().iter().map(|control| hex(&control.to_frame())).collect();
+    assert_eq!(actual, GOLDEN_CONTROLS);
     for control in controls() {
         assert_eq!(decode_all(&control.to_frame()), Ok(Some(Frame::Control(control))));
     }
@@ -168,43 +168,43 @@ fn partial_frame_is_not_consumed() {
 
 #[test]
 fn damaged_frame_reports_its_cause() {
-    let good = wire(&packet());
-    let with = |at: usize, byte: u8| {
-        let mut bytes = good.clone();
-        bytes[at] = byte;
+    let valid = wire(&packet());
+    let decode_patched = |position: usize, byte: u8| {
+        let mut bytes = valid.clone();
+        bytes[position] = byte;
         decode_all(&bytes).expect_err("must be refused")
     };
-    assert_eq!(with(0, b'X'), FrameError::Magic { found: *b"Xs" });
-    assert_eq!(with(2, 9), FrameError::Version { found: 9 });
-    assert_eq!(with(7, 1), FrameError::DamagedHeader);
-    assert_eq!(with(HEADER + 8, 1), FrameError::DamagedHead { kind: FrameKind::Packet });
+    assert_eq!(decode_patched(0, b'X'), FrameError::Magic { found: *b"Xs" });
+    assert_eq!(decode_patched(2, 9), FrameError::Version { found: 9 });
+    assert_eq!(decode_patched(7, 1), FrameError::DamagedHeader);
+    assert_eq!(decode_patched(HEADER + 8, 1), FrameError::DamagedHead { kind: FrameKind::Packet });
 }
 
 #[test]
 fn invalid_frame_reports_its_cause() {
-    let good = wire(&packet());
+    let valid = wire(&packet());
     // Recompute the checksums, as if the peer had sent these bytes.
-    let with = |at: usize, byte: u8| {
-        let mut bytes = good.clone();
-        bytes[at] = byte;
+    let decode_patched = |position: usize, byte: u8| {
+        let mut bytes = valid.clone();
+        bytes[position] = byte;
         seal(&mut bytes, PACKET_HEAD);
         decode_all(&bytes).expect_err("must be refused")
     };
-    assert_eq!(with(3, 0), FrameError::Kind { found: 0 });
-    assert_eq!(with(7, 1), FrameError::Length { kind: FrameKind::Packet, length: (1 << 24) + 37 });
-    assert_eq!(with(HEADER + 8, 1), FrameError::Unaligned { kind: FrameKind::Packet, offset: 8193 });
-    assert_eq!(with(HEADER + 15, 0xff), FrameError::Overflow { kind: FrameKind::Packet });
-    assert_eq!(with(HEADER + 16, 10), FrameError::Data { kind: FrameKind::Packet, data: 10, body: 37 });
-    assert_eq!(with(HEADER + 20, 8), FrameError::Flags { found: 8 });
-    assert_eq!(with(HEADER + 21, 1), FrameError::Reserved { kind: FrameKind::Packet });
+    assert_eq!(decode_patched(3, 0), FrameError::Kind { found: 0 });
+    assert_eq!(decode_patched(7, 1), FrameError::Length { kind: FrameKind::Packet, length: (1 << 24) + 37 });
+    assert_eq!(decode_patched(HEADER + 8, 1), FrameError::Unaligned { kind: FrameKind::Packet, offset: 8193 });
+    assert_eq!(decode_patched(HEADER + 15, 0xff), FrameError::Overflow { kind: FrameKind::Packet });
+    assert_eq!(decode_patched(HEADER + 16, 10), FrameError::Data { kind: FrameKind::Packet, data: 10, body: 37 });
+    assert_eq!(decode_patched(HEADER + 20, 8), FrameError::Flags { found: 8 });
+    assert_eq!(decode_patched(HEADER + 21, 1), FrameError::Reserved { kind: FrameKind::Packet });
 }
 
 /// Recomputes the checksums of a frame whose body has a head of `head` bytes.
 fn seal(frame: &mut [u8], head: usize) {
     let (header, body) = frame.split_at_mut(HEADER);
-    header[8..CHECKED].copy_from_slice(&crc32fast::hash(&body[..head]).to_le_bytes());
-    let header_crc = crc32fast::hash(&header[..CHECKED]);
-    header[CHECKED..].copy_from_slice(&header_crc.to_le_bytes());
+    header[8..HEADER_CRC_OFFSET].copy_from_slice(&crc32fast::hash(&body[..head]).to_le_bytes());
+    let header_crc = crc32fast::hash(&header[..HEADER_CRC_OFFSET]);
+    header[HEADER_CRC_OFFSET..].copy_from_slice(&header_crc.to_le_bytes());
 }
 
 /// Wraps arbitrary bytes in a frame. Its checksums are valid if the body is at least as long as its head.
@@ -224,18 +224,18 @@ fn every_flipped_bit_is_detected() {
     let packet = packet();
     let piece = [&ReadPiece::head(packet.offset, packet.data.len())[..], &packet.words, &packet.data].concat();
     let frames = controls().into_iter().map(|control| control.to_frame().to_vec()).chain([wire(&packet), piece]);
-    for good in frames {
-        for bit in 0..8 * good.len() {
-            let mut bad = good.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            let is_detected = match decode_all(&bad) {
+    for valid in frames {
+        for bit in 0..8 * valid.len() {
+            let mut corrupted = valid.clone();
+            corrupted[bit / 8] ^= 1 << (bit % 8);
+            let is_detected = match decode_all(&corrupted) {
                 Err(_) => true,
                 Ok(None) => false,
                 Ok(Some(Frame::Control(_))) => false,
                 Ok(Some(Frame::Packet(packet))) => packet.verify(block()).is_err(),
                 Ok(Some(Frame::Piece(piece))) => piece.verify(block()).is_err(),
             };
-            assert!(is_detected, "bit {bit} of {}", hex(&good));
+            assert!(is_detected, "bit {bit} of {}", hex(&valid));
         }
     }
 }
@@ -276,10 +276,10 @@ proptest! {
 
     /// Checks invariant 1 for frames that differ from a valid one in one byte.
     #[test]
-    fn changed_byte_never_panics(which in 0_usize..9, at in 0_usize..200, byte: u8) {
-        let mut bytes = controls()[which].to_frame().to_vec();
-        let at = at % bytes.len();
-        bytes[at] = byte;
+    fn changed_byte_never_panics(index in 0_usize..9, position in 0_usize..200, byte: u8) {
+        let mut bytes = controls()[index].to_frame().to_vec();
+        let position = position % bytes.len();
+        bytes[position] = byte;
         let _ = decode_all(&bytes);
     }
 }

@@ -33,14 +33,14 @@ fn relay(has_downstream: bool, start: Extent) -> RelayMachine {
 }
 
 fn content(length: usize) -> Vec<u8> {
-    (0..length).map(|at| (at / 5) as u8).collect()
+    (0..length).map(|index| (index / 5) as u8).collect()
 }
 
 fn packet(sequence: u64, offset: u64, flags: Flags, data: &[u8]) -> Packet {
-    let mut words = Vec::new();
-    append_words(block(), offset / CHUNK as u64, data, &mut words);
+    let mut checksums = Vec::new();
+    append_words(block(), offset / CHUNK as u64, data, &mut checksums);
     let data = Bytes::copy_from_slice(data);
-    Packet { sequence, offset: BlockOffset::new(offset), flags, words: words.into(), data }
+    Packet { sequence, offset: BlockOffset::new(offset), flags, words: checksums.into(), data }
 }
 
 fn extent(length: u64, last: Option<&[u8]>) -> Extent {
@@ -55,10 +55,10 @@ fn alive(store_times: &[u32]) -> RelayOutput {
     RelayOutput::Reply(Control::Alive(Alive { store_times: store_times.to_vec() }))
 }
 
-fn refused(relay: &mut RelayMachine, packet: Packet) -> Code {
+fn rejection_code(relay: &mut RelayMachine, packet: Packet) -> Code {
     let out = relay.handle(NOW, RelayInput::Packet(packet));
     let [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] = &out[..] else {
-        panic!("refused, not {out:?}");
+        panic!("expected a failure, got {out:?}");
     };
     assert_eq!(failed.storage, storage(1));
     assert!(relay.handle(NOW, RelayInput::Tick).is_empty());
@@ -106,8 +106,11 @@ fn partial_chunk_can_be_extended_but_not_changed() {
     assert!(matches!(&out[..], [RelayOutput::Store(_)]));
     let mut changed = longer.clone();
     changed[3] ^= 1;
-    assert_eq!(refused(&mut relay(false, start), packet(0, 4096, Flags::NONE, &changed)), Code::InvalidArgument);
-    assert_eq!(refused(&mut relay(false, start), packet(0, 4096, Flags::NONE, &longer[..99])), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut relay(false, start), packet(0, 4096, Flags::NONE, &changed)), Code::InvalidArgument);
+    assert_eq!(
+        rejection_code(&mut relay(false, start), packet(0, 4096, Flags::NONE, &longer[..99])),
+        Code::InvalidArgument
+    );
     let out = relay(false, start).handle(NOW, RelayInput::Packet(packet(0, 4196, Flags::FINISH, b"")));
     assert!(matches!(&out[..], [RelayOutput::Store(_)]));
 }
@@ -116,16 +119,16 @@ fn partial_chunk_can_be_extended_but_not_changed() {
 fn invalid_packet_ends_write() {
     let bytes = content(6 * CHUNK);
     let new = || relay(true, Extent::default());
-    assert_eq!(refused(&mut new(), packet(1, 0, Flags::NONE, &bytes)), Code::InvalidArgument);
-    assert_eq!(refused(&mut new(), packet(0, 4096, Flags::NONE, &bytes)), Code::InvalidArgument);
-    assert_eq!(refused(&mut new(), packet(0, 0, Flags::NONE, &bytes)), Code::TooLarge);
-    assert_eq!(refused(&mut new(), packet(0, 5, Flags::FINISH, b"")), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut new(), packet(1, 0, Flags::NONE, &bytes)), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut new(), packet(0, 4096, Flags::NONE, &bytes)), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut new(), packet(0, 0, Flags::NONE, &bytes)), Code::TooLarge);
+    assert_eq!(rejection_code(&mut new(), packet(0, 5, Flags::FINISH, b"")), Code::InvalidArgument);
     let mut damaged = packet(0, 0, Flags::NONE, &bytes[..CHUNK]);
     damaged.data = Bytes::from(vec![1; CHUNK]);
-    assert_eq!(refused(&mut new(), damaged), Code::Corrupt);
+    assert_eq!(rejection_code(&mut new(), damaged), Code::Corrupt);
     let mut ended = relay(false, Extent::default());
     ended.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::FINISH, &bytes[..10])));
-    assert_eq!(refused(&mut ended, packet(1, 10, Flags::NONE, b"")), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut ended, packet(1, 10, Flags::NONE, b"")), Code::InvalidArgument);
 }
 
 #[test]
@@ -204,13 +207,13 @@ fn oversized_downstream_report_is_truncated() {
     let Some(RelayOutput::Reply(Control::Alive(Alive { store_times }))) =
         relay.handle(NOW + ALIVE_EVERY, RelayInput::Tick).pop()
     else {
-        panic!("it is alive");
+        panic!("expected a progress report");
     };
     assert_eq!(store_times.len(), MAX_HOPS);
 }
 
 #[test]
-fn slow_hop_reports_for_idle_hops_below() {
+fn slow_hop_reports_for_idle_downstream_hops() {
     let mut relay = relay(true, Extent::default());
     relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
     relay.handle(NOW + Duration::from_millis(7), RelayInput::Downstream(ack(0, CHUNK as u64)));

@@ -51,10 +51,10 @@ fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> WriterOutput {
 }
 
 fn packet(sequence: u64, offset: u64, flags: Flags, data: &[u8]) -> Packet {
-    let mut words = Vec::new();
-    append_words(block(), offset / CHUNK as u64, data, &mut words);
+    let mut checksums = Vec::new();
+    append_words(block(), offset / CHUNK as u64, data, &mut checksums);
     let data = Bytes::copy_from_slice(data);
-    Packet { sequence, offset: BlockOffset::new(offset), flags, words: words.into(), data }
+    Packet { sequence, offset: BlockOffset::new(offset), flags, words: checksums.into(), data }
 }
 
 fn send(sequence: u64, offset: u64, flags: Flags, data: &[u8]) -> WriterOutput {
@@ -83,7 +83,7 @@ fn streaming() -> WriteMachine {
 }
 
 fn content(length: usize) -> Vec<u8> {
-    (0..length).map(|at| (at / 5) as u8).collect()
+    (0..length).map(|index| (index / 5) as u8).collect()
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn whole_packets_are_not_copied() {
     let bytes = Bytes::from(content(4 * CHUNK));
     let out = writer.handle(NOW, WriterInput::Write(bytes.clone()));
     let [WriterOutput::Send(Frame::Packet(first)), WriterOutput::Send(Frame::Packet(second))] = &out[..] else {
-        panic!("two packets, not {out:?}");
+        panic!("expected two packets, got {out:?}");
     };
     assert_eq!(first.data.as_ptr(), bytes.as_ptr());
     assert_eq!(second.data.as_ptr(), bytes[2 * CHUNK..].as_ptr());
@@ -139,7 +139,7 @@ fn reducing_packet_size_loses_no_bytes() {
     // A full packet has two chunks, and this is a little less.
     assert_eq!(writer.handle(NOW, write(&bytes[..2 * CHUNK - 9])), []);
     writer.set_packet(CHUNK);
-    assert!(writer.is_idle() && writer.outstanding() > CHUNK, "only more bytes make it send these");
+    assert!(writer.is_idle() && writer.outstanding() > CHUNK, "the tail must stay buffered until the next write");
     let out = writer.handle(NOW, write(&bytes[2 * CHUNK - 9..]));
     let sent = out.iter().map(|output| match output {
         WriterOutput::Send(Frame::Packet(packet)) => (packet.offset.get() as usize, packet.data.clone()),
