@@ -32,20 +32,20 @@ pub fn word(block: BlockId, chunk: u64, bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes) ^ mix(block, chunk)
 }
 
-/// Appends the words of `data`, which starts at chunk `first` of `block`, to `words` as little-endian bytes.
-pub fn append_words(block: BlockId, first: u64, data: &[u8], words: &mut Vec<u8>) {
+/// Appends the checksums of `data`, which starts at chunk `first` of `block`, to `checksums` as little-endian bytes.
+pub fn append_words(block: BlockId, first: u64, data: &[u8], checksums: &mut Vec<u8>) {
     for (chunk, bytes) in (first..).zip(data.chunks(CHUNK)) {
-        words.extend_from_slice(&word(block, chunk, bytes).to_le_bytes());
+        checksums.extend_from_slice(&word(block, chunk, bytes).to_le_bytes());
     }
 }
 
-/// Checks `data`, which starts at chunk `first` of `block`, against `words` (4 bytes a chunk, little-endian).
+/// Checks `data`, which starts at chunk `first` of `block`, against `checksums` (4 bytes per chunk, little-endian).
 ///
 /// # Panics
-/// If `words` does not have exactly one word per chunk. Callers validate the frame first.
-pub fn verify(block: BlockId, first: u64, data: &[u8], words: &[u8]) -> Result<(), Mismatch> {
-    assert_eq!(words.len() as u64, 4 * chunks_in(data.len() as u64), "one word for each chunk");
-    for ((chunk, bytes), stored) in (first..).zip(data.chunks(CHUNK)).zip(words.chunks_exact(4)) {
+/// If `checksums` does not have exactly one entry per chunk. Callers validate the frame first.
+pub fn verify(block: BlockId, first: u64, data: &[u8], checksums: &[u8]) -> Result<(), Mismatch> {
+    assert_eq!(checksums.len() as u64, 4 * chunks_in(data.len() as u64), "expected one checksum per chunk");
+    for ((chunk, bytes), stored) in (first..).zip(data.chunks(CHUNK)).zip(checksums.chunks_exact(4)) {
         let stored = u32::from_le_bytes(stored.try_into().expect("chunks_exact yields 4 bytes"));
         let computed = word(block, chunk, bytes);
         if stored != computed {
@@ -79,28 +79,28 @@ mod tests {
     }
 
     #[test]
-    fn words_depend_on_block_and_offset() {
+    fn checksums_depend_on_block_and_offset() {
         let data = vec![7_u8; 3 * CHUNK + 5];
-        let mut words = Vec::new();
-        append_words(block(9, 0), 2, &data, &mut words);
-        assert_eq!(verify(block(9, 0), 2, &data, &words), Ok(()));
-        assert!(verify(block(9, 1), 2, &data, &words).is_err());
-        assert!(verify(block(8, 0), 2, &data, &words).is_err());
-        assert!(verify(block(9, 0), 3, &data, &words).is_err());
+        let mut checksums = Vec::new();
+        append_words(block(9, 0), 2, &data, &mut checksums);
+        assert_eq!(verify(block(9, 0), 2, &data, &checksums), Ok(()));
+        assert!(verify(block(9, 1), 2, &data, &checksums).is_err());
+        assert!(verify(block(8, 0), 2, &data, &checksums).is_err());
+        assert!(verify(block(9, 0), 3, &data, &checksums).is_err());
     }
 
     #[test]
     fn flipped_bit_is_detected_in_its_chunk() {
         let mut data = vec![0_u8; 2 * CHUNK];
-        let mut words = Vec::new();
-        append_words(block(1, 0), 0, &data, &mut words);
+        let mut checksums = Vec::new();
+        append_words(block(1, 0), 0, &data, &mut checksums);
         data[CHUNK + 17] ^= 0x10;
-        assert_eq!(verify(block(1, 0), 0, &data, &words).expect_err("must differ").chunk, 1);
+        assert_eq!(verify(block(1, 0), 0, &data, &checksums).expect_err("must differ").chunk, 1);
     }
 
-    /// Golden: stored replicas depend on these words never changing.
+    /// Golden: stored replicas depend on these checksums never changing.
     #[test]
-    fn words_are_stable() {
+    fn checksums_are_stable() {
         assert_eq!(word(block(1, 0), 0, b"123456789") ^ mix(block(1, 0), 0), 0xcbf4_3926);
         assert_eq!(mix(block(1, 0), 0), GOLDEN_MIX);
     }

@@ -35,7 +35,7 @@ macro_rules! number_id {
 
             /// Returns the next ID. Panics if 64 bits overflow, which cannot happen in practice.
             pub const fn next(self) -> Self {
-                Self(self.0.checked_add(1).expect("2^64 ids are never used up"))
+                Self(self.0.checked_add(1).expect("ID overflow"))
             }
         }
 

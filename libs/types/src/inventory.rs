@@ -131,7 +131,7 @@ mod tests {
 
     /// Golden: nodes of different versions compare these.
     #[test]
-    fn digests_keep_their_values() {
+    fn digests_are_stable() {
         assert_eq!(digest(&[stored(42, 1, 2, 300)]).get(), GOLDEN);
         assert_eq!(Bucket::of(BlockId::new(InodeId::new(0x12_3456), 0x10)).number(), 0x234);
         assert_eq!(Bucket::directory_of(BlockId::new(InodeId::new(0x12_3456), 0x10)), 0x1234);

@@ -9,11 +9,11 @@ use crate::{ByteSize, MAX_FILE, Timestamp};
 pub const PREAMBLE: [u8; 8] = *b"AshlarJ\x01";
 /// The maximum length of a journal, unless the block size of its file is smaller.
 pub const MAX_LENGTH: ByteSize = ByteSize::mib(64);
-/// The most bytes of a file in one record.
+/// The maximum number of data bytes in one record.
 pub const MAX_RECORD: u32 = 256 << 10;
-/// The most records behind the checkpoint. One command replays them.
+/// The maximum number of records after the checkpoint. They are replayed in a single command.
 pub const MAX_UNCOMMITTED: usize = 1024;
-/// The most journals of one session.
+/// The maximum number of open journals per session.
 pub const MAX_PER_SESSION: usize = 64;
 
 const MAGIC: [u8; 4] = *b"JRec";
@@ -22,7 +22,7 @@ const MAGIC: [u8; 4] = *b"JRec";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordHeader {
     pub offset: u64,
-    /// From 1 to [`MAX_RECORD`].
+    /// The number of data bytes, from 1 to [`MAX_RECORD`].
     pub length: u32,
     /// The modification time of the file after the write.
     pub mtime: Timestamp,
@@ -66,17 +66,17 @@ pub fn records<E>(
     length: u64,
     mut read: impl FnMut(u64) -> Result<[u8; RecordHeader::SIZE], E>,
 ) -> Result<Vec<RecordHeader>, E> {
-    let mut found = Vec::new();
+    let mut headers = Vec::new();
     let mut position = checkpoint;
-    while found.len() < MAX_UNCOMMITTED
-        && let Some(room) = length.checked_sub(position.saturating_add(RecordHeader::SIZE as u64))
+    while headers.len() < MAX_UNCOMMITTED
+        && let Some(remaining) = length.checked_sub(position.saturating_add(RecordHeader::SIZE as u64))
         && let Some(header) = RecordHeader::decode(&read(position)?)
-        && u64::from(header.length) <= room
+        && u64::from(header.length) <= remaining
     {
         position += RecordHeader::SIZE as u64 + u64::from(header.length);
-        found.push(header);
+        headers.push(header);
     }
-    Ok(found)
+    Ok(headers)
 }
 
 #[cfg(test)]
@@ -86,8 +86,8 @@ mod tests {
     use super::*;
 
     fn parse(journal: &[u8], checkpoint: u64) -> Vec<RecordHeader> {
-        let read = |at: u64| journal[at as usize..].first_chunk().copied().ok_or(at);
-        records(checkpoint, journal.len() as u64, read).expect("nothing is read behind the end")
+        let read = |position: u64| journal[position as usize..].first_chunk().copied().ok_or(position);
+        records(checkpoint, journal.len() as u64, read).expect("no read goes past the end")
     }
 
     fn record(offset: u64, length: u32) -> Vec<u8> {
@@ -107,8 +107,8 @@ mod tests {
     fn torn_record_is_ignored() {
         let journal = [record(0, 5), record(9, 2)].concat();
         for length in 0..=journal.len() {
-            let whole = usize::from(length >= RecordHeader::SIZE + 5) + usize::from(length == journal.len());
-            assert_eq!(parse(&journal[..length], 0).len(), whole, "{length} bytes");
+            let complete = usize::from(length >= RecordHeader::SIZE + 5) + usize::from(length == journal.len());
+            assert_eq!(parse(&journal[..length], 0).len(), complete, "{length} bytes");
         }
     }
 
@@ -123,7 +123,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rubbish_yields_only_records_that_fit(tail in prop::collection::vec(0_u8..2, 0..80), checkpoint in 0_u64..4) {
+        fn arbitrary_bytes_yield_only_records_that_fit(tail in prop::collection::vec(0_u8..2, 0..80), checkpoint in 0_u64..4) {
             let journal = [&MAGIC[..], &tail].concat();
             let used: usize = parse(&journal, checkpoint).iter().map(|record| RecordHeader::SIZE + record.length as usize).sum();
             prop_assert!(used <= journal.len());

@@ -11,11 +11,11 @@ use crate::versioning::DAY;
 
 pub use transition::{MAX_TRANSITIONS, Transition, TransitionTime, VersionAge, due_class};
 
-/// The most rules of one bucket, as in Amazon S3.
+/// The maximum number of rules per bucket, as in Amazon S3.
 pub const MAX_RULES: usize = 1000;
-/// The greatest value of [`NoncurrentExpiration::newer_versions`], as in Amazon S3.
+/// The maximum value of [`NoncurrentExpiration::newer_versions`], as in Amazon S3.
 pub const MAX_NEWER_VERSIONS: u32 = 100;
-/// The most bytes of the encoded rules of one bucket.
+/// The maximum size of a bucket's encoded rules, in bytes.
 pub const MAX_ENCODED: usize = 256 << 10;
 const MAX_ID: usize = 255;
 const MAX_PREFIX: usize = 1024;
@@ -154,7 +154,7 @@ impl LifecycleRule {
             ),
             (tag_keys.len() < self.tags.len(), "its filter has the same tag key twice"),
             (
-                self.larger_than.zip(self.smaller_than).is_some_and(|(least, most)| least >= most),
+                self.larger_than.zip(self.smaller_than).is_some_and(|(min, max)| min >= max),
                 "its minimum size must be less than its maximum size",
             ),
             (
@@ -273,7 +273,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rubbish_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+        fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
             if let Ok(rules) = decode(&bytes) {
                 prop_assert_eq!(decode(&encode(&rules)), Ok(rules));
             }

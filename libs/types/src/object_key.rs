@@ -8,20 +8,22 @@ use std::borrow::Cow;
 
 const SLASH: u8 = b'/';
 /// The suffix that escapes a component which is not a valid name.
-const MARK: &[u8] = b".\xFF";
+const ESCAPE_SUFFIX: &[u8] = b".\xFF";
 
-fn needs_mark(component: &[u8]) -> bool {
+fn needs_escape(component: &[u8]) -> bool {
     matches!(component, b"" | b"." | b"..")
 }
 
 /// Converts a key, a key prefix or a listing position to a path. The part after the last slash is unchanged.
 pub fn to_path(key: &[u8]) -> Vec<u8> {
-    map_directories(key, |name| if needs_mark(name) { [name, MARK].concat().into() } else { name.into() })
+    map_directories(key, |name| if needs_escape(name) { [name, ESCAPE_SUFFIX].concat().into() } else { name.into() })
 }
 
 /// Converts a path back to its key; the inverse of [`to_path`].
 pub fn from_path(path: &[u8]) -> Vec<u8> {
-    map_directories(path, |name| name.strip_suffix(MARK).filter(|rest| needs_mark(rest)).unwrap_or(name).into())
+    map_directories(path, |name| {
+        name.strip_suffix(ESCAPE_SUFFIX).filter(|rest| needs_escape(rest)).unwrap_or(name).into()
+    })
 }
 
 fn map_directories(key: &[u8], map: impl Fn(&[u8]) -> Cow<'_, [u8]>) -> Vec<u8> {
@@ -43,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn components_that_cannot_be_names_are_marked() {
+    fn invalid_components_are_escaped() {
         for (key, path) in [
             ("a/b", b"a/b".as_slice()),
             ("a/", b"a/"),
@@ -59,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_have_the_order_of_their_keys() {
+    fn mapping_preserves_key_order() {
         let mut keys = vec![String::new()];
         let mut longest = keys.clone();
         for _ in 0..5 {

@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn slashes_are_normalised_and_dots_refused() {
-        let path = Path::parse(b"//a///b/").expect("legal");
+        let path = Path::parse(b"//a///b/").expect("a valid path");
         assert_eq!(path.to_bytes(), b"/a/b");
         assert_eq!(Path::parse(b"/"), Ok(Path::root()));
         assert_eq!(Path::parse(b"/a/../b"), Err(PathError::DotName { name: ".." }));

@@ -46,20 +46,20 @@ impl fmt::Display for Printable<'_> {
 
 /// Escapes the characters of [`Printable`] that serialized JSON may still contain. The JSON value stays the same.
 pub fn printable_json(json: &str) -> Cow<'_, str> {
-    // Below the space, JSON has only white space between values.
-    let is_left = |character| character >= ' ' && needs_escape(character);
+    // In serialized JSON, characters below U+0020 occur only as white space between values.
+    let is_unescaped = |character| character >= ' ' && needs_escape(character);
     let is_plain_ascii = json.is_ascii() && !json.contains('\x7f');
-    if is_plain_ascii || !json.contains(is_left) {
+    if is_plain_ascii || !json.contains(is_unescaped) {
         return json.into();
     }
-    let escape = |character| match is_left(character) {
+    let escape = |character| match is_unescaped(character) {
         true => format!("\\u{:04x}", u32::from(character)),
         false => character.to_string(),
     };
     json.chars().map(escape).collect::<String>().into()
 }
 
-/// Control characters, and those that change the direction of a line or have no width.
+/// Returns whether a character is a control character, a bidirectional control, or has zero width.
 fn needs_escape(character: char) -> bool {
     character.is_control()
         || matches!(

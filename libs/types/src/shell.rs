@@ -1,9 +1,9 @@
-//! Words for commands that are printed.
+//! Shell quoting for commands that are shown to users.
 
 /// Quotes a word, if necessary, so that a POSIX shell reads it unchanged.
 pub fn shell_word(word: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "-_./:,=@%+".contains(letter);
-    match !word.is_empty() && word.chars().all(is_plain) {
+    let is_safe = |character: char| character.is_alphanumeric() || "-_./:,=@%+".contains(character);
+    match !word.is_empty() && word.chars().all(is_safe) {
         true => word.to_owned(),
         false => format!("'{}'", word.replace('\'', r"'\''")),
     }

@@ -106,10 +106,10 @@ impl fmt::Display for ErasureCode {
 /// The code that a stage requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 pub enum CodeChoice {
-    /// Depends on the number of hosts.
+    /// The code is chosen from the number of hosts.
     #[n(0)]
     Auto,
-    /// Gets fewer data columns if there are too few hosts or racks.
+    /// A specific code. It gets fewer data columns if there are too few hosts or racks.
     #[n(1)]
     Fixed(#[n(0)] ErasureCode),
 }
@@ -138,15 +138,16 @@ impl FromStr for CodeChoice {
     }
 }
 
-/// The storage of the blocks of a class from an age on. Its text is `[AGE=]MEDIUM[:CODE]`, with `any` for no particular medium.
+/// The storage of a class's blocks from a given age on. The text form is `[AGE=]MEDIUM[:CODE]`; the medium `any` means
+/// no preference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct ClassStage {
     #[n(0)]
     pub age: Duration,
-    /// Absent: any medium.
+    /// The required medium, or `None` for any.
     #[n(1)]
     pub medium: Option<Medium>,
-    /// Absent: replicas.
+    /// The erasure code, or `None` for replication.
     #[n(2)]
     pub code: Option<CodeChoice>,
 }
@@ -204,7 +205,7 @@ impl ClassId {
 pub struct StorageClass {
     #[n(0)]
     pub name: String,
-    /// By increasing age. A block that is younger than the first stage has replicas on any medium.
+    /// The stages, by increasing age. A block that is younger than the first stage has replicas on any medium.
     #[n(1)]
     pub stages: Vec<ClassStage>,
     /// Allows a rack to hold more columns of a stripe than the stripe can lose.
@@ -263,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn stages_print_as_they_parse() {
+    fn stages_round_trip_through_text() {
         for text in ["ssd", "any:auto", "1d=hdd:6+3", "90d=archive:10+4", "1h30m=any:2+2", "1s500ms=hdd"] {
             assert_eq!(text.parse::<ClassStage>().map(|stage| stage.to_string()).as_deref(), Ok(text));
         }

@@ -302,8 +302,8 @@ impl TokenHeader {
     /// Checks the right and the expiry of a token whose MAC has been verified.
     fn check(&self, rights: &[Right], now: Timestamp) -> Result<(), TokenError> {
         if !rights.contains(&self.right) {
-            let wanted = rights.first().copied().expect("at least one right is required");
-            return Err(TokenError::TooWeak { have: self.right, wanted });
+            let required = rights.first().copied().expect("at least one right is required");
+            return Err(TokenError::TooWeak { have: self.right, wanted: required });
         }
         if self.expires <= now { Err(TokenError::Expired) } else { Ok(()) }
     }
@@ -404,11 +404,15 @@ mod tests {
     /// Checks invariant 1.
     #[test]
     fn token_grants_only_its_own_right() {
-        for have in Right::ALL {
-            let token = key(1).sign(&SUBJECT, have, LATER);
-            for wanted in Right::ALL {
-                let expected = if have == wanted { Ok(()) } else { Err(TokenError::TooWeak { have, wanted }) };
-                assert_eq!(keys().check(&token, &SUBJECT, &[wanted], NOW), expected);
+        for granted in Right::ALL {
+            let token = key(1).sign(&SUBJECT, granted, LATER);
+            for required in Right::ALL {
+                let expected = if granted == required {
+                    Ok(())
+                } else {
+                    Err(TokenError::TooWeak { have: granted, wanted: required })
+                };
+                assert_eq!(keys().check(&token, &SUBJECT, &[required], NOW), expected);
             }
         }
     }
@@ -466,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_found() {
+    fn every_flipped_bit_is_detected() {
         let good = key(1).sign(&SUBJECT, Right::Read, LATER);
         for bit in 0..8 * LENGTH {
             let mut bytes = good.as_bytes().to_vec();
@@ -478,7 +482,7 @@ mod tests {
 
     /// Checks invariant 3.
     #[test]
-    fn secrets_are_not_shown() {
+    fn debug_output_hides_secrets() {
         let token = key(1).sign(&SUBJECT, Right::Read, LATER);
         let secret = Secret::from_bytes([7; 32]);
         let debug = format!("{secret:?} {token:?} {:?} {:?} {:?}", Token::default(), key(1), keys());

@@ -268,11 +268,11 @@ mod tests {
             let time = Timestamp::from_signed_nanos(nanos);
             assert_eq!(Timestamp::from(std::time::SystemTime::from(time)), time);
             let bytes = minicbor::to_vec(time).expect("writing to memory does not fail");
-            assert_eq!(minicbor::decode::<Timestamp>(&bytes).expect("it was just encoded"), time);
+            assert_eq!(minicbor::decode::<Timestamp>(&bytes).expect("the timestamp decodes"), time);
         }
         // An older release's value: the CBOR header of a 64-bit integer, and its bytes.
         let far = [&[0x1b][..], &u64::MAX.to_be_bytes()].concat();
-        let last: Timestamp = minicbor::decode(&far).expect("still legal");
+        let last: Timestamp = minicbor::decode(&far).expect("an out-of-range timestamp still decodes");
         assert_eq!(last, Timestamp::from_signed_nanos(i64::MAX));
         let after = Timestamp::EPOCH.since(Timestamp::from_signed_nanos(-5));
         assert_eq!((after, Timestamp::from_signed_nanos(-5).nanos()), (std::time::Duration::from_nanos(5), 0));

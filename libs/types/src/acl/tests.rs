@@ -27,8 +27,8 @@ proptest! {
         prop_assert_eq!(Acl::of_xattr(&bytes), Ok(Some(acl.clone())));
         prop_assert_eq!(acl.clone().into_entries().build(), Ok(acl.clone()));
         let mut entries: Vec<&[u8]> = bytes[VERSION.len()..].chunks(ENTRY_BYTES).collect();
-        let by = rotation.index(entries.len());
-        entries.rotate_left(by);
+        let shift = rotation.index(entries.len());
+        entries.rotate_left(shift);
         let rotated = [&VERSION[..], &entries.concat()].concat();
         prop_assert_eq!(Acl::of_xattr(&rotated), Ok(Some(acl)));
     }
@@ -91,22 +91,22 @@ fn invalid_acls_report_the_reason() {
     }
     assert_eq!(Acl::of_xattr(b""), Err(AclError::Version));
     assert_eq!(Acl::of_xattr(&[1, 0, 0, 0]), Err(AclError::Version));
-    let whole = xattr(&minimal);
-    assert_eq!(Acl::of_xattr(&whole[..whole.len() - 1]), Err(AclError::Cut));
+    let encoded = xattr(&minimal);
+    assert_eq!(Acl::of_xattr(&encoded[..encoded.len() - 1]), Err(AclError::Cut));
 }
 
 #[test]
 fn number_of_entries_is_limited() {
-    let of = |users: u32| {
+    let with_users = |users: u32| {
         let named = (0..users).map(|id| Named { id, permissions: Permissions::ALL }).collect();
         let entries = AclEntries { mask: Some(Permissions::ALL), users: named, ..Acl::of_mode(0o700).into_entries() };
         (entries.clone().build(), entries)
     };
-    let longest = u32::try_from(MAX_ACL_ENTRIES).expect("a small number") - 4;
-    let (acl, _) = of(longest);
-    let acl = acl.expect("as many as there may be");
+    let max_users = u32::try_from(MAX_ACL_ENTRIES).expect("the limit fits u32") - 4;
+    let (acl, _) = with_users(max_users);
+    let acl = acl.expect("an ACL at the limit is valid");
     assert_eq!(Acl::of_xattr(&acl.to_xattr()), Ok(Some(acl)));
-    assert_eq!(of(longest + 1).0, Err(AclError::TooMany));
+    assert_eq!(with_users(max_users + 1).0, Err(AclError::TooMany));
     let entries: Vec<_> = (0..100_000).map(|id| (USER, 7, id)).collect();
     assert_eq!(Acl::of_xattr(&xattr(&entries)), Err(AclError::TooMany));
 }
@@ -116,7 +116,7 @@ fn number_of_entries_is_limited() {
 fn encoding_matches_linux() {
     let users = vec![Named { id: 1000, permissions: Permissions::of_bits(6) }];
     let entries = AclEntries { mask: Some(Permissions::of_bits(6)), users, ..Acl::of_mode(0o644).into_entries() };
-    let bytes = entries.build().expect("a list").to_xattr();
+    let bytes = entries.build().expect("a valid ACL").to_xattr();
     let golden = [
         2, 0, 0, 0, 1, 0, 6, 0, 255, 255, 255, 255, 2, 0, 6, 0, 0xe8, 3, 0, 0, 4, 0, 4, 0, 255, 255, 255, 255, 16, 0,
         6, 0, 255, 255, 255, 255, 32, 0, 4, 0, 255, 255, 255, 255,

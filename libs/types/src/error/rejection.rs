@@ -1,4 +1,4 @@
-//! An error with its message in parts, so that no reader has to take a sentence apart.
+//! A structured error message, whose parts callers can use without parsing text.
 
 use std::fmt;
 
@@ -13,10 +13,10 @@ pub struct Rejection {
     pub remedy: Option<String>,
 }
 
-/// The place with which the message of a [`Rejection`] begins.
+/// The file or object that a [`Rejection`] refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RejectedPlace {
-    /// `/a/b`, `ino_42`, `ino_42:/b` or `bucket/key`.
+    /// The displayed name, such as `/a/b`, `ino_42`, `ino_42:/b` or `bucket/key`.
     pub name: String,
     /// Whether the problem continues the sentence, as in `/a is a directory`, instead of following a colon.
     pub is_subject: bool,

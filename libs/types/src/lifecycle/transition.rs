@@ -5,7 +5,7 @@ use minicbor::{Decode, Encode};
 use super::{DAY_NANOS, LifecycleRule, MAX_NEWER_VERSIONS, ObjectFacts, due_after};
 use crate::Timestamp;
 
-/// The most transitions of one rule, for current and noncurrent versions together.
+/// The maximum number of transitions per rule, for current and noncurrent versions together.
 pub const MAX_TRANSITIONS: usize = 16;
 
 /// A change of the storage class at a certain time.

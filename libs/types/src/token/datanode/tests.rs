@@ -11,9 +11,9 @@ const SUBJECT: Subject = Subject {
 };
 const LATER: Timestamp = Timestamp::from_nanos(1_700_000_000_000_000_000);
 const NOW: Timestamp = Timestamp::from_nanos(1_600_000_000_000_000_000);
-const ONE: NodeId = NodeId::new(1);
-const TWO: NodeId = NodeId::new(2);
-const THREE: NodeId = NodeId::new(3);
+const NODE_1: NodeId = NodeId::new(1);
+const NODE_2: NodeId = NodeId::new(2);
+const NODE_3: NodeId = NodeId::new(3);
 
 /// Returns the key of the namenodes.
 fn key() -> Key {
@@ -41,10 +41,10 @@ fn check(node: NodeId, token: &Token) -> Result<(), TokenRefusal> {
 /// Golden: tokens from older namenodes must remain valid.
 #[test]
 fn token_encoding_is_stable() {
-    let token = sign(Right::Write, &[ONE, THREE]);
+    let token = sign(Right::Write, &[NODE_1, NODE_3]);
     let hex: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     assert_eq!(hex, GOLDEN);
-    assert_eq!((check(ONE, &token), check(THREE, &token)), (Ok(()), Ok(())));
+    assert_eq!((check(NODE_1, &token), check(NODE_3, &token)), (Ok(()), Ok(())));
 }
 
 const GOLDEN: &str = concat!(
@@ -56,74 +56,75 @@ const GOLDEN: &str = concat!(
 /// Checks invariant 1.
 #[test]
 fn datanode_cannot_forge_tokens_for_another() {
-    let token = sign(Right::Write, &[ONE, TWO]);
-    assert_eq!(check(THREE, &token), Err(TokenRefusal::ForOthers));
+    let token = sign(Right::Write, &[NODE_1, NODE_2]);
+    assert_eq!(check(NODE_3, &token), Err(TokenRefusal::ForOthers));
     // A datanode can try to sign for others only with its own key.
     let forged = [
-        own(ONE).sign_for(&SUBJECT, Right::Write, LATER, [(TWO, &own(ONE))]),
-        own(ONE).sign_for(&SUBJECT, Right::Write, LATER, [(TWO, &Key::new(2, &own(ONE).secret_of(&[2; 32])))]),
-        Token::from_bytes(&[&token.as_bytes()[..14], &TWO.get().to_le_bytes(), &token.as_bytes()[22..54]].concat()),
+        own(NODE_1).sign_for(&SUBJECT, Right::Write, LATER, [(NODE_2, &own(NODE_1))]),
+        own(NODE_1).sign_for(&SUBJECT, Right::Write, LATER, [(NODE_2, &Key::new(2, &own(NODE_1).secret_of(&[2; 32])))]),
+        Token::from_bytes(&[&token.as_bytes()[..14], &NODE_2.get().to_le_bytes(), &token.as_bytes()[22..54]].concat()),
     ];
     for forged in forged {
-        assert_eq!(check(TWO, &forged), Err(TokenError::Forged.into()));
+        assert_eq!(check(NODE_2, &forged), Err(TokenError::Forged.into()));
     }
-    assert_eq!(check(TWO, &own(ONE).sign(&SUBJECT, Right::Write, LATER)), Err(TokenRefusal::ForOthers));
+    assert_eq!(check(NODE_2, &own(NODE_1).sign(&SUBJECT, Right::Write, LATER)), Err(TokenRefusal::ForOthers));
 }
 
 /// Checks invariant 2.
 #[test]
 fn datanode_with_own_keys_rejects_shared_tokens() {
     let shared_token = key().sign(&SUBJECT, Right::Write, LATER);
-    assert_eq!(check(ONE, &shared_token), Err(TokenRefusal::ForOthers));
+    assert_eq!(check(NODE_1, &shared_token), Err(TokenRefusal::ForOthers));
     assert_eq!(TokenRefusal::ForOthers.code(), Code::TokenExpired);
 }
 
 /// Both versions are in use while a cluster adds keys node by node.
 #[test]
 fn datanodes_without_key_pairs_accept_both_versions() {
-    let shared = DatanodeKeys::shared(TWO, [key()].into_iter().collect());
-    let mixed = key().sign_for(&SUBJECT, Right::Write, LATER, [(ONE, &own(ONE)), (TWO, &key())]);
+    let shared = DatanodeKeys::shared(NODE_2, [key()].into_iter().collect());
+    let mixed = key().sign_for(&SUBJECT, Right::Write, LATER, [(NODE_1, &own(NODE_1)), (NODE_2, &key())]);
     let shared_token = key().sign(&SUBJECT, Right::Write, LATER);
     for token in [&mixed, &shared_token] {
         assert_eq!(shared.check(token, &SUBJECT, &[Right::Write], NOW), Ok(()));
     }
-    assert_eq!(check(ONE, &mixed), Ok(()));
-    let other = DatanodeKeys::shared(THREE, [key()].into_iter().collect());
+    assert_eq!(check(NODE_1, &mixed), Ok(()));
+    let other = DatanodeKeys::shared(NODE_3, [key()].into_iter().collect());
     assert_eq!(other.check(&mixed, &SUBJECT, &[Right::Write], NOW), Err(TokenRefusal::ForOthers));
 }
 
 #[test]
 fn token_is_bound_to_subject_right_and_expiry() {
-    let token = sign(Right::Write, &[ONE]);
-    let check = |subject: Subject, right, now| keys_of(ONE).check(&token, &subject, &[right], now);
+    let token = sign(Right::Write, &[NODE_1]);
+    let check = |subject: Subject, right, now| keys_of(NODE_1).check(&token, &subject, &[right], now);
     let other = Subject { generation: GenStamp::new(6), ..SUBJECT };
     assert_eq!(check(other, Right::Write, NOW), Err(TokenError::Forged.into()));
     let weak = TokenError::TooWeak { have: Right::Write, wanted: Right::Read };
     assert_eq!(check(SUBJECT, Right::Read, NOW), Err(weak.into()));
     assert_eq!(check(SUBJECT, Right::Write, LATER), Err(TokenError::Expired.into()));
     let peer = Peer { cluster: SUBJECT.cluster, address: "10.0.0.7:9866".parse().expect("an address"), key: [3; 32] };
-    let refused = keys_of(ONE).check(&token, &peer, &[Right::Write], NOW);
+    let refused = keys_of(NODE_1).check(&token, &peer, &[Right::Write], NOW);
     assert_eq!(refused, Err(TokenError::Forged.into()));
 }
 
 #[test]
 fn unknown_key_is_distinguished_from_forgery() {
-    let check = |keys: Keys, token: &Token| DatanodeKeys::own(ONE, keys).check(token, &SUBJECT, &[Right::Write], NOW);
-    let token = sign(Right::Write, &[ONE]);
+    let check =
+        |keys: Keys, token: &Token| DatanodeKeys::own(NODE_1, keys).check(token, &SUBJECT, &[Right::Write], NOW);
+    let token = sign(Right::Write, &[NODE_1]);
     let newer = Key::new(3, &Secret::from_bytes([3; 32]));
     assert_eq!(check([newer].into_iter().collect(), &token), Err(TokenError::UnknownKey { key: 2 }.into()));
     assert_eq!(check(Keys::default(), &token), Err(TokenError::NoKeys.into()));
-    assert_eq!(check([own(ONE)].into_iter().collect(), &Token::default()), Err(TokenError::Missing.into()));
+    assert_eq!(check([own(NODE_1)].into_iter().collect(), &Token::default()), Err(TokenError::Missing.into()));
 }
 
 #[test]
 fn token_can_be_restricted_to_some_datanodes() {
-    let token = sign(Right::Write, &[ONE, TWO, THREE]);
-    let restricted = token.only_for(|node| node != ONE);
-    assert_eq!(restricted, sign(Right::Write, &[TWO, THREE]));
-    assert_eq!((check(ONE, &restricted), check(THREE, &restricted)), (Err(TokenRefusal::ForOthers), Ok(())));
+    let token = sign(Right::Write, &[NODE_1, NODE_2, NODE_3]);
+    let restricted = token.only_for(|node| node != NODE_1);
+    assert_eq!(restricted, sign(Right::Write, &[NODE_2, NODE_3]));
+    assert_eq!((check(NODE_1, &restricted), check(NODE_3, &restricted)), (Err(TokenRefusal::ForOthers), Ok(())));
     let empty = token.only_for(|_| false);
-    assert_eq!(check(ONE, &empty), Err(TokenRefusal::ForOthers));
+    assert_eq!(check(NODE_1, &empty), Err(TokenRefusal::ForOthers));
     // Anything but a version 2 token is left unchanged.
     for other in [key().sign(&SUBJECT, Right::Read, LATER), Token::default(), Token::from_bytes(b"\x02rubbish")] {
         assert_eq!(other.only_for(|_| false), other);
@@ -137,16 +138,16 @@ fn number_of_datanodes_is_limited() {
     assert_eq!(check(nodes[MAX_DATANODES - 1], &token), Ok(()));
     assert_eq!(check(nodes[MAX_DATANODES], &token), Err(TokenRefusal::ForOthers));
     let longer = Token::from_bytes(&[token.as_bytes(), &[0; ENTRY_BYTES]].concat());
-    assert_eq!(check(ONE, &longer), Err(TokenError::Malformed.into()));
+    assert_eq!(check(NODE_1, &longer), Err(TokenError::Malformed.into()));
 }
 
 #[test]
-fn every_flipped_bit_is_found() {
-    let good = sign(Right::Write, &[ONE]);
+fn every_flipped_bit_is_detected() {
+    let good = sign(Right::Write, &[NODE_1]);
     for bit in 0..8 * good.as_bytes().len() {
         let mut bytes = good.as_bytes().to_vec();
         bytes[bit / 8] ^= 1 << (bit % 8);
-        assert!(check(ONE, &Token::from_bytes(&bytes)).is_err(), "bit {bit}");
+        assert!(check(NODE_1, &Token::from_bytes(&bytes)).is_err(), "bit {bit}");
     }
 }
 
@@ -155,7 +156,7 @@ proptest! {
     fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 0_u8..4) {
         let bytes: Vec<u8> = std::iter::once(version).chain(bytes).collect();
         let token = Token::from_bytes(&bytes);
-        prop_assert!(check(ONE, &token).is_err());
-        prop_assert!(check(ONE, &token.only_for(|node| node == ONE)).is_err());
+        prop_assert!(check(NODE_1, &token).is_err());
+        prop_assert!(check(NODE_1, &token.only_for(|node| node == NODE_1)).is_err());
     }
 }
