@@ -39,7 +39,7 @@ impl ShiftedClock {
         let mut compiler = Command::new("cc");
         compiler.arg(format!("-DOFFSET=\"{}\"", offset.display())).args(["-shared", "-fPIC", "-o"]);
         ensure!(compiler.arg(&library).arg(&source).arg("-ldl").status()?.success(), "cc failed");
-        Ok(Self { library: library.to_str().context("a plain name")?.to_owned(), offset })
+        Ok(Self { library: library.to_str().context("path is not UTF-8")?.to_owned(), offset })
     }
 
     /// Sets the time by which the clock is ahead.

@@ -32,7 +32,7 @@ pub fn binary() -> &'static Path {
         for (name, _) in std::env::vars_os().filter(|(name, _)| is_package_variable(name)) {
             build.env_remove(name);
         }
-        let output = build.stderr(Stdio::inherit()).output().expect("the script can be started");
+        let output = build.stderr(Stdio::inherit()).output().expect("failed to run scripts/binary.sh");
         assert!(output.status.success(), "building the binary failed");
         OsStr::from_bytes(output.stdout.trim_ascii_end()).into()
     })
@@ -171,7 +171,7 @@ impl TestCluster {
         }
         cluster.until_healthy().await?;
         // The health check covers only datanodes that have already registered.
-        until("every datanode is known", async || Ok(cluster.known_datanodes()? == datanodes)).await?;
+        until("all datanodes have registered", async || Ok(cluster.known_datanodes()? == datanodes)).await?;
         if cluster.options.superuser {
             // The root belongs to the user who runs the test, whose uid the test may assign to another user.
             cluster.ashlar(&["fs", "chown", "0:0", "/"])?;
@@ -181,7 +181,7 @@ impl TestCluster {
 
     fn known_datanodes(&self) -> Result<usize> {
         let report: Value = serde_json::from_str(&self.ashlar(&["admin", "report", "--json"])?)?;
-        Ok(report["datanodes"].as_array().context("a report lists the datanodes")?.len())
+        Ok(report["datanodes"].as_array().context("the report has no datanode list")?.len())
     }
 
     /// Returns the directory with the cluster's configuration and data.
@@ -243,7 +243,7 @@ impl TestCluster {
         Ok(())
     }
 
-    /// Sets the volumes in the file of a datanode, and restarts it.
+    /// Replaces the volumes in a datanode's configuration, and restarts it.
     pub async fn set_volumes(&mut self, name: &str, volumes: &[&Path]) -> Result<()> {
         let config = self.config(name);
         let line = |line: &str| {
@@ -254,7 +254,7 @@ impl TestCluster {
         self.spawn(name)
     }
 
-    /// Gives a datanode with one volume a second one.
+    /// Formats a second volume, adds it to a datanode, and waits until it is reported.
     pub async fn add_volume(&mut self, name: &str, volume: &Path) -> Result<()> {
         self.ashlar(&["datanode", "-c", path_text(&self.config(name)), "format", path_text(volume)])?;
         self.set_volumes(name, &[&self.root().join(name), volume]).await?;
@@ -273,17 +273,17 @@ impl TestCluster {
     /// Returns the address at which a process serves metrics and the web page.
     pub fn web_address(&self, name: &str) -> Result<SocketAddr> {
         let text = fs::read_to_string(self.config(name))?;
-        let (_, section) = text.split_once("[http]").context("the file has a section")?;
+        let (_, section) = text.split_once("[http]").context("the configuration has no [http] section")?;
         let line = section
             .lines()
             .find_map(|line| line.strip_prefix("listen = "))
-            .context("the section has a listen address")?;
+            .context("the [http] section has no listen address")?;
         Ok(line.trim_matches('"').parse()?)
     }
 
     /// Returns the dedicated disk of a process. Fails if it has none.
     pub fn disk(&self, name: &str) -> Result<&LoopDisk> {
-        self.disks.get(name).with_context(|| format!("{name} has no disk of its own"))
+        self.disks.get(name).with_context(|| format!("{name} has no dedicated disk"))
     }
 
     /// Kills a process with SIGKILL and waits for it to exit.
@@ -306,7 +306,7 @@ impl TestCluster {
 
     fn signal(&self, name: &str, signal: Signal) -> Result<()> {
         let child = self.processes.get(name).with_context(|| format!("{name} is not running"))?;
-        let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
+        let pid = Pid::from_raw(i32::try_from(child.id())?).context("invalid pid")?;
         Ok(kill_process(pid, signal)?)
     }
 
@@ -314,7 +314,7 @@ impl TestCluster {
     pub fn address(&self, name: &str) -> Result<String> {
         let status: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         let node = name.strip_prefix("nn").and_then(|node| node.parse::<u64>().ok());
-        let members = status["members"].as_array().context("status lists the members")?;
+        let members = status["members"].as_array().context("the status has no member list")?;
         let member = members.iter().find(|member| member["node"].as_u64() == node);
         let address = member.and_then(|member| member["address"].as_str());
         Ok(address.with_context(|| format!("{name} is not a member"))?.to_owned())
@@ -354,14 +354,14 @@ impl TestCluster {
         }
         let status = child.wait()?;
         exited?;
-        ensure!(!status.success(), "{name} ended with {status}");
+        ensure!(!status.success(), "{name} exited with {status}");
         Ok(())
     }
 
     /// Stops a process with SIGTERM. Fails unless it exits successfully before the deadline.
     pub async fn stop(&mut self, name: &str) -> Result<()> {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
-        let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
+        let pid = Pid::from_raw(i32::try_from(child.id())?).context("invalid pid")?;
         kill_process(pid, Signal::TERM)?;
         let exited = until(&format!("{name} stops"), async || Ok(child.try_wait()?.is_some())).await;
         if exited.is_err() {
@@ -375,7 +375,7 @@ impl TestCluster {
 
     /// Waits until there is a leader, and returns its name.
     pub async fn leader(&self) -> Result<String> {
-        crate::until_some("there is a leader", async || {
+        crate::until_some("a leader is elected", async || {
             let status = self.ashlar_raw(&["admin", "status", "--json"]);
             let leader = serde_json::from_slice::<Value>(&status.stdout).ok().and_then(|json| json["leader"].as_u64());
             Ok(leader.filter(|leader| *leader > 0).map(|leader| format!("nn{leader}")))
@@ -418,7 +418,8 @@ impl TestCluster {
         if json["redundancy"].is_null() {
             return Ok(None);
         }
-        let count = |key: &str| json["redundancy"][key].as_u64().with_context(|| format!("status has {key}: {json}"));
+        let count =
+            |key: &str| json["redundancy"][key].as_u64().with_context(|| format!("the status lacks {key}: {json}"));
         Ok(Some(count("under_replicated")? + count("missing")? + count("corrupt_replicas")?))
     }
 
@@ -429,7 +430,7 @@ impl TestCluster {
 
     /// Runs `ashlar` against this cluster, and returns its output regardless of the exit status.
     pub fn ashlar_raw(&self, arguments: &[&str]) -> Output {
-        self.command().args(arguments).output().expect("the binary can be started")
+        self.command().args(arguments).output().expect("failed to run ashlar")
     }
 
     /// Runs `ashlar` against this cluster and returns its stdout. Fails with its error output if it fails.
@@ -438,14 +439,14 @@ impl TestCluster {
         if !output.status.success() {
             let message =
                 String::from_utf8_lossy(if output.stderr.is_empty() { &output.stdout } else { &output.stderr });
-            bail!("ashlar {} ended with {}: {message}", arguments.join(" "), output.status);
+            bail!("ashlar {} exited with {}: {message}", arguments.join(" "), output.status);
         }
         Ok(String::from_utf8(output.stdout)?)
     }
 
     /// Runs a shell command in which `ashlar` is the binary under test. Returns its stdout, or an error if it fails.
     pub fn shell(&self, line: &str) -> Result<String> {
-        let directory = binary().parent().context("the program is in a directory")?.display().to_string();
+        let directory = binary().parent().context("the binary has no parent directory")?.display().to_string();
         let path = format!("{directory}:{}", std::env::var("PATH").unwrap_or_default());
         let output = self.command_of(Path::new("sh")).args(["-c", line]).env("PATH", path).output()?;
         ensure!(output.status.success(), "{line}: {}: {}", output.status, String::from_utf8_lossy(&output.stderr));
@@ -482,14 +483,14 @@ impl TestCluster {
             return Ok(Client::connect(config).await?);
         }
         let settings = client_config::load(None, Some(self.root().join("client.toml")))?;
-        Ok(Client::connect_with(config, &settings.credentials.context("the file has keys")?).await?)
+        Ok(Client::connect_with(config, &settings.credentials.context("client.toml has no credentials")?).await?)
     }
 
     /// Returns a client configuration for this cluster, which a test can adjust.
     pub fn client_config(&self) -> Result<Config> {
         // Ignore the exit status, because tests also need clients of an unhealthy cluster.
         let json: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
-        let members = json["members"].as_array().context("status lists the members")?;
+        let members = json["members"].as_array().context("the status has no member list")?;
         let namenodes = members.iter().filter_map(|member| member["address"].as_str()).map(str::to_owned).collect();
         let user =
             if self.options.superuser { User { uid: 0, gid: 0, groups: Vec::new() } } else { User::of_process() };
@@ -568,5 +569,5 @@ pub fn host_address(host: usize) -> String {
 }
 
 fn path_text(path: &Path) -> &str {
-    path.to_str().expect("temporary directories have plain names")
+    path.to_str().expect("path is UTF-8")
 }

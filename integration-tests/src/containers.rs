@@ -1,6 +1,7 @@
-//! Replicas in containers, found as `docs/formats/replica.md` describes them.
+//! Access to replicas stored in containers, whose format is described in `docs/formats/replica.md`.
 //!
-//! A record has the path `containers/ID/OFFSET/NAME`, which cannot be opened; its name is the one that a file would have.
+//! A record is identified by the virtual path `containers/ID/OFFSET/NAME`, where `NAME` is the replica's usual file
+//! name.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -11,28 +12,33 @@ use bytes::Buf as _;
 
 const PAGE: usize = 4096;
 
-/// Lists the records of a file in the directory `containers`.
+/// Returns the virtual paths of the records in a container file.
 pub fn records(container: &Path) -> io::Result<Vec<PathBuf>> {
     let file = match File::open(container) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         file => file?,
     };
-    let mut found = Vec::new();
+    let mut records = Vec::new();
     for offset in (0..file.metadata()?.len()).step_by(PAGE) {
         let mut header = [0; 528];
-        let is_whole = file.read_at(&mut header, offset)? == header.len();
-        let number = |at: usize| (&header[at..]).get_u64_le();
-        if is_whole
+        let is_complete = file.read_at(&mut header, offset)? == header.len();
+        let u64_at = |position: usize| (&header[position..]).get_u64_le();
+        if is_complete
             && header[508..512] == crc32fast::hash(&header[..508]).to_le_bytes()
-            && container.ends_with(format!("{:016x}", number(512)))
+            && container.ends_with(format!("{:016x}", u64_at(512)))
         {
-            found.push(container.join(format!("{offset}/{:016x}-{:08x}-{:016x}", number(32), number(40), number(48))));
+            records.push(container.join(format!(
+                "{offset}/{:016x}-{:08x}-{:016x}",
+                u64_at(32),
+                u64_at(40),
+                u64_at(48)
+            )));
         }
     }
-    Ok(found)
+    Ok(records)
 }
 
-/// Returns the file of a replica, and for a record its offset there.
+/// Returns the file that stores a replica, and the replica's offset if that file is a container.
 pub fn locate(replica: &Path) -> (&Path, Option<u64>) {
     let in_container = || {
         let offset = replica.parent()?.file_name()?;

@@ -11,9 +11,9 @@ pub struct Pattern(pub u64);
 impl Pattern {
     /// Returns `length` bytes at `offset`. Panics unless `offset` is a multiple of 8.
     pub fn bytes(self, offset: u64, length: usize) -> Bytes {
-        assert!(offset.is_multiple_of(8), "the pattern is made of words");
+        assert!(offset.is_multiple_of(8), "the offset must be a multiple of 8");
         let mut out = vec![0; length.next_multiple_of(8)];
-        // No iterators: they are slow without optimization, and tests make gigabytes.
+        // Avoid iterators, which are too slow in debug builds to generate gigabytes.
         let words = out.as_chunks_mut::<8>().0;
         let mut index = 0;
         while index < words.len() {
@@ -35,7 +35,7 @@ impl Pattern {
 
 /// Reads the whole file and compares every byte.
 pub async fn check_content(reader: &mut FileReader, pattern: Pattern, length: u64) -> Result<()> {
-    ensure!(reader.attributes().length.get() == length, "the length is {}", reader.attributes().length);
+    ensure!(reader.attributes().length.get() == length, "unexpected length {}", reader.attributes().length);
     let mut verified: u64 = 0;
     // A chunk may end within a word of the pattern, so the remainder is carried over to the next chunk.
     let mut carried: Vec<u8> = Vec::new();

@@ -37,7 +37,7 @@ impl SmallDisks {
     fn mount(&mut self, name: &str, size: &str) -> Result<String> {
         let path = self.directory.path().join(name);
         std::fs::create_dir(&path)?;
-        let path = path.to_str().context("a plain name")?.to_owned();
+        let path = path.to_str().context("path is not UTF-8")?.to_owned();
         let options = format!("size={size}");
         let status = Command::new("mount").args(["-t", "tmpfs", "-o", &options, "ashlar-test", &path]).status()?;
         ensure!(status.success(), "mounting {path} failed");
@@ -59,10 +59,10 @@ impl Drop for SmallDisks {
 pub struct FrozenDisk(PathBuf);
 
 impl FrozenDisk {
-    /// Freezes the volume of a datanode, which must have a disk of its own.
+    /// Freezes the volume of a datanode, which must be on a dedicated disk.
     pub fn of(cluster: &TestCluster, datanode: &str) -> Result<Self> {
         let frozen = Self(cluster.root().join(datanode));
-        ensure!(frozen.0.metadata()?.dev() != cluster.root().metadata()?.dev(), "{datanode} has no disk of its own");
+        ensure!(frozen.0.metadata()?.dev() != cluster.root().metadata()?.dev(), "{datanode} has no dedicated disk");
         ensure!(Command::new("fsfreeze").arg("--freeze").arg(&frozen.0).status()?.success(), "fsfreeze failed");
         Ok(frozen)
     }

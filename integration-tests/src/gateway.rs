@@ -1,4 +1,4 @@
-//! A process that serves an interface beside the cluster.
+//! A gateway process that runs alongside a test cluster.
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -14,7 +14,7 @@ impl GatewayProcess {
     pub fn start(command: &mut Command) -> Result<Self> {
         let mut server = Self(command.args(["--log-level", "error"]).stdout(Stdio::piped()).spawn()?);
         let mut lines =
-            BufReader::new(server.0.stdout.as_mut().context("the stream is piped")?).lines().map_while(Result::ok);
+            BufReader::new(server.0.stdout.as_mut().context("stdout is not piped")?).lines().map_while(Result::ok);
         ensure!(lines.any(|line| line.contains("is ready")), "{command:?} did not become ready");
         Ok(server)
     }
@@ -22,7 +22,7 @@ impl GatewayProcess {
 
 impl Drop for GatewayProcess {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have exited already.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

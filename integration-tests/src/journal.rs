@@ -12,15 +12,15 @@ use crate::content::Pattern;
 use crate::http::get;
 use crate::wait::until;
 
-/// Too long for an inline file.
+/// The initial file length, which exceeds the inline limit.
 const INITIAL_LENGTH: usize = 64 << 10;
-/// Not a multiple of a checksum chunk, so syncs end inside chunks.
+/// The size of each write. It is not a multiple of the chunk size, so syncs end inside chunks.
 const RECORD: usize = 1000;
 
 /// An open file, and the content that its syncs have acknowledged.
 #[derive(Debug)]
 pub struct SyncedFile {
-    /// Writes at offsets.
+    /// The handle for positioned writes.
     pub file: File,
     appender: File,
     /// The content after the last write that succeeded.
@@ -62,7 +62,8 @@ impl SyncedFile {
         Ok(())
     }
 
-    /// Writes until the cluster has a journal, and then some more, which are usually only in the journal when this returns.
+    /// Writes until the file has a journal, and then adds writes that are unlikely to be checkpointed before this
+    /// returns.
     pub async fn write_into_journal(&mut self, cluster: &TestCluster) -> Result<()> {
         until("the file has a write journal", async || {
             self.write_synced(20)?;
@@ -72,11 +73,15 @@ impl SyncedFile {
         Ok(self.write_synced(40)?)
     }
 
-    /// Fails unless `found` is the content.
-    pub fn check(&self, found: &[u8]) -> Result<()> {
+    /// Checks that `actual` equals the acknowledged content.
+    pub fn check(&self, actual: &[u8]) -> Result<()> {
         let expected = self.content.len();
-        let differs = found.iter().zip(&self.content).position(|(a, b)| a != b);
-        ensure!(found == self.content, "{} of {expected} synced bytes, first difference at {differs:?}", found.len());
+        let mismatch = actual.iter().zip(&self.content).position(|(a, b)| a != b);
+        ensure!(
+            actual == self.content,
+            "{} of {expected} synced bytes, first difference at {mismatch:?}",
+            actual.len()
+        );
         Ok(())
     }
 }
@@ -85,7 +90,7 @@ impl SyncedFile {
 pub async fn journal_counts(cluster: &TestCluster) -> Result<(u64, u64)> {
     let metrics = get(cluster.web_address(&cluster.leader().await?)?, "/metrics", &[]).await?.text();
     let gauge = |name: &str| -> Result<u64> {
-        Ok(metrics.lines().find_map(|line| line.strip_prefix(name)).context("the gauge exists")?.parse()?)
+        Ok(metrics.lines().find_map(|line| line.strip_prefix(name)).context("gauge not found")?.parse()?)
     };
     Ok((gauge("ashlar_namenode_write_journals ")?, gauge("ashlar_namenode_write_journals_recovering ")?))
 }

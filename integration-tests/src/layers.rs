@@ -74,7 +74,7 @@ const CLI: Layers = &[
     ("bench", &["base", "config", "cluster", "init", "serve"]),
 ];
 
-/// By the name of the directory.
+/// The layers of each crate, keyed by its directory name.
 const LAYERED_CRATES: [(&str, Layers); 7] = [
     ("hdfs", HDFS_GATEWAY),
     ("namespace", NAMESPACE),
@@ -85,10 +85,10 @@ const LAYERED_CRATES: [(&str, Layers); 7] = [
     ("cli", CLI),
 ];
 
-/// The text of each module by its path, such as `rules/tree`; that of a folder is its `mod.rs`.
+/// The source text by module path, such as `rules/tree`. A directory maps to its `mod.rs`.
 type Sources = BTreeMap<String, String>;
 
-/// An import: the module, and the line.
+/// An imported module and the line number of the import.
 type Import = (String, usize);
 
 fn workspace() -> &'static Path {
@@ -108,7 +108,7 @@ fn crates() -> Vec<PathBuf> {
 
 fn sources(crate_dir: &Path) -> Sources {
     fn read(folder: &Path, prefix: &str, sources: &mut Sources) {
-        for entry in folder.read_dir().expect("a folder of the sources") {
+        for entry in folder.read_dir().expect("the source directory is readable") {
             let path = entry.expect("an entry").path();
             let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
             if ["tests", "lib", "main"].contains(&name.as_str()) {
@@ -119,7 +119,7 @@ fn sources(crate_dir: &Path) -> Sources {
             if path.is_dir() {
                 read(&path, &format!("{module}/"), sources);
             } else {
-                sources.insert(module, std::fs::read_to_string(&path).expect("a text"));
+                sources.insert(module, std::fs::read_to_string(&path).expect("the source file is readable"));
             }
         }
     }
@@ -128,58 +128,58 @@ fn sources(crate_dir: &Path) -> Sources {
     sources
 }
 
-/// The code of a module, without comments and without its tests.
+/// Returns the code of a module without comments and tests.
 fn code(text: &str) -> String {
     let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
     text.lines().map(|line| format!("{}\n", line.split("//").next().unwrap_or_default())).collect()
 }
 
-/// Adds the paths that begin at the start of `text`, where braces hold several. Gives what follows them.
-fn paths<'a>(text: &'a str, before: &[&'a str], found: &mut Vec<Vec<&'a str>>) -> &'a str {
+/// Parses the use tree at the start of `text`, appends its paths to `paths`, and returns the remaining text.
+fn parse_use_tree<'a>(text: &'a str, prefix: &[&'a str], paths: &mut Vec<Vec<&'a str>>) -> &'a str {
     let text = text.trim_start();
     if let Some(mut rest) = text.strip_prefix('{') {
         loop {
-            rest = paths(rest, before, found).trim_start();
+            rest = parse_use_tree(rest, prefix, paths).trim_start();
             match rest.strip_prefix(',') {
                 Some(next) => rest = next,
                 None => return rest.strip_prefix('}').unwrap_or(rest),
             }
         }
     }
-    let length = text.find(|letter: char| !(letter.is_alphanumeric() || letter == '_')).unwrap_or(text.len());
+    let length = text.find(|c: char| !(c.is_alphanumeric() || c == '_')).unwrap_or(text.len());
     let (name, rest) = text.split_at(length);
-    let path = [before, &[name]].concat();
+    let path = [prefix, &[name]].concat();
     match rest.strip_prefix("::") {
-        Some(rest) if rest.starts_with(|letter: char| letter.is_alphabetic() || "_{".contains(letter)) => {
-            paths(rest, &path, found)
+        Some(rest) if rest.starts_with(|c: char| c.is_alphabetic() || "_{".contains(c)) => {
+            parse_use_tree(rest, &path, paths)
         }
         _ => {
-            found.push(path);
+            paths.push(path);
             rest
         }
     }
 }
 
-/// Every module of this crate that a module names.
+/// Returns the modules of the same crate that `module` refers to.
 fn imports(module: &str, sources: &Sources) -> BTreeSet<Import> {
     let code = code(&sources[module]);
     let mut imports = BTreeSet::new();
     for root in ["crate::", "super::"] {
-        for (at, _) in code.match_indices(root) {
-            // The rest of `super::super::` was met with its beginning, and a visibility is not an import.
-            if code[..at].ends_with("::") || code[..at].ends_with("pub(in ") {
+        for (offset, _) in code.match_indices(root) {
+            // Skip the second half of `super::super::`, which is already parsed, and visibility paths.
+            if code[..offset].ends_with("::") || code[..offset].ends_with("pub(in ") {
                 continue;
             }
-            let mut found = Vec::new();
-            paths(&code[at..], &[], &mut found);
-            let line = code[..at].matches('\n').count() + 1;
-            for path in found {
-                let ups = path.iter().take_while(|name| **name == "super").count();
+            let mut paths = Vec::new();
+            parse_use_tree(&code[offset..], &[], &mut paths);
+            let line = code[..offset].matches('\n').count() + 1;
+            for path in paths {
+                let super_count = path.iter().take_while(|name| **name == "super").count();
                 let parents: Vec<&str> = module.split('/').collect();
-                let base = if ups > 0 { &parents[..parents.len().saturating_sub(ups)] } else { &[] };
-                let path = [base, &path[ups.max(1)..]].concat();
-                let named = (1..=path.len()).rev().map(|length| path[..length].join("/"));
-                imports.extend(named.into_iter().find(|name| sources.contains_key(name)).map(|name| (name, line)));
+                let base = if super_count > 0 { &parents[..parents.len().saturating_sub(super_count)] } else { &[] };
+                let path = [base, &path[super_count.max(1)..]].concat();
+                let candidates = (1..=path.len()).rev().map(|length| path[..length].join("/"));
+                imports.extend(candidates.into_iter().find(|name| sources.contains_key(name)).map(|name| (name, line)));
             }
         }
     }
@@ -195,39 +195,40 @@ fn layer(layers: Layers, module: &str) -> Option<(&'static str, &'static [&'stat
     layers.iter().copied().find(|(layer, _)| *layer == top_level(module))
 }
 
-fn show(module: &str, (name, line): &Import) -> String {
+fn format_import(module: &str, (name, line): &Import) -> String {
     format!("src/{module}.rs:{line} uses {name}")
 }
 
-/// What breaks the rules, with file and line.
+/// Returns all layer violations and the first cycle, with file and line.
 fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
     // A module that only lists the modules of its layer would hide their cycles behind its re-exports.
     let is_index = |module: &str| {
-        layer(layers, module).is_some_and(|(own, _)| own == module) && !code(&sources[module]).contains("fn ")
+        layer(layers, module).is_some_and(|(own_layer, _)| own_layer == module)
+            && !code(&sources[module]).contains("fn ")
     };
-    let mut found = Vec::new();
+    let mut problems = Vec::new();
     let graph: BTreeMap<&str, BTreeSet<Import>> =
         sources.keys().map(|module| (module.as_str(), imports(module, sources))).collect();
     for (module, imports) in &graph {
-        let Some((own, below)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
+        let Some((own_layer, allowed)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
         for import in imports {
             let other = top_level(&import.0);
-            if other == own && is_index(&import.0) {
-                found.push(format!("{}: name the module", show(module, import)));
-            } else if other != own && !below.contains(&other) {
-                found.push(format!("{}, which is above it", show(module, import)));
+            if other == own_layer && is_index(&import.0) {
+                problems.push(format!("{}: name the module", format_import(module, import)));
+            } else if other != own_layer && !allowed.contains(&other) {
+                problems.push(format!("{}, which is above it", format_import(module, import)));
             }
         }
     }
     let imports = graph.iter().flat_map(|(module, imports)| imports.iter().map(move |import| (*module, import)));
     let between_files = imports.clone().filter(|(module, _)| !is_index(module)).collect();
     // A module reaches its children without `crate::` or `super::`, so a cycle through them shows only between top-level modules.
-    found.extend(cycle(between_files, |module| module).or_else(|| cycle(imports.collect(), top_level)));
-    found
+    problems.extend(find_cycle(between_files, |module| module).or_else(|| find_cycle(imports.collect(), top_level)));
+    problems
 }
 
 /// Describes a cycle in the graph of imports, in which `node` maps each module to its node.
-fn cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Option<String> {
+fn find_cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Option<String> {
     imports.retain(|(module, (name, _))| node(module) != node(name));
     // An import of a node that has no imports left is in no cycle.
     loop {
@@ -238,14 +239,18 @@ fn cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Option<St
             break;
         }
     }
-    let mut at = node(imports.first()?.0);
+    let mut current = node(imports.first()?.0);
     let mut path: Vec<(&str, &Import)> = Vec::new();
-    while !path.iter().any(|(module, _)| node(module) == at) {
-        let (module, import) = *imports.iter().find(|(module, _)| node(module) == at).expect("kept above");
+    while !path.iter().any(|(module, _)| node(module) == current) {
+        let (module, import) =
+            *imports.iter().find(|(module, _)| node(module) == current).expect("every remaining node has an import");
         path.push((module, import));
-        at = node(&import.0);
+        current = node(&import.0);
     }
-    let steps = path.iter().skip_while(|(module, _)| node(module) != at).map(|(module, import)| show(module, import));
+    let steps = path
+        .iter()
+        .skip_while(|(module, _)| node(module) != current)
+        .map(|(module, import)| format_import(module, import));
     Some(format!("a cycle: {}", steps.collect::<Vec<_>>().join(", ")))
 }
 
@@ -299,7 +304,7 @@ fn crates_follow_their_layers_and_have_no_cycles() {
 
 #[test]
 fn upward_import_and_cycle_are_found() {
-    let found = |texts: &[(&str, &str)]| {
+    let check = |texts: &[(&str, &str)]| {
         violations(NAMESPACE, &texts.iter().map(|(module, text)| ((*module).to_owned(), (*text).to_owned())).collect())
     };
     let model = ("model", "pub mod key;");
@@ -307,19 +312,19 @@ fn upward_import_and_cycle_are_found() {
     let tree =
         ("rules/tree", "use crate::model::{\n    Row,\n    key::{self, Range},\n};\nuse crate::rules::home::Home;");
     let home = ("rules/home", "fn at() -> crate::model::Row {}");
-    assert_eq!(found(&[model, key, tree, home]), Vec::<String>::new());
-    let up = ("model/key", "use std::fmt;\nuse crate::rules::{tree, home};");
+    assert_eq!(check(&[model, key, tree, home]), Vec::<String>::new());
+    let upward = ("model/key", "use std::fmt;\nuse crate::rules::{tree, home};");
     assert_eq!(
-        found(&[model, up, tree, home]),
+        check(&[model, upward, tree, home]),
         [
             "src/model/key.rs:2 uses rules/home, which is above it",
             "src/model/key.rs:2 uses rules/tree, which is above it",
             "a cycle: src/model/key.rs:2 uses rules/tree, src/rules/tree.rs:1 uses model/key",
         ]
     );
-    let back = ("rules/home", "\nuse super::tree;");
+    let cyclic = ("rules/home", "\nuse super::tree;");
     assert_eq!(
-        found(&[model, key, tree, back]),
+        check(&[model, key, tree, cyclic]),
         ["a cycle: src/rules/home.rs:2 uses rules/tree, src/rules/tree.rs:5 uses rules/home"]
     );
 }

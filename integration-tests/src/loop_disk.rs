@@ -30,51 +30,51 @@ pub fn no_disks_here() -> Option<&'static str> {
 #[derive(Debug)]
 pub struct LoopDisk {
     image: PathBuf,
-    point: PathBuf,
+    mount_point: PathBuf,
 }
 
 impl LoopDisk {
     /// Creates a disk of `mib` MiB, mounts it on `point`, and moves the content of that directory onto it. The content
     /// may fill it.
-    pub(crate) fn create_at(point: &Path, mib: u64) -> Result<Self> {
-        let image = point.with_extension("disk");
-        let saved = point.with_extension("aside");
+    pub(crate) fn create_at(mount_point: &Path, mib: u64) -> Result<Self> {
+        let image = mount_point.with_extension("disk");
+        let saved = mount_point.with_extension("aside");
         File::create(&image)?.set_len(mib << 20)?;
         // Reserve no blocks for root, and disable lazy initialization.
         run(Command::new("mkfs.ext4")
             .args(["-q", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"])
             .arg(&image))?;
-        fs::rename(point, &saved)?;
-        fs::create_dir(point)?;
-        let disk = Self { image, point: point.to_owned() };
+        fs::rename(mount_point, &saved)?;
+        fs::create_dir(mount_point)?;
+        let disk = Self { image, mount_point: mount_point.to_owned() };
         disk.mount()?;
-        fs::remove_dir(point.join("lost+found"))?;
-        run(Command::new("cp").arg("-a").arg(saved.join(".")).arg(point))?;
+        fs::remove_dir(mount_point.join("lost+found"))?;
+        run(Command::new("cp").arg("-a").arg(saved.join(".")).arg(mount_point))?;
         fs::remove_dir_all(&saved)?;
         // Not sync(2), which would wait for the file systems of all other tests.
-        rustix::fs::syncfs(File::open(point)?)?;
+        rustix::fs::syncfs(File::open(mount_point)?)?;
         Ok(disk)
     }
 
     fn mount(&self) -> Result<()> {
-        run(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(&self.point))
+        run(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(&self.mount_point))
     }
 
     /// Simulates a power cut: no further write reaches the disk. Synced data is available again after
     /// [`Self::remount`].
     pub fn cut_power(&self) -> Result<()> {
-        let root = File::open(&self.point)?;
+        let root = File::open(&self.mount_point)?;
         // SAFETY: `SHUTDOWN` is a valid ioctl whose argument is a pointer to a u32.
         Ok(unsafe { ioctl(root, Setter::<SHUTDOWN, u32>::new(NO_LOG_FLUSH)) }?)
     }
 
-    /// Mounts what is on the disk again, as a reboot would. Call it after [`Self::cut_power`] or [`Self::make_read_only`], when
-    /// nothing changes the disk any more.
+    /// Mounts the disk's current content again, as a reboot would. Call it only after [`Self::cut_power`] or
+    /// [`Self::make_read_only`] has stopped all writes.
     pub fn remount(&self) -> Result<()> {
         // A test cannot ensure that the old file system is unused: a process that another thread starts has copies of all descriptors
         // until it executes its program, and a new mount namespace has copies of all mounts.
-        unmount(&self.point, UnmountFlags::DETACH).context("unmounting")?;
-        // For the same image file, mount(8) would return to the old file system.
+        unmount(&self.mount_point, UnmountFlags::DETACH).context("unmounting")?;
+        // Use a copy, because mount(8) would reuse the old file system for the same image file.
         let copy = self.image.with_added_extension("copy");
         run(Command::new("cp").arg("--sparse=always").arg(&self.image).arg(&copy))?;
         fs::rename(copy, &self.image)?;
@@ -83,12 +83,12 @@ impl LoopDisk {
 
     /// Remounts the disk read-only. Fails while a file is open for writing.
     pub fn make_read_only(&self) -> Result<()> {
-        run(Command::new("mount").args(["-o", "remount,ro"]).arg(&self.point))
+        run(Command::new("mount").args(["-o", "remount,ro"]).arg(&self.mount_point))
     }
 
     /// Detaches the disk, leaving an empty mount point. Open files remain usable.
     pub fn detach(&self) -> Result<()> {
-        Ok(unmount(&self.point, UnmountFlags::DETACH)?)
+        Ok(unmount(&self.mount_point, UnmountFlags::DETACH)?)
     }
 
     /// Mounts a detached disk again.
@@ -99,22 +99,22 @@ impl LoopDisk {
     /// Fills the disk until only `spare` bytes are free.
     pub fn fill(&self, spare: u64) -> Result<()> {
         // Truncate an earlier filler before measuring the free space.
-        let filler = File::create(self.point.join("filler"))?;
-        let stats = rustix::fs::statvfs(&self.point)?;
+        let filler = File::create(self.mount_point.join("filler"))?;
+        let stats = rustix::fs::statvfs(&self.mount_point)?;
         let length = (stats.f_bavail * stats.f_frsize).saturating_sub(spare);
         Ok(rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, length)?)
     }
 
     /// Frees the space taken by [`Self::fill`].
     pub fn empty(&self) -> Result<()> {
-        Ok(fs::remove_file(self.point.join("filler"))?)
+        Ok(fs::remove_file(self.mount_point.join("filler"))?)
     }
 }
 
 impl Drop for LoopDisk {
     fn drop(&mut self) {
         // The disk may already be detached.
-        let _ = unmount(&self.point, UnmountFlags::DETACH);
+        let _ = unmount(&self.mount_point, UnmountFlags::DETACH);
         let _ = fs::remove_file(&self.image);
     }
 }
@@ -131,14 +131,14 @@ fn remount_succeeds_while_a_file_is_open() -> Result<()> {
         return Ok(());
     }
     let directory = tempfile::tempdir()?;
-    let point = directory.path().join("disk");
-    fs::create_dir(&point)?;
-    fs::write(point.join("synced"), "text")?;
-    let disk = LoopDisk::create_at(&point, 16)?;
-    let _open = File::open(point.join("synced"))?;
+    let mount_point = directory.path().join("disk");
+    fs::create_dir(&mount_point)?;
+    fs::write(mount_point.join("synced"), "text")?;
+    let disk = LoopDisk::create_at(&mount_point, 16)?;
+    let _open = File::open(mount_point.join("synced"))?;
     disk.cut_power()?;
-    ensure!(fs::write(point.join("synced"), "lost").is_err(), "the disk has no power");
+    ensure!(fs::write(mount_point.join("synced"), "lost").is_err(), "a write succeeded after the power cut");
     disk.remount()?;
-    ensure!(fs::read(point.join("synced"))? == b"text");
-    Ok(fs::write(point.join("synced"), "writable again")?)
+    ensure!(fs::read(mount_point.join("synced"))? == b"text");
+    Ok(fs::write(mount_point.join("synced"), "writable again")?)
 }

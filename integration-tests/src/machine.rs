@@ -54,7 +54,7 @@ pub fn no_machine_here() -> Option<&'static str> {
 /// drop. `ashlar` is the binary under test, and a user bob (1001) exists.
 #[derive(Debug)]
 pub struct Machine {
-    boot: Child,
+    init: Child,
     /// The host pid of the machine's init process.
     pid: String,
     _tmp: TempDir,
@@ -66,30 +66,30 @@ impl Machine {
         fs::set_permissions(tmp.path(), std::os::unix::fs::PermissionsExt::from_mode(0o1777))?;
         let mut command = Command::new("unshare");
         command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", INIT_SCRIPT, "sh"]);
-        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is in the workspace")?;
-        let mut boot = command
+        let sources = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate has no parent directory")?;
+        let mut init = command
             .args([tmp.path(), binary(), sources, Path::new(SOURCES)])
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .spawn()?;
         let mut pid = String::new();
-        BufReader::new(boot.stdout.take().expect("the stream is piped")).read_line(&mut pid)?;
-        let machine = Self { boot, pid: pid.trim_end().to_owned(), _tmp: tmp };
+        BufReader::new(init.stdout.take().expect("stdout is piped")).read_line(&mut pid)?;
+        let machine = Self { init, pid: pid.trim_end().to_owned(), _tmp: tmp };
         ensure!(!machine.pid.is_empty(), "the machine did not start");
         Ok(machine)
     }
 
     /// Opens a root shell in the source directory.
     pub fn terminal(&self) -> Result<Terminal> {
-        self.terminal_of(0)
+        self.terminal_as(0)
     }
 
     /// Opens a shell of the user bob in `/`.
     pub fn terminal_of_bob(&self) -> Result<Terminal> {
-        self.terminal_of(1001)
+        self.terminal_as(1001)
     }
 
-    fn terminal_of(&self, user: u32) -> Result<Terminal> {
+    fn terminal_as(&self, user: u32) -> Result<Terminal> {
         let mut command = Command::new("nsenter");
         command.args(["--mount", "--net", "--pid", "--target", &self.pid]);
         command.arg(format!("--setuid={user}")).arg(format!("--setgid={user}")).arg("sh");
@@ -97,13 +97,13 @@ impl Machine {
         command.env_remove("ASHLAR_CONFIG").env_remove("ASHLAR_CLUSTER");
         let mut shell = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let input = shell.stdin.take();
-        let output = shell.stdout.take().expect("the stream is piped");
+        let output = shell.stdout.take().expect("stdout is piped");
         let (sender, lines) = channel();
         std::thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
             lines.take_while(|line| sender.send(line.clone()).is_ok()).for_each(drop);
         });
-        let mut terminal = Terminal { shell, input: input.expect("the stream is piped"), lines };
+        let mut terminal = Terminal { shell, input: input.expect("stdin is piped"), lines };
         terminal.run("exec 2>&1")?;
         if user == 0 {
             terminal.run(&format!("cd {SOURCES}"))?;
@@ -115,8 +115,8 @@ impl Machine {
 impl Drop for Machine {
     fn drop(&mut self) {
         // Closing its stdin ends the init process, and the kernel then kills all others.
-        drop(self.boot.stdin.take());
-        let _ = self.boot.wait();
+        drop(self.init.stdin.take());
+        let _ = self.init.wait();
     }
 }
 
@@ -132,7 +132,7 @@ impl Terminal {
     /// Runs a command and returns its output. Fails if the command does.
     pub fn run(&mut self, command: &str) -> Result<String> {
         let (code, output) = self.try_run(command)?;
-        ensure!(code == 0, "{command}: ended with {code}: {output}");
+        ensure!(code == 0, "{command}: exited with {code}: {output}");
         Ok(output)
     }
 
@@ -162,9 +162,9 @@ impl Terminal {
         while let Some(child) = first_child(&process)? {
             process = child;
         }
-        kill_process(Pid::from_raw(process.parse()?).context("a process has an id")?, Signal::INT)?;
+        kill_process(Pid::from_raw(process.parse()?).context("invalid pid")?, Signal::INT)?;
         let (code, output) = self.wait_for_exit()?;
-        ensure!(code == 0, "after Ctrl-C it ended with {code}: {output}");
+        ensure!(code == 0, "the command exited with {code} after SIGINT: {output}");
         Ok(())
     }
 
@@ -190,7 +190,7 @@ impl Terminal {
     }
 
     fn next_line(&self) -> Result<String> {
-        self.lines.recv_timeout(DEADLINE).context("the terminal printed nothing more")
+        self.lines.recv_timeout(DEADLINE).context("no further output from the terminal")
     }
 }
 

@@ -30,13 +30,14 @@ pub fn blocks(page: &str) -> Result<Vec<FencedBlock>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let mut heading = String::new();
-    let mut open = None;
-    let mut found = Vec::new();
+    let mut current = None;
+    let mut blocks = Vec::new();
     for line in text.lines() {
-        match (&mut open, line.strip_prefix("```")) {
-            (Some(_), Some(_)) => found.extend(open.take()),
+        match (&mut current, line.strip_prefix("```")) {
+            (Some(_), Some(_)) => blocks.extend(current.take()),
             (None, Some(language)) => {
-                open = Some(FencedBlock { heading: heading.clone(), language: language.to_owned(), lines: Vec::new() });
+                current =
+                    Some(FencedBlock { heading: heading.clone(), language: language.to_owned(), lines: Vec::new() });
             }
             (Some(block), None) => block.lines.push(line.to_owned()),
             (None, None) if line.starts_with('#') => {
@@ -45,7 +46,7 @@ pub fn blocks(page: &str) -> Result<Vec<FencedBlock>> {
             (None, None) => {}
         }
     }
-    Ok(found)
+    Ok(blocks)
 }
 
 /// Returns the commands in the `sh` blocks directly under a heading of a page in `docs/operations`. `values` replaces
@@ -62,26 +63,34 @@ pub fn console_examples(page: &str, heading: &str) -> Result<Vec<ConsoleExample>
 }
 
 fn section(page: &str, heading: &str, language: &str) -> Result<Vec<FencedBlock>> {
-    let mut found = blocks(&format!("docs/operations/{page}"))?;
-    found.retain(|block| block.heading == heading && block.language == language);
-    ensure!(!found.is_empty(), "{page} has no {language} block under {heading:?}");
-    Ok(found)
+    let mut matching = blocks(&format!("docs/operations/{page}"))?;
+    matching.retain(|block| block.heading == heading && block.language == language);
+    ensure!(!matching.is_empty(), "{page} has no {language} block under {heading:?}");
+    Ok(matching)
 }
 
 impl FencedBlock {
     /// Parses a `console` block into commands and their output.
     pub fn exchanges(&self) -> Result<Vec<ConsoleExample>> {
-        let mut found: Vec<ConsoleExample> = Vec::new();
+        let mut examples: Vec<ConsoleExample> = Vec::new();
         for line in &self.lines {
             match line.split_at_checked(2) {
                 Some((prompt @ ("# " | "$ "), command)) => {
                     let is_root = prompt == "# ";
-                    found.push(ConsoleExample { is_root, command: command.to_owned(), expected_output: String::new() });
+                    examples.push(ConsoleExample {
+                        is_root,
+                        command: command.to_owned(),
+                        expected_output: String::new(),
+                    });
                 }
-                _ => found.last_mut().context("a command comes first")?.expected_output.push_str(&format!("{line}\n")),
+                _ => examples
+                    .last_mut()
+                    .context("output precedes the first command")?
+                    .expected_output
+                    .push_str(&format!("{line}\n")),
             }
         }
-        Ok(found)
+        Ok(examples)
     }
 }
 
@@ -109,9 +118,9 @@ mod tests {
 
     #[test]
     fn section_commands_are_extracted_and_substituted() -> Result<()> {
-        let found = commands("runbook.md", "Lost namenode", &[("NEWDIR", "/new"), ("NODE", "2")])?;
-        assert_eq!(found, ["ashlar init /new --join ADDRESS", "ashlar admin raft remove 2"]);
-        assert!(commands("runbook.md", "Slow datanode", &[]).is_err(), "it has none");
+        let extracted = commands("runbook.md", "Lost namenode", &[("NEWDIR", "/new"), ("NODE", "2")])?;
+        assert_eq!(extracted, ["ashlar init /new --join ADDRESS", "ashlar admin raft remove 2"]);
+        assert!(commands("runbook.md", "Slow datanode", &[]).is_err(), "the section has no commands");
         let filled = fill("ashlar restore -c /srv/node-nn1.toml DIR", &[("/srv", "/tmp/x"), ("DIR", "/y")]);
         assert_eq!(filled, "ashlar restore -c /tmp/x/node-nn1.toml /y");
         Ok(())

@@ -22,7 +22,7 @@ pub fn no_mounts_here() -> Option<&'static str> {
 /// A mount of the cluster on a temporary directory. Dropping it kills the daemon and unmounts.
 #[derive(Debug)]
 pub struct TestMount {
-    point: tempfile::TempDir,
+    mount_point: tempfile::TempDir,
     daemon: Child,
 }
 
@@ -34,13 +34,13 @@ impl TestMount {
 
     /// Mounts the cluster like [`Self::start`], with another binary.
     pub fn start_with(cluster: &TestCluster, program: &Path, arguments: &[&str]) -> Result<Self> {
-        let point = tempfile::Builder::new().prefix("ashlar-mount-").tempdir()?;
-        let daemon = spawn(cluster.command_of(program), point.path(), arguments)?;
-        Ok(Self { point, daemon })
+        let mount_point = tempfile::Builder::new().prefix("ashlar-mount-").tempdir()?;
+        let daemon = spawn(cluster.command_of(program), mount_point.path(), arguments)?;
+        Ok(Self { mount_point, daemon })
     }
 
     pub fn path(&self) -> &Path {
-        self.point.path()
+        self.mount_point.path()
     }
 
     /// Kills the daemon with SIGKILL, which leaves a disconnected mount.
@@ -61,53 +61,54 @@ impl TestMount {
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.daemon.id())?).context("a process has an id")?;
+        let pid = Pid::from_raw(i32::try_from(self.daemon.id())?).context("invalid pid")?;
         Ok(kill_process(pid, signal)?)
     }
 
     /// Returns the current resident memory of the daemon in bytes.
     pub fn resident_bytes(&self) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.daemon.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the daemon runs")?;
+        let line =
+            status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the process status has no VmRSS")?;
         let kib: u64 = line.trim().trim_end_matches(" kB").parse()?;
         Ok(kib << 10)
     }
 
     /// Starts a new daemon on the mount point of a killed one.
     pub fn restart(&mut self, cluster: &TestCluster, arguments: &[&str]) -> Result<()> {
-        self.daemon = spawn(cluster.command(), self.point.path(), arguments)?;
+        self.daemon = spawn(cluster.command(), self.mount_point.path(), arguments)?;
         Ok(())
     }
 
     /// Detaches the mount and starts a new daemon in its place. Returns the previous one, which ends when its last file is closed.
     pub fn replace(&mut self, cluster: &TestCluster) -> Result<Child> {
-        rustix::mount::unmount(self.point.path(), UnmountFlags::DETACH)?;
-        Ok(std::mem::replace(&mut self.daemon, spawn(cluster.command(), self.point.path(), &[])?))
+        rustix::mount::unmount(self.mount_point.path(), UnmountFlags::DETACH)?;
+        Ok(std::mem::replace(&mut self.daemon, spawn(cluster.command(), self.mount_point.path(), &[])?))
     }
 
     /// Sends SIGTERM, on which the daemon flushes and unmounts, and returns its exit status.
     pub async fn stop(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
-        until("the mount ends", async || Ok(self.daemon.try_wait()?.is_some())).await?;
+        until("the mount daemon exits", async || Ok(self.daemon.try_wait()?.is_some())).await?;
         Ok(self.daemon.wait()?)
     }
 
     /// Stops the daemon like [`Self::stop`], and fails unless it exits successfully.
     pub async fn finish(mut self) -> Result<()> {
         let status = self.stop().await?;
-        ensure!(status.success(), "the mount ended with {status}");
+        ensure!(status.success(), "the mount daemon exited with {status}");
         Ok(())
     }
 }
 
-fn spawn(mut command: Command, point: &Path, arguments: &[&str]) -> Result<Child> {
-    command.arg("mount").arg(point).arg("--foreground").args(arguments).stdout(Stdio::piped());
+fn spawn(mut command: Command, mount_point: &Path, arguments: &[&str]) -> Result<Child> {
+    command.arg("mount").arg(mount_point).arg("--foreground").args(arguments).stdout(Stdio::piped());
     let mut daemon = command.spawn().context("starting the mount")?;
     let mut line = String::new();
-    BufReader::new(daemon.stdout.take().expect("the stream is piped")).read_line(&mut line)?;
+    BufReader::new(daemon.stdout.take().expect("stdout is piped")).read_line(&mut line)?;
     if !line.starts_with("mounted on ") {
         let status = daemon.wait()?;
-        anyhow::bail!("the mount did not come up: {status}");
+        anyhow::bail!("the mount failed to start: {status}");
     }
     Ok(daemon)
 }
@@ -117,7 +118,7 @@ impl Drop for TestMount {
         // Errors are ignored, because the daemon or the mount may already be gone.
         let _ = self.daemon.kill();
         let _ = self.daemon.wait();
-        let point: PathBuf = self.point.path().into();
-        let _ = rustix::mount::unmount(point, UnmountFlags::DETACH);
+        let mount_point: PathBuf = self.mount_point.path().into();
+        let _ = rustix::mount::unmount(mount_point, UnmountFlags::DETACH);
     }
 }

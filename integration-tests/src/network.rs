@@ -68,8 +68,8 @@ impl VirtualNetwork {
 
     /// Returns the IPv4 address of a host.
     pub fn address(&self, host: &str) -> Ipv4Addr {
-        let index = self.hosts.iter().position(|name| name == host).expect("it is a host of this network");
-        Ipv4Addr::new(10, 77, 0, u8::try_from(index + 1).expect("a few hosts"))
+        let index = self.hosts.iter().position(|name| name == host).expect("unknown host");
+        Ipv4Addr::new(10, 77, 0, u8::try_from(index + 1).expect("at most 255 hosts"))
     }
 
     pub fn ipv6(&self, host: &str) -> Ipv6Addr {
@@ -125,13 +125,14 @@ impl VirtualNetwork {
         let opened = std::thread::spawn(move || -> Result<OwnedFd> {
             use std::os::fd::AsFd as _;
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
-            let protocol = Protocol::from_raw(u32::from(ALL_PROTOCOLS.to_be()).try_into().expect("it is not zero"));
+            let protocol =
+                Protocol::from_raw(u32::from(ALL_PROTOCOLS.to_be()).try_into().expect("the protocol is nonzero"));
             let socket = socket_with(AddressFamily::PACKET, SocketType::RAW, SocketFlags::CLOEXEC, Some(protocol))?;
             sockopt::set_socket_recv_buffer_size_force(&socket, CAPTURE_BUFFER)?;
             sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(Duration::from_millis(50)))?;
             Ok(socket)
         });
-        let socket = opened.join().expect("the thread does not panic")?;
+        let socket = opened.join().expect("the capture thread panicked")?;
         let stop = Arc::new(AtomicBool::new(false));
         let should_stop = Arc::clone(&stop);
         let reader = std::thread::spawn(move || -> Result<Vec<u8>> {
@@ -187,7 +188,7 @@ impl Capture {
     /// Stops the capture and returns all frames, concatenated.
     pub fn end(self) -> Result<Vec<u8>> {
         self.stop.store(true, Ordering::Relaxed);
-        self.reader.join().expect("the thread does not panic")
+        self.reader.join().expect("the capture thread panicked")
     }
 }
 
@@ -197,7 +198,7 @@ fn port(host: &str) -> String {
 }
 
 fn ip(arguments: &[&str]) -> Result<()> {
-    let output = Command::new("ip").args(arguments).output().context("the program ip")?;
+    let output = Command::new("ip").args(arguments).output().context("running ip")?;
     ensure!(output.status.success(), "ip {}: {}", arguments.join(" "), String::from_utf8_lossy(&output.stderr));
     Ok(())
 }

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Release {
     pub commit: &'static str,
-    /// The highest cluster level of its program.
+    /// The highest cluster level that the release supports.
     pub level: u32,
 }
 
@@ -20,9 +20,10 @@ impl Release {
     pub const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
     pub const NEWEST: Self = Self::ALL[Self::ALL.len() - 1];
 
-    /// Returns the release whose program runs beside this version: the commit in `ASHLAR_TEST_RELEASE`, or else the newest.
+    /// Returns the release to test against: the commit in `ASHLAR_TEST_RELEASE`, or else the newest.
     ///
-    /// One run uses one program, so that further releases do not make it longer. `make test-long` repeats it for the others.
+    /// Each run tests one release, so that its duration does not grow with their number. `make test-long` covers the
+    /// others.
     pub fn under_test() -> Result<Self> {
         let Some(commit) = std::env::var_os("ASHLAR_TEST_RELEASE") else { return Ok(Self::NEWEST) };
         let release = Self::ALL.into_iter().find(|release| commit == release.commit);
@@ -39,7 +40,7 @@ impl Release {
         [env!("CARGO_MANIFEST_DIR"), "released", self.commit, name].iter().collect()
     }
 
-    /// Returns the path of its `ashlar`, which is built from the commit on first use.
+    /// Returns the path of the release's `ashlar` binary, which is built on first use.
     pub fn binary(self) -> Result<PathBuf> {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/released.sh");
         let output = Command::new(script).arg(self.commit).stderr(Stdio::inherit()).output()?;

@@ -7,6 +7,6 @@ use std::io::Write as _;
 pub fn skipped(test: &str, reasons: &[Option<&str>]) -> bool {
     let Some(reason) = reasons.iter().flatten().next() else { return false };
     let mut stderr = std::io::stderr().lock();
-    writeln!(stderr, "SKIPPED: {test}: {reason}").expect("stderr takes a line");
+    writeln!(stderr, "SKIPPED: {test}: {reason}").expect("failed to write to stderr");
     true
 }

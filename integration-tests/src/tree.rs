@@ -39,7 +39,7 @@ pub fn snapshot(root: &Path) -> Result<Snapshot> {
     while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let path = entry?.path();
-            let relative = path.strip_prefix(root).expect("below the root").to_owned();
+            let relative = path.strip_prefix(root).expect("the path is inside the root").to_owned();
             if path.is_dir() {
                 entries.insert(relative, None);
                 pending.push(path);

@@ -103,8 +103,11 @@ async fn forward(client: TcpStream, server: TcpStream, flipper: &BitFlipper) {
     server.set_nodelay(true).ok();
     let (client_in, client_out) = client.into_split();
     let (server_in, server_out) = server.into_split();
-    let on = |direction| Some(flipper).filter(|flipper| flipper.direction == direction);
-    tokio::join!(copy(client_in, server_out, on(Direction::Up)), copy(server_in, client_out, on(Direction::Down)));
+    let flipper_for = |direction| Some(flipper).filter(|flipper| flipper.direction == direction);
+    tokio::join!(
+        copy(client_in, server_out, flipper_for(Direction::Up)),
+        copy(server_in, client_out, flipper_for(Direction::Down))
+    );
 }
 
 async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, flipper: Option<&BitFlipper>) {
@@ -127,9 +130,9 @@ mod tests {
     #[tokio::test]
     async fn proxy_flips_bits_in_one_direction_only() -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let wire =
+        let proxy =
             CorruptingProxy::to(listener.local_addr()?, Direction::Up, Arc::new(AtomicU64::new(100_000))).await?;
-        let mut client = TcpStream::connect(wire.address).await?;
+        let mut client = TcpStream::connect(proxy.address).await?;
         let (mut server, _) = listener.accept().await?;
         let sent = vec![0; 1 << 20];
         let (written, received) = tokio::join!(
@@ -145,12 +148,12 @@ mod tests {
         written?;
         let received = received?;
         let changed: u32 = received.iter().map(|byte| byte.count_ones()).sum();
-        assert_eq!((received.len(), u64::from(changed)), (sent.len(), wire.flipped()));
+        assert_eq!((received.len(), u64::from(changed)), (sent.len(), proxy.flipped()));
         assert!((5..=10).contains(&changed), "{changed}");
         server.write_all(&sent).await?;
         let mut reply = vec![1; sent.len()];
         client.read_exact(&mut reply).await?;
-        assert!(reply == sent, "the other way is clean");
+        assert!(reply == sent, "the reverse direction must not be corrupted");
         Ok(())
     }
 }

@@ -4,8 +4,8 @@ use anyhow::{Result, ensure};
 use fleet::{Fleet, FleetOptions, Scenario};
 use integration_tests::binary;
 
-/// The lines of a terminal.
-const SCREEN: f64 = 30.0;
+/// The maximum number of output lines, which fits a terminal.
+const MAX_OUTPUT_LINES: f64 = 30.0;
 
 /// Returns options under which only events start a repair, and a busy machine makes no datanode suspect.
 fn options(datanodes: usize) -> FleetOptions {
@@ -30,7 +30,7 @@ async fn work_for_a_block_is_the_same_with_100_and_1000_datanodes() -> Result<()
         let loss = fleet.run(Scenario::Rack).await?;
         ensure!(loss["lost replicas"] > 0.0 && loss["copies"] == loss["lost replicas"], "{loss:?}");
         ensure!(loss["blocks read by audits"] == 0.0, "{loss:?}");
-        ensure!(loss["status: lines"].max(loss["doctor: lines"]) <= SCREEN, "{loss:?}");
+        ensure!(loss["status: lines"].max(loss["doctor: lines"]) <= MAX_OUTPUT_LINES, "{loss:?}");
         // With 1,000 datanodes the report has two pages.
         ensure!(fleet.command("admin report").await?.matches(".fleet.invalid").count() == datanodes);
     }
@@ -38,7 +38,7 @@ async fn work_for_a_block_is_the_same_with_100_and_1000_datanodes() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn repair_beyond_the_limit_of_orders_begins_with_last_replicas() -> Result<()> {
+async fn repair_prioritizes_last_replicas() -> Result<()> {
     let mut fleet = Fleet::start(FleetOptions { rack: 8, blocks: 1000, old_blocks: 17_000, ..options(24) }).await?;
     fleet.fill().await?;
     let loss = fleet.run(Scenario::Rack).await?;
@@ -47,7 +47,7 @@ async fn repair_beyond_the_limit_of_orders_begins_with_last_replicas() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mass_failure_waits_for_the_remedy_of_doctor() -> Result<()> {
+async fn mass_failure_waits_for_approval() -> Result<()> {
     let mut fleet = Fleet::start(FleetOptions { rack: 4, blocks: 2000, ..options(40) }).await?;
     fleet.fill().await?;
     let failure = fleet.run(Scenario::MassFailure).await?;

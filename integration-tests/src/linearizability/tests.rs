@@ -8,7 +8,7 @@ use super::{LinearizabilityError, RegisterAction, RegisterOperation, RegisterOut
 const ONE: RegisterValue = RegisterValue(1);
 const TWO: RegisterValue = RegisterValue(2);
 
-fn done(action: RegisterAction, called: u64, answered: u64) -> RegisterOperation {
+fn succeeded(action: RegisterAction, called: u64, answered: u64) -> RegisterOperation {
     operation(action, RegisterOutcome::Done, called, answered)
 }
 
@@ -37,14 +37,14 @@ fn sequential_history_is_accepted() {
         read(None, 0, 1),
         operation(RegisterAction::Delete, RegisterOutcome::Refused, 2, 3),
         operation(replace, RegisterOutcome::Refused, 4, 5),
-        done(RegisterAction::Create(ONE), 6, 7),
+        succeeded(RegisterAction::Create(ONE), 6, 7),
         operation(RegisterAction::Create(TWO), RegisterOutcome::Refused, 8, 9),
-        done(replace, 10, 11),
+        succeeded(replace, 10, 11),
         read(Some(TWO), 12, 13),
         operation(replace, RegisterOutcome::Refused, 14, 15),
-        done(RegisterAction::Put(RegisterValue(3)), 16, 17),
-        done(RegisterAction::Delete, 18, 19),
-        done(RegisterAction::Remove, 20, 21),
+        succeeded(RegisterAction::Put(RegisterValue(3)), 16, 17),
+        succeeded(RegisterAction::Delete, 18, 19),
+        succeeded(RegisterAction::Remove, 20, 21),
         read(None, 22, 23),
     ];
     assert_eq!(check(history), Ok(()));
@@ -52,8 +52,8 @@ fn sequential_history_is_accepted() {
 
 #[test]
 fn overlapping_reads_cannot_go_back_in_time() {
-    let write = done(RegisterAction::Put(TWO), 2, 9);
-    let before = done(RegisterAction::Put(ONE), 0, 1);
+    let write = succeeded(RegisterAction::Put(TWO), 2, 9);
+    let before = succeeded(RegisterAction::Put(ONE), 0, 1);
     let history =
         |first, second| vec![before.clone(), write.clone(), read(Some(first), 3, 4), read(Some(second), 5, 6)];
     for (first, second) in [(ONE, ONE), (ONE, TWO), (TWO, TWO)] {
@@ -65,11 +65,11 @@ fn overlapping_reads_cannot_go_back_in_time() {
 #[test]
 fn stale_read_is_reported_with_minimal_window() {
     let history = [
-        done(RegisterAction::Put(ONE), 0, 1),
+        succeeded(RegisterAction::Put(ONE), 0, 1),
         read(Some(ONE), 2, 3),
-        done(RegisterAction::Put(TWO), 4, 5),
+        succeeded(RegisterAction::Put(TWO), 4, 5),
         read(Some(ONE), 6, 7),
-        done(RegisterAction::Delete, 8, 9),
+        succeeded(RegisterAction::Delete, 8, 9),
     ];
     assert_eq!(violation(&history), history[2..4]);
 }
@@ -77,39 +77,43 @@ fn stale_read_is_reported_with_minimal_window() {
 #[test]
 fn lost_update_is_rejected() {
     let with = |value| RegisterAction::Replace { expected: ONE, with: RegisterValue(value) };
-    let history = [done(RegisterAction::Put(ONE), 0, 1), done(with(2), 2, 6), done(with(3), 3, 7)];
+    let history = [succeeded(RegisterAction::Put(ONE), 0, 1), succeeded(with(2), 2, 6), succeeded(with(3), 3, 7)];
     assert_eq!(violation(&history), history[1..]);
 }
 
 #[test]
 fn two_successful_exclusive_creates_are_rejected() {
-    let history =
-        [done(RegisterAction::Create(ONE), 0, 5), done(RegisterAction::Create(TWO), 1, 4), read(Some(TWO), 6, 7)];
+    let history = [
+        succeeded(RegisterAction::Create(ONE), 0, 5),
+        succeeded(RegisterAction::Create(TWO), 1, 4),
+        read(Some(TWO), 6, 7),
+    ];
     assert_eq!(violation(&history), history[..2]);
 }
 
 #[test]
 fn read_of_unwritten_value_is_rejected() {
     let history = [
-        done(RegisterAction::Put(ONE), 0, 1),
+        succeeded(RegisterAction::Put(ONE), 0, 1),
         read(Some(RegisterValue(99)), 2, 3),
-        done(RegisterAction::Put(TWO), 4, 5),
+        succeeded(RegisterAction::Put(TWO), 4, 5),
     ];
     assert_eq!(violation(&history), history[1..2]);
 }
 
 #[test]
 fn lost_acknowledged_write_is_rejected() {
-    let history = [done(RegisterAction::Put(ONE), 0, 1), done(RegisterAction::Create(TWO), 3, 4)];
+    let history = [succeeded(RegisterAction::Put(ONE), 0, 1), succeeded(RegisterAction::Create(TWO), 3, 4)];
     assert_eq!(violation(&history), history);
-    let history = [done(RegisterAction::Put(ONE), 0, 1), done(RegisterAction::Put(TWO), 2, 3), read(None, 4, 5)];
+    let history =
+        [succeeded(RegisterAction::Put(ONE), 0, 1), succeeded(RegisterAction::Put(TWO), 2, 3), read(None, 4, 5)];
     assert_eq!(violation(&history), history[1..]);
 }
 
 #[test]
 fn unknown_write_applies_at_most_once_after_its_call() {
     let unknown = |action| operation(action, RegisterOutcome::Unknown, 2, 2);
-    let first = done(RegisterAction::Put(ONE), 0, 1);
+    let first = succeeded(RegisterAction::Put(ONE), 0, 1);
     let history = |action, reads: &[RegisterState]| {
         let reads = reads.iter().zip(1_u64..).map(|(found, index)| read(*found, index * 10, index * 10 + 5));
         [first.clone(), unknown(action)].into_iter().chain(reads).collect::<Vec<_>>()
@@ -129,15 +133,15 @@ fn unknown_write_applies_at_most_once_after_its_call() {
 
 #[test]
 fn keys_are_independent() {
-    let elsewhere = RegisterOperation { key: "/other".to_owned(), ..read(None, 2, 3) };
-    assert_eq!(check(vec![done(RegisterAction::Put(ONE), 0, 1), elsewhere]), Ok(()));
+    let other_key = RegisterOperation { key: "/other".to_owned(), ..read(None, 2, 3) };
+    assert_eq!(check(vec![succeeded(RegisterAction::Put(ONE), 0, 1), other_key]), Ok(()));
 }
 
 #[test]
 fn violation_message_lists_operations() {
-    let mut history = vec![done(RegisterAction::Put(ONE), 0, 1000), read(None, 2000, 3500)];
+    let mut history = vec![succeeded(RegisterAction::Put(ONE), 0, 1000), read(None, 2000, 3500)];
     history[1].client = 4;
-    let message = check(history).expect_err("it is stale").to_string();
+    let message = check(history).expect_err("the read is stale").to_string();
     let expected = "no order of these operations on /key explains their outcomes:\n  0ns..1ms client 0: put 1: done\n  \
                     2ms..3.5ms client 4: read: found nothing";
     assert_eq!(message, expected);
@@ -152,7 +156,7 @@ fn many_unknown_writes_do_not_exhaust_the_search() {
         })
         .collect();
     for index in 0..100 {
-        history.push(done(RegisterAction::Put(RegisterValue(index)), 1000 + index * 10, 1005 + index * 10));
+        history.push(succeeded(RegisterAction::Put(RegisterValue(index)), 1000 + index * 10, 1005 + index * 10));
         history.push(read(Some(RegisterValue(index)), 1006 + index * 10, 1007 + index * 10));
     }
     assert_eq!(check(history.clone()), Ok(()));
@@ -164,7 +168,7 @@ fn many_unknown_writes_do_not_exhaust_the_search() {
 #[test]
 fn too_many_orders_are_inconclusive() {
     let history: Vec<_> =
-        (0..40).map(|index| done(RegisterAction::Put(RegisterValue(index)), index, 100 + index)).collect();
+        (0..40).map(|index| succeeded(RegisterAction::Put(RegisterValue(index)), index, 100 + index)).collect();
     let result = check(history);
     assert!(matches!(result, Err(LinearizabilityError::TooManyOrders { .. })), "{result:?}");
 }
@@ -189,12 +193,12 @@ fn valid_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
         let mut state = None;
         let mut now = 100_u64;
         let mut history = Vec::new();
-        for (action, early, late, fate) in steps {
+        for (action, early, late, loss) in steps {
             now += 10;
             let (actual, after) = apply(state, action);
             // Simulate a lost request (0) or a lost response (1).
-            let outcome = if fate < 2 { RegisterOutcome::Unknown } else { actual };
-            if fate > 0 {
+            let outcome = if loss < 2 { RegisterOutcome::Unknown } else { actual };
+            if loss > 0 {
                 state = after;
             }
             history.push(operation(action, outcome, now - early, now + late));

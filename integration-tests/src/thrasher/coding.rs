@@ -46,7 +46,7 @@ pub fn stripes_in(findings: &[Value]) -> Result<Stripes> {
         let stripe = stripes.entry(number("id")?).or_default();
         stripe.data = number("data")? as usize;
         stripe.parity = number("parity")? as usize;
-        let nodes = block["replicas"].as_array().context("an array")?.iter().filter_map(Value::as_u64);
+        let nodes = block["replicas"].as_array().context("expected an array")?.iter().filter_map(Value::as_u64);
         stripe.members.insert(name_on_disk(block)?, nodes.collect());
     }
     Ok(stripes)

@@ -37,7 +37,7 @@ impl ExpectedContent {
 
     /// Writes the first `length` bytes of a pattern at `offset`. Panics if `offset` is past the end.
     pub fn write_at(&mut self, offset: u64, seed: u64, length: u64) {
-        assert!(offset <= self.length(), "a write begins in the file");
+        assert!(offset <= self.length(), "the offset is past the end");
         let mut before = self.clone();
         let after = self.spans_from(offset + length);
         before.truncate(offset);
@@ -55,8 +55,8 @@ impl ExpectedContent {
                 None => bytes.resize(bytes.len() + count, 0),
                 Some((seed, from)) => {
                     let skipped = (from % 8) as usize;
-                    let words = Pattern(seed).bytes(from - skipped as u64, skipped + count);
-                    bytes.extend_from_slice(&words[skipped..]);
+                    let aligned = Pattern(seed).bytes(from - skipped as u64, skipped + count);
+                    bytes.extend_from_slice(&aligned[skipped..]);
                 }
             }
         }

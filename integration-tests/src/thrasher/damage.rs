@@ -93,7 +93,7 @@ mod tests {
         let disks = on_disk(&[("01-02-03", 0), ("01-02-03", 1), ("01-02-03", 4), ("01-03-01", 0), ("01-03-01", 1)]);
         let mut damage = DamageTracker::default();
         let mut rng = ThrasherRng::new(1);
-        let chosen = damage.choose(&disks, &Stripes::new(), &mut rng).expect("one has three");
+        let chosen = damage.choose(&disks, &Stripes::new(), &mut rng).expect("one block has three replicas");
         assert_eq!((chosen.block.as_str(), chosen.generation), ("01-02", 3));
         assert_eq!(damage.choose(&disks, &Stripes::new(), &mut rng), None);
     }

@@ -76,17 +76,17 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
     let mut rng = ThrasherRng::new(seed);
     let mut steps: Vec<(Duration, FaultStep)> = Vec::new();
     let mut down: BTreeMap<usize, Duration> = BTreeMap::new();
-    let mut leader_back = Duration::ZERO;
+    let mut leader_ready_at = Duration::ZERO;
     let mut now = Duration::ZERO;
     loop {
         now += millis(&mut rng, FAULT_INTERVAL_MS);
         if now >= duration {
             break;
         }
-        down.retain(|_, back| *back > now);
+        down.retain(|_, ready_at| *ready_at > now);
         let available: Vec<usize> = (0..DATANODES).filter(|node| !down.contains_key(node)).collect();
         let node = if down.len() < MAX_DOWN { rng.pick(&available).copied() } else { None };
-        let is_leader_up = leader_back <= now;
+        let is_leader_up = leader_ready_at <= now;
         match (rng.roll(12), node) {
             (choice @ 0..=5, Some(node)) => {
                 let end = (now + millis(&mut rng, DATANODE_DOWNTIME_MS)).min(duration);
@@ -95,7 +95,7 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
                     2..=4 => [(now, FaultStep::Pause(node)), (end, FaultStep::Resume(node))].to_vec(),
                     _ => [(now, FaultStep::Restart(node))].to_vec(),
                 };
-                let last = faults.last().expect("there is one").0;
+                let last = faults.last().expect("a fault has at least one step").0;
                 steps.extend(faults);
                 down.insert(node, last + REJOIN_TIME);
             }
@@ -104,11 +104,11 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
                 let end = (now + millis(&mut rng, LEADER_DOWNTIME_MS)).min(duration);
                 let fault = if choice == 7 { FaultStep::KillLeader } else { FaultStep::PauseLeader };
                 steps.extend([(now, fault), (end, FaultStep::LeaderBack)]);
-                leader_back = end + REJOIN_TIME;
+                leader_ready_at = end + REJOIN_TIME;
             }
             (9, _) if is_leader_up => {
                 steps.push((now, FaultStep::RestartLeader));
-                leader_back = now + REJOIN_TIME;
+                leader_ready_at = now + REJOIN_TIME;
             }
             (10, _) => steps.push((now, FaultStep::Flip(rng.next()))),
             (11, _) => steps.push((now, FaultStep::Lose(rng.next()))),
@@ -150,9 +150,9 @@ mod tests {
                 assert!(last <= time && time <= RUN_TIME, "seed {seed}");
                 last = time;
                 match step {
-                    FaultStep::Kill(node) => assert!(down.insert(node), "seed {seed}: {node} runs"),
+                    FaultStep::Kill(node) => assert!(down.insert(node), "seed {seed}: {node} is already down"),
                     FaultStep::Pause(node) => {
-                        assert!(down.insert(node) && paused.insert(node), "seed {seed}: {node} runs")
+                        assert!(down.insert(node) && paused.insert(node), "seed {seed}: {node} is already down")
                     }
                     FaultStep::Start(node) => assert!(down.remove(&node) && !paused.contains(&node), "seed {seed}"),
                     FaultStep::Resume(node) => assert!(down.remove(&node) && paused.remove(&node), "seed {seed}"),

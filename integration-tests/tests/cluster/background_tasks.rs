@@ -6,8 +6,8 @@ use serde_json::Value;
 
 fn repair_task(cluster: &TestCluster) -> Result<Value> {
     let tasks: Value = serde_json::from_str(&cluster.ashlar(&["admin", "job", "tasks", "--json"])?)?;
-    let tasks = tasks.as_array().context("an array")?;
-    tasks.iter().find(|task| task["name"] == "repair").cloned().context("it is always listed")
+    let tasks = tasks.as_array().context("expected an array")?;
+    tasks.iter().find(|task| task["name"] == "repair").cloned().context("the repair task is not listed")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,11 +19,11 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     let local = tempfile::tempdir()?;
     let file = local.path().join("file");
     std::fs::write(&file, Pattern(1).bytes(0, 1 << 20))?;
-    cluster.ashlar(&["fs", "put", "--replication", "3", file.to_str().context("a plain name")?, "/file"])?;
+    cluster.ashlar(&["fs", "put", "--replication", "3", file.to_str().context("path is not UTF-8")?, "/file"])?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
 
     let has_replica = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
-    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("a datanode has the block")?;
+    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("no datanode has the block")?;
     cluster.kill(lost)?;
     // The scan that finds the block under-replicated would also order the copy.
     let check_no_copy_ordered = async |cluster: &TestCluster| {
@@ -36,14 +36,14 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
 
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
-    until("the namenode leads again", async || Ok(repair_task(&cluster).is_ok())).await?;
+    until("the namenode is leader again", async || Ok(repair_task(&cluster).is_ok())).await?;
     check_no_copy_ordered(&cluster).await?;
     let paused = repair_task(&cluster)?;
     ensure!(paused["pause"]["by"] == "root" && paused["done"] == 0, "{paused}");
 
     let findings: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "doctor", "--json"]).stdout)?;
-    let findings = findings.as_array().context("an array")?;
-    let paused = findings.iter().find(|finding| finding["cause"] == "paused-task").context("the doctor names it")?;
+    let findings = findings.as_array().context("expected an array")?;
+    let paused = findings.iter().find(|finding| finding["cause"] == "paused-task").context("no paused-task finding")?;
     let resume = paused["commands"][0].as_str().context("a command")?;
     cluster.ashlar(&resume.split(' ').skip(1).collect::<Vec<_>>())?;
     until("the replica is copied", async || cluster.is_redundant()).await?;

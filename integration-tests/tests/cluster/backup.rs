@@ -10,7 +10,7 @@ use types::{ByteSize, Path};
 const LENGTH: usize = 700_000;
 
 fn path(name: &str) -> Path {
-    Path::parse(format!("/{name}").as_bytes()).expect("a plain name")
+    Path::parse(format!("/{name}").as_bytes()).expect("a valid path")
 }
 
 async fn put(cluster: &TestCluster, name: &str, pattern: u64) -> Result<()> {
@@ -34,7 +34,7 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
     // Follow the manual, which writes the backup to a file and then uploads it.
     let backups = format!("{}/backup-", cluster.root().display());
     let backup = cluster.root().join("metadata.backup");
-    let backup = backup.to_str().context("a plain name")?;
+    let backup = backup.to_str().context("path is not UTF-8")?;
     let upload = format!("sh -c 'cp $3 {backup}' sh");
     for command in
         manual::commands("namenodes.md", "Back up the metadata", &[("/backups/", &backups), ("aws", &upload)])?
@@ -49,14 +49,14 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
         cluster.kill(namenode)?;
     }
     let config = cluster.root().join("node-nn1.toml");
-    let config = config.to_str().context("a plain name")?;
+    let config = config.to_str().context("path is not UTF-8")?;
     let refused = cluster.ashlar_raw(&["restore", "-c", config, backup]);
     ensure!(String::from_utf8_lossy(&refused.stderr).contains("move it away first"), "{refused:?}");
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     let values = [("/srv/ashlar/node-nn1.toml", config), ("/backups/ashlar-2026-12-01", backup)];
     let section = "Restore a cluster that has lost all namenodes";
     let [restore, start, leave] = &manual::commands("namenodes.md", section, &values)?[..] else {
-        anyhow::bail!("three commands are expected");
+        anyhow::bail!("expected three commands");
     };
     let output = cluster.shell(restore)?;
     ensure!(*start == format!("ashlar namenode -c {config}") && output.contains(leave), "{output}");
@@ -72,8 +72,8 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
     })
     .await?;
     for command in commands {
-        let words: Vec<&str> = command.split(' ').collect();
-        cluster.ashlar(&words).with_context(|| command.to_owned())?;
+        let arguments: Vec<&str> = command.split(' ').collect();
+        cluster.ashlar(&arguments).with_context(|| command.to_owned())?;
     }
 
     check(&cluster, "old", 1).await?;
@@ -92,12 +92,12 @@ async fn damaged_backup_is_rejected_without_side_effects() -> Result<()> {
     let mut cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let backup = cluster.root().join("metadata.backup");
-    let name = backup.to_str().context("a plain name")?;
+    let name = backup.to_str().context("path is not UTF-8")?;
     cluster.ashlar(&["admin", "backup", name])?;
     cluster.kill("nn1")?;
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     let config = cluster.root().join("node-nn1.toml");
-    let config = config.to_str().context("a plain name")?;
+    let config = config.to_str().context("path is not UTF-8")?;
     let good = fs::read(&backup)?;
     let middle = good.len() / 2;
     let mut flipped = good.clone();
@@ -119,7 +119,7 @@ async fn damaged_backup_is_rejected_without_side_effects() -> Result<()> {
     fs::write(&backup, &good)?;
     cluster.ashlar(&["restore", "-c", config, name])?;
     cluster.spawn("nn1")?;
-    until("the namenode leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    until("the namenode is leader", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
     cluster.finish(&[]).await
 }

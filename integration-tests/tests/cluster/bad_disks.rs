@@ -29,7 +29,7 @@ fn on_small_disks(options: ClusterOptions) -> ClusterOptions {
 }
 
 fn path(file: u64) -> Path {
-    Path::parse(format!("/f{file}").as_bytes()).expect("a plain name")
+    Path::parse(format!("/f{file}").as_bytes()).expect("a valid path")
 }
 
 async fn put(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
@@ -42,8 +42,8 @@ async fn put(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
 
 async fn check(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
     for file in files {
-        let checked = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
-        checked.with_context(|| format!("file {file}"))?;
+        let result = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
+        result.with_context(|| format!("file {file}"))?;
     }
     Ok(())
 }
@@ -56,13 +56,13 @@ async fn check_survives(
 ) -> Result<()> {
     let client = cluster.client().await?;
     put(&client, 0..FILES).await?;
-    ensure!(!cluster.replicas(FAULTY_NODE)?.is_empty(), "the disk holds something");
+    ensure!(!cluster.replicas(FAULTY_NODE)?.is_empty(), "the faulty disk has no replicas");
     inject_fault(&mut cluster).await?;
     // Reads and writes succeed both before and after the fault is detected.
     check(&client, 0..FILES).await?;
     put(&client, FILES..2 * FILES).await?;
-    cluster.wait_for_crash(FAULTY_NODE).await.context("a datanode without a volume ends")?;
-    until("the bad disk is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
+    cluster.wait_for_crash(FAULTY_NODE).await.context("a datanode without volumes must exit")?;
+    until("the faulty datanode is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
     until("every block is fully replicated elsewhere", async || Ok(cluster.passes_fsck())).await?;
     check(&client, 0..2 * FILES).await?;
     client.close().await?;
@@ -98,14 +98,14 @@ async fn mount_point_of_detached_disk_is_not_written() -> Result<()> {
         return Ok(());
     }
     let cluster = TestCluster::start(on_small_disks(options())).await?;
-    let point = cluster.root().join(FAULTY_NODE);
+    let mount_point = cluster.root().join(FAULTY_NODE);
     check_survives(cluster, async |cluster| {
         cluster.disk(FAULTY_NODE)?.detach()?;
         cluster.wait_for_crash(FAULTY_NODE).await?;
-        let entries: Vec<_> = std::fs::read_dir(&point)?.collect();
+        let entries: Vec<_> = std::fs::read_dir(&mount_point)?.collect();
         ensure!(entries.is_empty(), "{entries:?}");
         // The datanode must also refuse to start on the empty mount point.
-        ensure!(cluster.spawn(FAULTY_NODE).is_err(), "an empty mount point is not a volume");
+        ensure!(cluster.spawn(FAULTY_NODE).is_err(), "the datanode started on an empty mount point");
         Ok(())
     })
     .await
@@ -119,7 +119,7 @@ async fn failed_sync_fails_volume_without_retry() -> Result<()> {
     let cluster = TestCluster::start(options()).await?;
     check_survives(cluster, async |cluster| {
         let pid = cluster.pid(FAULTY_NODE)?;
-        let tampering = SyscallFault::with(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
+        let injection = SyscallFault::with(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
         let client = cluster.client().await?;
         // Write until the datanode gets a replica. One failed sync must fail the volume, although a retry would
         // succeed.
@@ -130,7 +130,7 @@ async fn failed_sync_fails_volume_without_retry() -> Result<()> {
             }
             ensure!(round < 50, "no sync of {FAULTY_NODE} failed");
         }
-        drop(tampering);
+        drop(injection);
         Ok(())
     })
     .await
@@ -144,13 +144,13 @@ async fn unreadable_replica_fails_over() -> Result<()> {
     let cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
     put(&client, 0..FILES).await?;
-    let mut tampering = Vec::new();
+    let mut injection = Vec::new();
     for name in ["dn1", "dn2"] {
         // Sockets are read by other calls.
-        tampering.push(SyscallFault::with(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
+        injection.push(SyscallFault::with(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
     }
     check(&client, 0..FILES).await?;
-    drop(tampering);
+    drop(injection);
     client.close().await?;
     cluster.finish(&EXPECTED_ERRORS).await
 }
@@ -171,7 +171,7 @@ async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
     put(&client, 2..FILES).await?;
     check(&client, 0..FILES).await?;
     cluster.disk(FAULTY_NODE)?.empty()?;
-    until("every block has its third copy", async || Ok(cluster.passes_fsck())).await?;
+    until("all blocks are fully replicated", async || Ok(cluster.passes_fsck())).await?;
     check(&client, 0..FILES).await?;
     client.close().await?;
     cluster.finish(&[]).await
@@ -181,7 +181,8 @@ async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
 fn suggested_command(cluster: &TestCluster) -> Result<Option<Vec<String>>> {
     let output = cluster.ashlar_raw(&["admin", "doctor", "--json"]);
     let findings: Value = serde_json::from_slice(&output.stdout)?;
-    let finding = findings.as_array().context("an array")?.iter().find(|finding| finding["cause"] == "dead-disk");
+    let finding =
+        findings.as_array().context("expected an array")?.iter().find(|finding| finding["cause"] == "dead-disk");
     let command = finding.and_then(|finding| finding["commands"][0].as_str()?.strip_prefix("ashlar "));
     Ok(command.map(|arguments| arguments.split(' ').map(str::to_owned).collect()))
 }
@@ -201,9 +202,9 @@ async fn unformatted_disk_is_skipped_until_formatted() -> Result<()> {
     std::fs::write(&config, with_disk)?;
     cluster.spawn("dn2")?;
 
-    let arguments = until_some("the doctor names the disk", async || suggested_command(&cluster)).await?;
-    ensure!(std::fs::read_dir(&disk)?.count() == 0, "nothing was written to what may be an empty mount point");
-    let config = config.to_str().context("a plain name")?;
+    let arguments = until_some("the doctor reports the disk", async || suggested_command(&cluster)).await?;
+    ensure!(std::fs::read_dir(&disk)?.count() == 0, "the unformatted directory was written to");
+    let config = config.to_str().context("path is not UTF-8")?;
     let arguments: Vec<&str> =
         arguments.iter().map(|argument| if argument == "FILE" { config } else { argument }).collect();
     let output = cluster.ashlar(&arguments)?;
@@ -213,7 +214,7 @@ async fn unformatted_disk_is_skipped_until_formatted() -> Result<()> {
     cluster.until_healthy().await?;
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("a list of datanodes")?;
-    let dn2 = datanodes.iter().find(|datanode| datanode["host"] == "dn2").context("dn2 is listed")?;
+    let dn2 = datanodes.iter().find(|datanode| datanode["host"] == "dn2").context("dn2 is not listed")?;
     let volumes = dn2["volumes"].as_array().context("a list of volumes")?;
     ensure!(volumes.len() == 2 && volumes.iter().all(|volume| volume["failed"] == false), "{report}");
     cluster.finish(&["starts without this volume"]).await

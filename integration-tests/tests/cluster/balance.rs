@@ -16,9 +16,9 @@ fn json(text: &str) -> Result<Value> {
 /// Returns the host and the used fraction of each datanode.
 fn utilization(cluster: &TestCluster) -> Result<Vec<(String, f64)>> {
     let report = json(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let datanodes = report["datanodes"].as_array().context("an array")?;
+    let datanodes = report["datanodes"].as_array().context("expected an array")?;
     let host_usage = |datanode: &Value| {
-        let number = |key: &str| datanode[key].as_f64().context("a number");
+        let number = |key: &str| datanode[key].as_f64().context("expected a number");
         let host = datanode["host"].as_str().context("a name")?.to_owned();
         Ok((host, number("used")? / number("capacity")?))
     };
@@ -54,11 +54,11 @@ async fn balance_fills_empty_datanode() -> Result<()> {
 
     let planned = json(&cluster.ashlar(&["admin", "balance", "--dry-run", "--json"])?)?;
     ensure!(planned["moves"].as_u64().is_some_and(|moves| moves > 20), "{planned}");
-    ensure!(cluster.replicas("dn4")?.is_empty(), "a dry run moves nothing");
+    ensure!(cluster.replicas("dn4")?.is_empty(), "a dry run must not move replicas");
 
     // Limit the bandwidth, so that the test can observe the job in progress.
     let start_balance = ["admin", "balance", "--bandwidth", "2MiB", "--no-wait", "--json"];
-    let id = json(&cluster.ashlar(&start_balance)?)?["id"].as_u64().context("the number of the job")?;
+    let id = json(&cluster.ashlar(&start_balance)?)?["id"].as_u64().context("no job id")?;
     let duplicate = cluster.ashlar_raw(&start_balance);
     ensure!(String::from_utf8_lossy(&duplicate.stderr).contains("is a balance that is in progress"), "{duplicate:?}");
     until("some replicas have moved", async || Ok(job(&cluster, id)?["done"].as_u64() > Some(0))).await?;
@@ -69,7 +69,7 @@ async fn balance_fills_empty_datanode() -> Result<()> {
             && job["note"].as_str().is_some_and(|note| note.contains("; 0 moves are in progress")))
     })
     .await?;
-    ensure!(cluster.replicas("dn4")?.len() < 36, "it was paused before the end");
+    ensure!(cluster.replicas("dn4")?.len() < 36, "the job finished before it was paused");
     cluster.ashlar(&["admin", "job", "resume", &id.to_string()])?;
 
     // Crash and restart the leader and the target. The next leader continues the same job.
@@ -78,7 +78,7 @@ async fn balance_fills_empty_datanode() -> Result<()> {
     cluster.kill("dn4")?;
     cluster.spawn("dn4")?;
     cluster.spawn(&leader)?;
-    until("the balance has ended", async || {
+    until("the balance job is done", async || {
         let job = cluster.ashlar_raw(&["admin", "job", "show", &id.to_string(), "--json"]);
         let state = serde_json::from_slice::<Value>(&job.stdout).ok().map(|job| job["state"].clone());
         Ok(state.is_some_and(|state| state == "done"))
@@ -121,10 +121,10 @@ async fn balance_validates_options_and_can_be_cancelled() -> Result<()> {
     let slow = cluster.ashlar_raw(&["admin", "balance", "--bandwidth", "1KiB"]);
     ensure!(String::from_utf8_lossy(&slow.stderr).contains("1MiB or more"), "{slow:?}");
     let started = json(&cluster.ashlar(&["admin", "balance", "--no-wait", "--json"])?)?;
-    let id = started["id"].as_u64().context("the number of the job")?;
+    let id = started["id"].as_u64().context("no job id")?;
     // With nothing to move, the job may finish before it is cancelled.
     let cancelled = cluster.ashlar_raw(&["admin", "job", "cancel", &id.to_string()]).status.success();
-    until("it has ended", async || {
+    until("the job has finished", async || {
         let state = &job(&cluster, id)?["state"];
         Ok(*state == if cancelled { "cancelled" } else { "done" })
     })
@@ -136,7 +136,7 @@ async fn balance_validates_options_and_can_be_cancelled() -> Result<()> {
     let unknown = cluster.ashlar_raw(&["admin", "job", "show", "999"]);
     ensure!(unknown.status.code() == Some(1), "{unknown:?}");
     let list = json(&cluster.ashlar(&["admin", "job", "ls", "--json"])?)?;
-    let jobs = list.as_array().context("an array")?;
+    let jobs = list.as_array().context("expected an array")?;
     let owner = jobs.first().and_then(|job| job["owner"].as_str()).unwrap_or_default();
     ensure!(jobs.len() == 1 && owner == "root", "{list}");
     let running = json(&cluster.ashlar(&["admin", "job", "ls", "--running", "--json"])?)?;

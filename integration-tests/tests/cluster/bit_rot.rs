@@ -13,7 +13,7 @@ use types::{ByteSize, Path};
 const BLOCKS: u64 = 48;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_replicas_are_read_around_reported_and_replaced() -> Result<()> {
+async fn corrupt_replicas_are_skipped_and_replaced() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { datanodes: 4, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
@@ -22,7 +22,7 @@ async fn damaged_replicas_are_read_around_reported_and_replaced() -> Result<()> 
     client.put(&path, Pattern(7).bytes(0, (BLOCKS << 20) as usize), options).await?;
 
     // With this many blocks, some reads try the damaged datanode first.
-    let damaged = most_replicas(&cluster)?;
+    let damaged = largest_replica_set(&cluster)?;
     for replica in &damaged {
         let file = File::options().read(true).write(true).open(replica)?;
         // Corrupt the last data chunk, which is at the end of the file.
@@ -55,17 +55,17 @@ fn flip(replica: &std::path::Path, offset: i64) -> Result<()> {
 }
 
 /// Returns the replicas of the datanode that has the most. Others may have few, because writers skip slow datanodes.
-fn most_replicas(cluster: &TestCluster) -> Result<Vec<PathBuf>> {
+fn largest_replica_set(cluster: &TestCluster) -> Result<Vec<PathBuf>> {
     let per_node =
         ["dn1", "dn2", "dn3", "dn4"].map(|name| cluster.replicas(name)).into_iter().collect::<Result<Vec<_>>>()?;
-    per_node.into_iter().max_by_key(Vec::len).context("there are datanodes")
+    per_node.into_iter().max_by_key(Vec::len).context("no datanodes")
 }
 
 /// Writes a file of 1 MiB blocks, and returns the replicas of one datanode.
 async fn write_test_file(cluster: &TestCluster, client: &Client) -> Result<Vec<PathBuf>> {
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     client.put(&Path::parse(b"/rotten")?, Pattern(7).bytes(0, (BLOCKS << 20) as usize), options).await?;
-    most_replicas(cluster)
+    largest_replica_set(cluster)
 }
 
 /// The periodic scrub finds the damage without any read or explicit request.

@@ -6,23 +6,23 @@ use integration_tests::thrasher::check_space;
 use integration_tests::{Pattern, SmallDisks, TestCluster, no_disks_here, skipped, until, until_ok};
 
 use crate::erasure_coding::{BLOCK, NumberedFiles, options, path, until_metrics, write_coded};
-use crate::operator::{admin, follow};
+use crate::operator::{admin, apply_runbook};
 
 const PAGE: usize = 4096;
 
-fn used(cluster: &TestCluster) -> Result<u64> {
-    admin(cluster, &["status"])?["space"]["used"].as_u64().context("a number")
+fn used_bytes(cluster: &TestCluster) -> Result<u64> {
+    admin(cluster, &["status"])?["space"]["used"].as_u64().context("expected a number")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_page_does_not_keep_its_block() -> Result<()> {
+async fn mostly_overwritten_blocks_are_freed() -> Result<()> {
     let options =
         options(1).with("ASHLAR_NAMENODE__REPLICATION", "1").with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "300ms");
     let cluster = TestCluster::start(options).await?;
     let mut content = Pattern(0).bytes(0, 2 * BLOCK).to_vec();
     NumberedFiles::write(&cluster, 1, content.len()).await?;
     let client = cluster.client().await?;
-    // Each write leaves the first page of the one before it.
+    // Each write overwrites all but the first page of the previous one.
     for number in 0..24 {
         let data = Pattern(number as u64).bytes(0, BLOCK);
         content[number * PAGE..][..BLOCK].copy_from_slice(&data);
@@ -35,16 +35,16 @@ async fn one_page_does_not_keep_its_block() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reclaim_frees_truncated_bytes_of_stripes_and_prints_what_it_has_freed() -> Result<()> {
+async fn reclaim_frees_and_reports_truncated_stripe_bytes() -> Result<()> {
     let cluster = TestCluster::start(options(3).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
     let files = write_coded(&cluster, 8, "any:2+1").await?;
     cluster.ashlar(&["fs", "truncate", "-s", "256KiB", "/f*"])?;
     until_metrics(&cluster, "the rest is not live", |metrics| metrics.bytes("unused") > 2 * metrics.bytes("live"))
         .await?;
-    let before = used(&cluster)?;
+    let before = used_bytes(&cluster)?;
     let output = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
     let printed: f64 = output.split_once("MiB are free again").with_context(|| output.clone())?.0.parse()?;
-    let after = used(&cluster)?;
+    let after = used_bytes(&cluster)?;
     // The new blocks may be coded meanwhile, which frees up to 1 MiB more.
     ensure!(((before - after) as f64 / BLOCK as f64 - printed).abs() < 1.2, "{before} and {after} bytes: {output}");
     ensure!(after < 5 * BLOCK as u64, "{after} bytes are left");
@@ -53,7 +53,7 @@ async fn reclaim_frees_truncated_bytes_of_stripes_and_prints_what_it_has_freed()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reclaim_names_a_snapshot_that_holds_the_space() -> Result<()> {
+async fn reclaim_reports_space_held_by_snapshots() -> Result<()> {
     let cluster = TestCluster::start(options(3)).await?;
     NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.shell("ashlar fs mkdir /d && ashlar fs mv /f0 /d && ashlar fs snapshot allow /d && ashlar fs snapshot create /d monday")?;
@@ -73,13 +73,13 @@ async fn full_cluster_frees_the_dead_blocks_of_stripes() -> Result<()> {
     cluster.ashlar(&["admin", "class", "set", "PLAIN", "any"])?;
     cluster
         .shell("n=0; while head -c 1M /dev/urandom | ashlar fs put --class PLAIN - /fill$n; do n=$((n + 1)); done")?;
-    let before = used(&cluster)?;
+    let before = used_bytes(&cluster)?;
     for file in files.numbers.step_by(2) {
         cluster.ashlar(&["fs", "rm", &format!("/f{file}")])?;
     }
-    follow(&cluster, "Removed files", &[])?;
+    apply_runbook(&cluster, "Removed files", &[])?;
     until_metrics(&cluster, "no block is dead", |metrics| metrics.bytes("dead") == 0 && metrics.is_settled()).await?;
-    until("space is freed", async || Ok(used(&cluster)? < before)).await?;
+    until("space is freed", async || Ok(used_bytes(&cluster)? < before)).await?;
     cluster.finish(&[]).await?;
     drop(disks);
     Ok(())
@@ -104,7 +104,7 @@ async fn overwrites_fill_no_disk_and_end_no_undelete() -> Result<()> {
     for _ in 0..50 {
         let write =
             async || Ok(client.write_at(&file, 0, Pattern(0).bytes(0, BLOCK), ContentOptions::default()).await?);
-        until_ok("a write finds space", write).await?;
+        until_ok("the write succeeds", write).await?;
     }
     client.close().await?;
     cluster.ashlar(&["admin", "undelete", "restore", "/f1"])?;

@@ -75,8 +75,11 @@ async fn fragmented_file_is_compacted_transparently() -> Result<()> {
         Ok(cluster.replicas("dn1")?.len() as u64 <= extents(&client).await?)
     })
     .await?;
-    ensure!(client.stat(&file()).await? == before, "the attributes are unchanged");
-    ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected, "the open reader still works");
+    ensure!(client.stat(&file()).await? == before, "the attributes changed");
+    ensure!(
+        reader.read_at(0, &mut content).await? == LENGTH && content == expected,
+        "the open reader returned wrong content"
+    );
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
     let tasks = cluster.ashlar(&["admin", "job", "standing"])?;
     ensure!(tasks.contains("compaction"), "{tasks}");
@@ -93,19 +96,19 @@ async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
         for number in 0..60 {
             overwrite(&client, &mut expected, round * 1000 + number).await?;
         }
-        let lost = if round % 2 == 0 { cluster.leader().await? } else { "dn2".to_owned() };
-        cluster.kill(&lost)?;
+        let victim = if round % 2 == 0 { cluster.leader().await? } else { "dn2".to_owned() };
+        cluster.kill(&victim)?;
         for number in 60..80 {
             overwrite(&client, &mut expected, round * 1000 + number).await?;
         }
         check_file(&client, &expected).await?;
-        cluster.spawn(&lost)?;
+        cluster.spawn(&victim)?;
     }
     until("the file is compacted", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
     check_file(&client, &expected).await?;
     let extent_count = extents(&client).await?;
     // Blocks of an unfinished compaction are freed when the session of the failed leader expires.
-    until("no block is left behind", async || {
+    until("all unreferenced blocks are freed", async || {
         let statuses = client.admin().status().await;
         let blocks = statuses.into_iter().filter_map(|(_, status)| status.ok()).map(|status| status.blocks).max();
         Ok(blocks.is_some_and(|blocks| blocks <= extent_count))
@@ -134,13 +137,14 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
         until("the file is compacted", async || Ok(extents(client).await? < COMPACTED_EXTENTS)).await
     };
     compact(&cluster, &client).await?;
-    // Replicas are deleted in the order of their times: without retention, those of the pieces would be gone before this one.
+    // Replicas are deleted in chronological order, so without retention the replaced blocks would be deleted before the
+    // marker.
     let marker = Path::parse(b"/marker")?;
     let before = cluster.replicas("dn1")?;
     client.put(&marker, test_data(1, 1 << 20), CreateOptions::default()).await?;
     let added: Vec<_> = cluster.replicas("dn1")?.into_iter().filter(|replica| !before.contains(replica)).collect();
     client.delete(&marker, false).await?;
-    until("a later removal is deleted", async || {
+    until("the marker's replica is deleted", async || {
         Ok(added.iter().any(|replica| !replica.exists() && replica.to_string_lossy().contains("/final/")))
     })
     .await?;
@@ -149,13 +153,13 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     std::fs::remove_dir_all(cluster.root().join("nn1"))?;
     cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
     cluster.spawn("nn1")?;
-    until("the namenode leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    until("the namenode is leader", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
     let client = cluster.client().await?;
     check_file(&client, &expected).await?;
 
     compact(&cluster, &client).await?;
-    until("a newer backup releases the pieces", async || {
+    until("a newer backup releases the replaced blocks", async || {
         cluster.shell("ashlar admin backup - >/dev/null")?;
         Ok(cluster.replicas("dn1")?.len() as u64 <= extents(&client).await?)
     })

@@ -33,7 +33,7 @@ impl AcknowledgedFiles {
     }
 
     fn path(number: u64) -> Path {
-        Path::parse(format!("/{number}").as_bytes()).expect("a plain name")
+        Path::parse(format!("/{number}").as_bytes()).expect("a valid path")
     }
 
     async fn put(&mut self) -> Result<(), client::Error> {
@@ -75,10 +75,10 @@ impl AcknowledgedFiles {
 
 /// Waits until the datanode has received a cluster level that enables containers.
 async fn until_containers_are_used(cluster: &TestCluster) -> Result<()> {
-    until("the datanode knows the level of the cluster", async || {
+    until("the datanode has received the cluster level", async || {
         let metrics = get(cluster.web_address("dn1")?, "/metrics", &[]).await?.text();
         let level = metrics.lines().find_map(|line| line.strip_prefix("ashlar_datanode_cluster_level "));
-        Ok(level.context("the metric exists")?.parse::<u32>()? >= 2)
+        Ok(level.context("metric not found")?.parse::<u32>()? >= 2)
     })
     .await
 }
@@ -121,21 +121,21 @@ async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
             files.check_after_power_cut(&mut cluster).await?;
         }
         let newest = files.next.saturating_sub(40);
-        let tampering = SyscallFault::with(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
+        let injection = SyscallFault::with(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
         let work = async {
             if removes {
                 files.remove(|number| number > newest && (call != "fallocate" || number % 2 == 0)).await?;
             } else {
-                ensure!(files.put_many(500).await.is_err(), "the datanode does not die");
+                ensure!(files.put_many(500).await.is_err(), "the datanode did not crash");
             }
             std::future::pending().await
         };
         tokio::select! {
             failed = work => failed,
-            gone = cluster.wait_for_crash("dn1") => gone,
+            crashed = cluster.wait_for_crash("dn1") => crashed,
         }
         .context(step)?;
-        drop(tampering);
+        drop(injection);
         files.check_after_power_cut(&mut cluster).await.context(step)?;
     }
     files.put().await?;
@@ -152,16 +152,16 @@ async fn full_disk_keeps_records_and_recovers_after_removal() -> Result<()> {
     files.put_many(200).await?;
     // Fill the disk, including the blocks reserved for root.
     let filler = cluster.root().join("dn1/other data");
-    let full = std::fs::write(&filler, vec![1; 96 << 20]).err().context("the disk is smaller")?;
+    let full = std::fs::write(&filler, vec![1; 96 << 20]).err().context("the disk did not fill up")?;
     ensure!(full.kind() == std::io::ErrorKind::StorageFull, full);
-    let refused = files.put_many(200).await.err().context("there is no room")?;
+    let refused = files.put_many(200).await.err().context("puts succeeded on a full disk")?;
     ensure!(refused.kind() == ErrorKind::Full, refused);
     rustix::fs::syncfs(std::fs::File::open(&filler)?)?;
     cluster.kill("dn1")?;
     files.check_after_power_cut(&mut cluster).await?;
 
     files.remove(|number| number % 20 > 0).await?;
-    until("the holes make room", async || Ok(files.put().await.is_ok())).await?;
+    until("a put succeeds again", async || Ok(files.put().await.is_ok())).await?;
     cluster.kill("dn1")?;
     files.check_after_power_cut(&mut cluster).await?;
     check_all_are_records(&cluster)?;

@@ -16,7 +16,10 @@ async fn names_are_escaped_on_terminals_and_in_logs() -> Result<()> {
         let output = cluster.shell(&format!("script -qc \"ashlar fs {command}\" /dev/null </dev/null"))?;
         ensure!(output.contains("title") && !output.contains(UNSAFE), "fs {command} prints {output:?}");
     }
-    ensure!(cluster.ashlar(&["fs", "ls", "/home"])?.contains(&NAME["/home/".len()..]), "pipes get exact names");
+    ensure!(
+        cluster.ashlar(&["fs", "ls", "/home"])?.contains(&NAME["/home/".len()..]),
+        "piped output must not be escaped"
+    );
     let json = cluster.ashlar(&["fs", "ls", "--json", "/home"])?;
     ensure!(!json.contains(UNSAFE) && serde_json::from_str::<serde_json::Value>(&json)?[0]["path"] == NAME, "{json:?}");
 

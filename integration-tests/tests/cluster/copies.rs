@@ -19,7 +19,7 @@ async fn small_cluster() -> Result<TestCluster> {
 }
 
 fn path_str(path: &Path) -> &str {
-    path.to_str().expect("a plain path")
+    path.to_str().expect("path is UTF-8")
 }
 
 /// Runs `ashlar` with the given umask.
@@ -35,7 +35,7 @@ fn run_with_umask(cluster: &TestCluster, umask: &str, arguments: &[&str]) -> Res
 
 fn mode(cluster: &TestCluster, path: &str) -> Result<String> {
     let stat: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", path])?)?;
-    Ok(stat[0]["mode"].as_str().context("stat has a mode")?.to_owned())
+    Ok(stat[0]["mode"].as_str().context("the stat output has no mode")?.to_owned())
 }
 
 fn stderr(output: &Output) -> String {
@@ -213,7 +213,7 @@ async fn update_copies_only_missing_and_outdated_files() -> Result<()> {
     fs::write(tree.join("c"), "new")?;
     File::options().append(true).open(tree.join("c"))?.set_modified(later)?;
     let output = cluster.ashlar_raw(&["fs", "put", "-r", "--update", path_str(&tree), "/tree/.."]);
-    assert_eq!(output.status.code(), Some(2), "a path has no ..");
+    assert_eq!(output.status.code(), Some(2), "a path with .. must be rejected");
     let output = cluster.ashlar_raw(&["fs", "put", "-r", "--update", path_str(&tree), "/"]);
     assert!(output.status.success() && stderr(&output).contains("stored 2 files"), "{}", stderr(&output));
     assert!(stderr(&output).contains("2 files were up to date"), "{}", stderr(&output));
@@ -229,11 +229,11 @@ async fn update_copies_only_missing_and_outdated_files() -> Result<()> {
 
 fn sessions(cluster: &TestCluster) -> Result<u64> {
     let status: Value = serde_json::from_str(&cluster.ashlar(&["admin", "status", "--json"])?)?;
-    status["sessions"].as_u64().context("status counts sessions")
+    status["sessions"].as_u64().context("the status has no session count")
 }
 
 fn interrupt(mut command: Child, signal: Signal) -> Result<Output> {
-    let pid = Pid::from_raw(i32::try_from(command.id())?).context("a process has an id")?;
+    let pid = Pid::from_raw(i32::try_from(command.id())?).context("invalid pid")?;
     kill_process(pid, signal)?;
     command.stdin.take();
     Ok(command.wait_with_output()?)
@@ -246,15 +246,16 @@ async fn interrupted_copy_leaves_no_file_or_session() -> Result<()> {
     let local = tempfile::tempdir()?;
     // Skip SIGHUP if it is ignored, as under nohup(1).
     let status = fs::read_to_string("/proc/self/status")?;
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).context("a set of signals")?;
+    let ignored =
+        status.lines().find_map(|line| line.strip_prefix("SigIgn:")).context("the process status has no SigIgn")?;
     let hangup = (u64::from_str_radix(ignored.trim(), 16)? & 1 == 0).then_some(Signal::HUP);
     for signal in hangup.into_iter().chain([Signal::TERM, Signal::INT]) {
         // The first data opens the session, and the open pipe keeps the command running.
         let mut put = cluster.command();
         put.args(["fs", "put", "-", "/endless"]).stdin(Stdio::piped()).stderr(Stdio::piped());
         let mut put = put.spawn()?;
-        put.stdin.as_mut().context("it is a pipe")?.write_all(&[7; 2 << 20])?;
-        until("the command has its session", async || Ok(sessions(&cluster)? > before)).await?;
+        put.stdin.as_mut().context("stdin is not piped")?.write_all(&[7; 2 << 20])?;
+        until("the command has opened a session", async || Ok(sessions(&cluster)? > before)).await?;
         let output = interrupt(put, signal)?;
         assert_eq!(output.status.code(), Some(1), "{signal:?} printed {}", stderr(&output));
         assert_eq!(sessions(&cluster)?, before, "{signal:?}");

@@ -55,7 +55,7 @@ impl ProxiedCluster {
 }
 
 fn path(file: u64) -> Path {
-    Path::parse(format!("/f{file}").as_bytes()).expect("a plain name")
+    Path::parse(format!("/f{file}").as_bytes()).expect("a valid path")
 }
 
 async fn put(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
@@ -71,8 +71,8 @@ async fn put(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
 async fn check(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
     let client = Client::connect(Config { local_reads: false, ..cluster.client_config()? }).await?;
     for file in files {
-        let checked = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
-        checked.with_context(|| format!("file {file}"))?;
+        let result = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
+        result.with_context(|| format!("file {file}"))?;
     }
     Ok(client.close().await?)
 }
@@ -84,7 +84,7 @@ async fn data_corrupted_in_transit_is_never_stored() -> Result<()> {
     proxied.set_intervals(FLIP_INTERVALS);
     // Corrupted packets are resent, so the writer sees no error.
     put(cluster, 0..FILES).await?;
-    ensure!(proxied.flipped() >= FILES, "{} bits changed", proxied.flipped());
+    ensure!(proxied.flipped() >= FILES, "only {} bits were flipped", proxied.flipped());
     proxied.set_intervals(NO_FLIPS);
     until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     let scrubbed: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
@@ -101,7 +101,7 @@ async fn corrupted_reads_are_retried_and_drop_no_replica() -> Result<()> {
     put(cluster, 0..FILES).await?;
     let before = all_replicas(cluster)?;
     proxied.set_intervals(FLIP_INTERVALS);
-    until("bits have changed on the way", async || {
+    until("enough bits are flipped", async || {
         check(cluster, 0..FILES).await?;
         Ok(proxied.flipped() >= 2 * FILES)
     })
@@ -111,7 +111,7 @@ async fn corrupted_reads_are_retried_and_drop_no_replica() -> Result<()> {
     cluster.ashlar(&["admin", "scrub"])?;
     let fsck = cluster.ashlar(&["admin", "fsck", "--json", "--blocks"])?;
     ensure!(!fsck.contains("\"live\":2") && !fsck.contains("\"live\":1,"), "{fsck}");
-    ensure!(all_replicas(cluster)? == before, "the replicas are those that were written");
+    ensure!(all_replicas(cluster)? == before, "the set of replicas changed");
     check(cluster, 0..FILES).await?;
     proxied.cluster.finish(&[]).await
 }

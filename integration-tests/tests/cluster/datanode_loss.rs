@@ -109,8 +109,8 @@ async fn reads_and_writes_survive_rack_loss() -> Result<()> {
         }
         // These reads succeed only if every block has a replica in the other rack.
         for file in 0..files {
-            let checked = check_content(&mut client.open(&path(file)?).await?, Pattern(file), PIECE as u64).await;
-            checked.with_context(|| format!("file {file} without {rack}"))?;
+            let result = check_content(&mut client.open(&path(file)?).await?, Pattern(file), PIECE as u64).await;
+            result.with_context(|| format!("file {file} without {rack}"))?;
         }
         client.put(&path(files)?, Pattern(files).bytes(0, PIECE), options()).await?;
         files += 1;
@@ -154,7 +154,7 @@ async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn write_fails_if_the_last_datanode_of_its_pipeline_does_not_return() -> Result<()> {
+async fn write_times_out_after_losing_whole_pipeline() -> Result<()> {
     const OP_TIMEOUT: Duration = Duration::from_secs(3);
     let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
     let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
@@ -169,8 +169,8 @@ async fn write_fails_if_the_last_datanode_of_its_pipeline_does_not_return() -> R
         writer.write(Pattern(5).bytes(0, PIECE)).await?;
         writer.flush().await
     };
-    let written = tokio::time::timeout(20 * OP_TIMEOUT, write).await.context("the writer waits without a limit")?;
-    let error = written.err().context("no datanode has stored the data")?;
+    let written = tokio::time::timeout(20 * OP_TIMEOUT, write).await.context("the write did not time out")?;
+    let error = written.err().context("the write succeeded without a datanode")?;
     ensure!(killed.elapsed() >= OP_TIMEOUT && error.to_string().contains("is down to 0 of"), "{error}");
     cluster.spawn("dn1")?;
     cluster.finish(&[]).await

@@ -31,7 +31,7 @@ struct ScratchTree {
     client: Client,
     directories: Vec<InodeId>,
     files: Vec<InodeId>,
-    /// The places at which files were created, and the directories themselves.
+    /// The location of each inode: the original directory entry of a file, or the inode id of a directory.
     places: BTreeMap<InodeId, Place>,
 }
 
@@ -43,7 +43,7 @@ impl ScratchTree {
         Ok(Self { client, directories: vec![top], files: Vec::new(), places: [(top, top.into())].into() })
     }
 
-    /// Continues with another client, for which all files are old.
+    /// Switches to another client, which has created none of the existing files.
     fn switch_client(&mut self, client: &Client, uid: u32) {
         self.client = client.as_user(User { uid, gid: uid, groups: Vec::new() });
     }
@@ -58,12 +58,12 @@ impl ScratchTree {
         let target = entry(c, d);
         let mode = MODES[c % MODES.len()];
         let file = recent(&self.files, a).unwrap_or(source.0);
-        let any = if b % 3 == 0 { source.0 } else { file };
+        let inode = if b % 3 == 0 { source.0 } else { file };
         let data = vec![d as u8; LENGTHS[c % LENGTHS.len()]];
-        let plain = ContentOptions::default();
+        let options = ContentOptions::default();
         let unchanged = AttrChange::default();
         let acl = Acl::of_mode(mode).to_xattr();
-        let found = match operation {
+        let attributes = match operation {
             0..=2 => {
                 let created =
                     client.mkdir(source, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
@@ -86,34 +86,38 @@ impl ScratchTree {
             9..=10 => client.link(file, target).await?,
             11..=15 => return client.rename(source, target, a % 7 > 0).await.map(|()| None),
             16..=19 => return client.delete(source, false).await.map(|()| None),
-            20..=21 => client.write_at(file, (b % 2 * 50) as u64, data.into(), plain).await?.attributes,
-            22 => client.append_whole(file, data.into(), plain).await?.attributes,
-            23 => client.truncate(file, data.len() as u64 - 1, plain).await?,
-            24 => client.set_attr(any, AttrChange { mode: Some(mode), ..unchanged }).await?,
-            25 => client.set_attr(any, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..unchanged }).await?,
+            20..=21 => client.write_at(file, (b % 2 * 50) as u64, data.into(), options).await?.attributes,
+            22 => client.append_whole(file, data.into(), options).await?.attributes,
+            23 => client.truncate(file, data.len() as u64 - 1, options).await?,
+            24 => client.set_attr(inode, AttrChange { mode: Some(mode), ..unchanged }).await?,
+            25 => client.set_attr(inode, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..unchanged }).await?,
             26 => {
-                client.set_attr(any, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..unchanged }).await?
+                client
+                    .set_attr(inode, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..unchanged })
+                    .await?
             }
-            27 => return client.set_xattr(any, b"system.posix_acl_access", &acl, XattrMode::Any).await.map(|()| None),
+            27 => {
+                return client.set_xattr(inode, b"system.posix_acl_access", &acl, XattrMode::Any).await.map(|()| None);
+            }
             28 => return client.set_xattr(file, b"user.a", b"", XattrMode::Any).await.map(|()| None),
             29 => return client.exchange(source, target).await.map(|()| None),
-            31 => return client.remove_xattr(any, b"system.posix_acl_default").await.map(|()| None),
-            30 => client.lstat(any).await?,
-            34..=35 => client.truncate(file, 0, plain).await?,
+            31 => return client.remove_xattr(inode, b"system.posix_acl_default").await.map(|()| None),
+            30 => client.lstat(inode).await?,
+            34..=35 => client.truncate(file, 0, options).await?,
             36..=37 => {
-                let changed = client.lstat(any).await?.ctime;
+                let changed = client.lstat(inode).await?.ctime;
                 let read_time = changed.saturating_add(Duration::from_secs(if c % 4 == 0 { 3600 } else { 0 }));
-                return client.note_reads(&[(any, read_time)]).await.map(|()| None);
+                return client.note_reads(&[(inode, read_time)]).await.map(|()| None);
             }
             38 => client.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() }).lstat(source).await?,
             _ => client.lstat(source).await?,
         };
-        Ok(Some(found))
+        Ok(Some(attributes))
     }
 
-    /// Returns all that a client sees in the directory.
+    /// Returns the attributes and content of the whole tree, as seen by `client`.
     async fn snapshot(&self, client: &Client) -> Result<Snapshot> {
-        let mut found = Snapshot::new();
+        let mut snapshot = Snapshot::new();
         let mut pending = vec![(String::new(), self.directories[0])];
         while let Some((path, inode)) = pending.pop() {
             let attributes = client.lstat(inode).await?;
@@ -124,12 +128,12 @@ impl ScratchTree {
                 let (entries, _) = client.list_page(inode, &[]).await?;
                 pending.extend(entries.iter().map(|entry| (format!("{path}/{}", entry.name), entry.attributes.inode)));
             }
-            found.insert(path, (Attributes { usage: None, ..attributes }, content));
+            snapshot.insert(path, (Attributes { usage: None, ..attributes }, content));
         }
-        Ok(found)
+        Ok(snapshot)
     }
 
-    /// Compares what the holder sees with what the cluster has, to the nanosecond.
+    /// Checks that the holder's cached view equals the committed state, including timestamps.
     async fn check(&self, holder: &Client, other: &Client) -> Result<()> {
         let cached = self.snapshot(holder).await?;
         let stored = self.snapshot(other).await?;
@@ -146,28 +150,36 @@ impl ScratchTree {
 /// Removes the fields of a reply that differ between runs.
 fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option<Attributes>, Code> {
     let time = Timestamp::EPOCH;
-    let strip =
-        |found| Attributes { inode: InodeId::NONE, atime: time, mtime: time, ctime: time, usage: None, ..found };
-    reply.map(|found| found.map(strip)).map_err(|error| error.code())
+    let strip = |attributes| Attributes {
+        inode: InodeId::NONE,
+        atime: time,
+        mtime: time,
+        ctime: time,
+        usage: None,
+        ..attributes
+    };
+    reply.map(|attributes| attributes.map(strip)).map_err(|error| error.code())
 }
 
-/// Runs the first half of the steps beside a client that defers nothing, and the second half in four tasks at once. Returns how many
-/// changes were deferred. In half of the histories, another client has done a third of the steps before.
-async fn run(cluster: &TestCluster, plain: &Client, number: usize, steps: &[Step]) -> Result<usize> {
+/// Runs a history, and returns the number of deferred changes. The first half of the steps is compared with a
+/// non-deferring client, and the second half runs in four concurrent tasks. In half of the histories, another client
+/// first runs a third of the steps.
+async fn run(cluster: &TestCluster, direct: &Client, number: usize, steps: &[Step]) -> Result<usize> {
     let holder = cluster.client().await?;
     let uid = [0, 1000][number % 2];
     holder.defer_changes();
-    let earlier = cluster.client().await?;
-    let mut deferring = ScratchTree::new(&earlier, format!("deferring-{number}"), uid).await?;
-    let mut reference = ScratchTree::new(&earlier, format!("reference-{number}"), uid).await?;
+    let creator = cluster.client().await?;
+    let mut deferring = ScratchTree::new(&creator, format!("deferring-{number}"), uid).await?;
+    let mut reference = ScratchTree::new(&creator, format!("reference-{number}"), uid).await?;
     let (old, steps) = steps.split_at(if number % 4 < 2 { 0 } else { steps.len() / 3 });
     for step in old {
         drop(tokio::join!(deferring.step(*step), reference.step(*step)));
     }
-    // Its handles stay open until the end, so that no removed file vanishes between the two runs of a step.
+    // The first client's handles stay open until the end, so that no removed file is freed between the two runs of a
+    // step.
     deferring.switch_client(&holder, uid);
-    reference.switch_client(plain, uid);
-    // Renames make some of these places wrong.
+    reference.switch_client(direct, uid);
+    // Renames make some of these locations stale.
     let places = deferring.places.clone();
     holder.set_inode_locator(move |inode| places.get(&inode).cloned());
     let (serial, concurrent) = steps.split_at(steps.len() / 2);
@@ -190,16 +202,16 @@ async fn run(cluster: &TestCluster, plain: &Client, number: usize, steps: &[Step
         }
     };
     join_all(concurrent.chunks(concurrent.len().div_ceil(4)).map(task)).await;
-    deferring.check(&holder, plain).await?;
-    earlier.close().await?;
+    deferring.check(&holder, direct).await?;
+    creator.close().await?;
     Ok(deferred)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
+async fn deferred_changes_match_committed_changes() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
-    let plain = cluster.client().await?;
+    let direct = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
     let steps = prop::collection::vec((0..39_u8, prop::array::uniform4(0..840_usize)), 10..240);
     let mut runner = TestRunner::deterministic();
@@ -207,7 +219,7 @@ async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
     let deferred = AtomicUsize::new(0);
     let worker = async |first| {
         for (number, steps) in histories.iter().enumerate().skip(first).step_by(4) {
-            let changes = run(&cluster, &plain, number, steps).await.with_context(|| format!("history {number}"))?;
+            let changes = run(&cluster, &direct, number, steps).await.with_context(|| format!("history {number}"))?;
             deferred.fetch_add(changes, Ordering::Relaxed);
         }
         anyhow::Ok(())
@@ -219,7 +231,7 @@ async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn removal_of_one_kind_spares_the_other() -> Result<()> {
+async fn removal_checks_the_inode_kind() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     for defers in [false, true] {

@@ -5,8 +5,8 @@ use client::{AttrChange, Client, Code, CreateOptions, InodeId, MkdirOptions, Nam
 use futures::future::try_join_all;
 use integration_tests::{ClusterOptions, TestCluster, until};
 
-/// Creates a directory with files, and returns it with their places.
-async fn old_directory(client: &Client, files: usize) -> Result<(InodeId, Vec<(InodeId, Place)>)> {
+/// Creates a directory with `files` files. Returns its inode, and the inode and location of each file.
+async fn create_directory(client: &Client, files: usize) -> Result<(InodeId, Vec<(InodeId, Place)>)> {
     let directory = client.mkdir((InodeId::ROOT, Name::new(b"old")?), MkdirOptions::default()).await?.inode;
     let create = async |number: usize| {
         let place = Place::from((directory, Name::new(number.to_string().as_bytes())?));
@@ -15,7 +15,7 @@ async fn old_directory(client: &Client, files: usize) -> Result<(InodeId, Vec<(I
     Ok((directory, try_join_all((0..files).map(create)).await?))
 }
 
-async fn holder(cluster: &TestCluster, places: Vec<(InodeId, Place)>) -> Result<Client> {
+async fn deferring_client(cluster: &TestCluster, places: Vec<(InodeId, Place)>) -> Result<Client> {
     let holder = cluster.client().await?;
     holder.defer_changes();
     holder.set_inode_locator(move |inode| Some(places.iter().find(|(known, _)| *known == inode)?.1.clone()));
@@ -32,21 +32,24 @@ async fn small_cluster() -> Result<TestCluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deferred_mode_of_a_directory_binds_other_users_of_the_holder() -> Result<()> {
+async fn deferred_chmod_applies_to_other_local_users() -> Result<()> {
     let cluster = small_cluster().await?;
-    let plain = cluster.client().await?;
-    let (directory, files) = old_directory(&plain, 1).await?;
-    // No delegation covers a file with two names, so only the namenode can answer for it.
+    let direct = cluster.client().await?;
+    let (directory, files) = create_directory(&direct, 1).await?;
+    // Hard-linked files are never delegated, so the lookup must go to the namenode.
     let (file, place) = &files[0];
-    plain.link(*file, (InodeId::ROOT, Name::new(b"link")?)).await?;
-    let holder = holder(&cluster, vec![(directory, directory.into())]).await?;
-    let stranger = holder.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() });
-    until("a change of the mode is deferred", async || {
+    direct.link(*file, (InodeId::ROOT, Name::new(b"link")?)).await?;
+    let holder = deferring_client(&cluster, vec![(directory, directory.into())]).await?;
+    let other_user = holder.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() });
+    until("a mode change is deferred", async || {
         let mut is_deferred = true;
-        for (mode, refusal) in [(0o700, Some(Code::Denied)), (0o755, None)] {
+        for (mode, expected_error) in [(0o700, Some(Code::Denied)), (0o755, None)] {
             holder.set_attr(directory, chmod(mode)).await?;
             is_deferred &= holder.uncommitted_changes() > 0;
-            ensure!(stranger.lstat(place).await.err().map(|error| error.code()) == refusal, "with mode {mode:o}");
+            ensure!(
+                other_user.lstat(place).await.err().map(|error| error.code()) == expected_error,
+                "with mode {mode:o}"
+            );
         }
         Ok(is_deferred)
     })
@@ -57,21 +60,21 @@ async fn deferred_mode_of_a_directory_binds_other_users_of_the_holder() -> Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn access_times_leave_the_attributes_cached() -> Result<()> {
     let cluster = small_cluster().await?;
-    let plain = cluster.client().await?;
-    let (directory, files) = old_directory(&plain, 1).await?;
+    let direct = cluster.client().await?;
+    let (directory, files) = create_directory(&direct, 1).await?;
     let file = files[0].0;
-    let holder = holder(&cluster, files).await?;
-    let impatient = holder.with_op_timeout(std::time::Duration::from_millis(200));
+    let holder = deferring_client(&cluster, files).await?;
+    let short_timeout = holder.with_op_timeout(std::time::Duration::from_millis(200));
     // A stalled machine may outlast the delegation.
-    until("the holder answers without a namenode", async || {
+    until("the holder serves the attributes from its cache", async || {
         let changed = holder.set_attr(file, chmod(0o600)).await?.ctime;
         holder.sync_changes(directory).await?;
         holder.note_reads(&[(file, changed)]).await?;
         cluster.pause("nn1")?;
-        let cached = impatient.lstat(file).await;
+        let cached = short_timeout.lstat(file).await;
         cluster.resume("nn1")?;
         let Ok(cached) = cached else { return Ok(false) };
-        ensure!(cached.atime == changed && cached == plain.lstat(file).await?, "{cached:?}");
+        ensure!(cached.atime == changed && cached == direct.lstat(file).await?, "{cached:?}");
         Ok(true)
     })
     .await?;

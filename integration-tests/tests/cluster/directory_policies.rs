@@ -16,17 +16,17 @@ const PIECE: usize = 1 << 20;
 const RACKS: &str = "dn1 /a\ndn2 /a\ndn3 /b\ndn4 /b\ndn5 /c\ndn6 /c\n";
 
 fn path(name: &str) -> Path {
-    Path::parse(name.as_bytes()).expect("a plain path")
+    Path::parse(name.as_bytes()).expect("a valid path")
 }
 
 /// Returns the number of replicas and of distinct racks for each block below a directory.
 fn replica_counts(cluster: &TestCluster, subtree: &str) -> Result<Vec<(usize, usize)>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let datanodes = report["datanodes"].as_array().context("an array")?;
+    let datanodes = report["datanodes"].as_array().context("expected an array")?;
     let racks: BTreeMap<u64, &str> = datanodes
         .iter()
         .map(|datanode| {
-            Ok((datanode["node"].as_u64().context("a number")?, datanode["rack"].as_str().context("a rack")?))
+            Ok((datanode["node"].as_u64().context("expected a number")?, datanode["rack"].as_str().context("a rack")?))
         })
         .collect::<Result<_>>()?;
     let output = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json", subtree]);
@@ -40,7 +40,7 @@ fn replica_counts(cluster: &TestCluster, subtree: &str) -> Result<Vec<(usize, us
 }
 
 /// Returns whether a directory has blocks, and all have the expected numbers of replicas and racks.
-fn all_have(cluster: &TestCluster, subtree: &str, expected: (usize, usize)) -> Result<bool> {
+fn has_placement(cluster: &TestCluster, subtree: &str, expected: (usize, usize)) -> Result<bool> {
     let counts = replica_counts(cluster, subtree)?;
     Ok(!counts.is_empty() && counts.iter().all(|count| *count == expected))
 }
@@ -52,7 +52,7 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     fs::write(&rack_map, RACKS)?;
     let settings = ClusterOptions { namenodes: 1, datanodes: 6, superuser: true, ..ClusterOptions::default() }
         .fast_repair()
-        .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("a plain path")?);
+        .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("path is not UTF-8")?);
     let mut cluster = TestCluster::start(settings).await?;
     let client = cluster.client().await?;
     client.objects().create_bucket("lake", &path("/lake"), 0o755).await?;
@@ -75,13 +75,13 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
         let mut writer = client.create(&child("made/streamed"), options()).await?;
         writer.write(Pattern(3).bytes(0, 2 * PIECE)).await?;
         writer.close().await?;
-        cluster.ashlar(&["fs", "put", local.to_str().context("a plain name")?, &child("put").to_string()])?;
+        cluster.ashlar(&["fs", "put", local.to_str().context("path is not UTF-8")?, &child("put").to_string()])?;
     }
     let object: Bytes = Pattern(4).bytes(0, 2 * PIECE);
     client.objects().put("lake", b"a/b/object", object, PutOptions::default()).await?;
     let expected = [("/wide", (3, 3)), ("/archive", (2, 2)), ("/plain", (3, 2)), ("/lake", (4, 3))];
     for (subtree, copies_in_racks) in expected {
-        let reached = async || all_have(&cluster, subtree, copies_in_racks);
+        let reached = async || has_placement(&cluster, subtree, copies_in_racks);
         let result = until("the blocks have the replicas that the policy requires", reached).await;
         result.with_context(|| format!("{subtree}: {:?}", replica_counts(&cluster, subtree)))?;
     }
@@ -95,13 +95,13 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     cluster.kill("dn5")?;
     cluster.kill("dn6")?;
     until("the replicas of the lost rack are repaired", async || {
-        Ok(cluster.is_redundant()? && all_have(&cluster, "/wide", (3, 2))?)
+        Ok(cluster.is_redundant()? && has_placement(&cluster, "/wide", (3, 2))?)
     })
     .await?;
     cluster.spawn("dn5")?;
     cluster.spawn("dn6")?;
-    until("each copy is in a rack of its own again", async || all_have(&cluster, "/wide", (3, 3))).await?;
-    until("two copies stay two", async || all_have(&cluster, "/archive", (2, 2))).await?;
+    until("the replicas span three racks again", async || has_placement(&cluster, "/wide", (3, 3))).await?;
+    until("archived blocks have two replicas", async || has_placement(&cluster, "/archive", (2, 2))).await?;
 
     // An existing file keeps its replication when it is moved, and when its directory's policy changes.
     cluster.ashlar(&["fs", "mv", "/archive/long", "/plain/moved"])?;

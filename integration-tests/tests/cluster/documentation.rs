@@ -43,7 +43,7 @@ fn readme_quick_start_works() -> Result<()> {
     let mut second = machine.terminal()?;
     let has_aws = second.try_run("aws --version")?.0 == 0;
     let blocks = section("README.md", "Quick start", "sh")?;
-    let [commands, steps @ ..] = &blocks[..] else { anyhow::bail!("it starts and uses a cluster") };
+    let [commands, steps @ ..] = &blocks[..] else { anyhow::bail!("the quick start has no commands") };
     ensure!(commands.lines[0].starts_with("make run "), "{commands:?}");
     // The program is built, and is on the PATH.
     let start = "make --old-file=debug run debug_binary=/usr/sbin/ashlar";
@@ -61,7 +61,7 @@ fn readme_quick_start_works() -> Result<()> {
     let readme = second.run("cat README.md")?;
     ensure!(!has_aws || last == readme, "{last}");
     ensure!(second.run("cat /tmp/copy.md")? == readme);
-    ensure!(second.run("ls /tmp/ashlar-mount")?.is_empty(), "it is not mounted any more");
+    ensure!(second.run("ls /tmp/ashlar-mount")?.is_empty(), "the directory is still mounted");
     ensure!(second.run("ashlar fs ls /docs")? == "README.md\nbash/\n");
     first.interrupt()?;
     first.start(start, READY)?;
@@ -92,7 +92,7 @@ fn documented_mount_commands_work() -> Result<()> {
         foreground.interrupt()?;
     }
     let [fstab] = &section("docs/operations/cli-mount.md", heading, "fstab")?[0].lines[..] else {
-        anyhow::bail!("it is one line");
+        anyhow::bail!("expected one fstab line");
     };
     terminal.run(&format!("umount /mnt/ashlar; echo '{fstab}' >>/etc/fstab"))?;
     terminal.run("mkdir -p /etc/ashlar && cp /tmp/cluster/client.toml /etc/ashlar/")?;
@@ -101,7 +101,7 @@ fn documented_mount_commands_work() -> Result<()> {
     ensure!(terminal.run("grep -c ' /mnt/ashlar ' /proc/self/mounts")? == "1\n");
     ensure!(terminal.run("cat /mnt/ashlar/file")? == "text\n");
     let device = fstab.split(' ').next().unwrap_or_default();
-    ensure!(terminal.run("df /mnt/ashlar")?.contains(&format!("\n{device} ")), "df shows the device of fstab");
+    ensure!(terminal.run("df /mnt/ashlar")?.contains(&format!("\n{device} ")), "df must show the fstab device");
     terminal.run(": >/etc/fstab; mount -o remount,ro /mnt/ashlar")?;
     ensure!(terminal.try_run("touch /mnt/ashlar/file")?.1.contains("Read-only file system"));
     terminal.run("umount /mnt/ashlar")?;

@@ -60,7 +60,7 @@ impl DocumentedHosts {
         let matching = blocks(&format!("docs/operations/{page}"))?;
         let matching = matching.iter().filter(|block| block.heading == heading && block.language == language);
         let text = matching.map(|block| block.lines.join("\n")).collect::<Vec<_>>().join("\n").replace(" \\\n ", "");
-        ensure!(!text.is_empty(), "there is nothing under {heading:?}");
+        ensure!(!text.is_empty(), "no code block under {heading:?}");
         let addresses = HOSTS.map(|(name, address)| (address, self.network.address(name).to_string()));
         let mut values: Vec<(&str, &str)> =
             addresses.iter().map(|(example, actual)| (*example, actual.as_str())).collect();
@@ -101,14 +101,14 @@ impl DocumentedHosts {
         let mut server = self.shell(host, &format!("exec {command}"))?;
         let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let mut line = String::new();
-        BufReader::new(server.stdout.take().context("the stream is piped")?).read_line(&mut line)?;
-        self.servers.insert(node_of(command).unwrap_or(host).to_owned(), server);
+        BufReader::new(server.stdout.take().context("stdout is not piped")?).read_line(&mut line)?;
+        self.servers.insert(node_name(command).unwrap_or(host).to_owned(), server);
         ensure!(line.contains(" is ready on "), "{command}: {line:?}");
         Ok(())
     }
 
     fn stop(&mut self, host: &str) -> Result<()> {
-        let mut server = self.servers.remove(host).context("it runs")?;
+        let mut server = self.servers.remove(host).context("the server is not running")?;
         server.kill()?;
         server.wait()?;
         Ok(())
@@ -122,7 +122,7 @@ impl DocumentedHosts {
 }
 
 /// Returns the name of the node that a command starts.
-fn node_of(command: &str) -> Option<&str> {
+fn node_name(command: &str) -> Option<&str> {
     command.rsplit_once("node-")?.1.strip_suffix(".toml")
 }
 
@@ -142,7 +142,7 @@ async fn first_cluster_guide_works() -> Result<()> {
     }
     let mut hosts = DocumentedHosts::start()?;
     std::fs::write(hosts.directory.path().join("file"), "beyond the horizon\n".repeat(200_000))?;
-    let [init] = &hosts.commands("Create the configuration")?[..] else { bail!("one command makes all directories") };
+    let [init] = &hosts.commands("Create the configuration")?[..] else { bail!("expected one init command") };
     hosts.run(init)?;
 
     let steps = hosts.commands("Start the nodes")?;
@@ -181,13 +181,13 @@ async fn first_cluster_guide_works() -> Result<()> {
     hosts.run("ASHLAR_CONFIG=alice.toml ashlar object mb photos")?;
     hosts.stop("s3")?;
 
-    replace_the_cluster_key(&mut hosts, &started).await?;
+    rotate_cluster_key(&mut hosts, &started).await?;
     ensure!(hosts.run(cat)? == content);
 
     let steps = hosts.commands("Add a datanode")?;
     let [invite, init, serve, balance @ ..] = &steps[..] else { bail!("{steps:?}") };
     let invitation = hosts.run(invite)?;
-    let line = invitation.lines().next().context("it prints the invitation")?;
+    let line = invitation.lines().next().context("no invitation in the output")?;
     hosts.run_on("dn5", &format!("echo '{line}' | {init}"))?;
     hosts.serve("dn5", serve)?;
     hosts.until("ashlar admin report", "dn5").await?;
@@ -195,7 +195,7 @@ async fn first_cluster_guide_works() -> Result<()> {
         hosts.run(command)?;
     }
 
-    let [decommission] = &hosts.commands("Remove a datanode")?[..] else { bail!("one command is enough") };
+    let [decommission] = &hosts.commands("Remove a datanode")?[..] else { bail!("expected one decommission command") };
     ensure!(hosts.run(decommission)?.contains("is decommissioned, and may be stopped"));
     hosts.stop("dn2")?;
 
@@ -206,7 +206,7 @@ async fn first_cluster_guide_works() -> Result<()> {
     hosts.run(copy)?;
     let unit = hosts.lines("first-cluster.md", "Run the nodes with systemd", "ini")?;
     let start =
-        unit.iter().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).context("the unit starts a node")?;
+        unit.iter().find_map(|line| line.strip_prefix("ExecStart=/usr/bin/")).context("the unit has no ExecStart")?;
     hosts.serve("nn4", &start.replace("%i", "nn4"))?;
     hosts.run(add)?;
     hosts.run(remove)?;
@@ -223,7 +223,7 @@ async fn first_cluster_guide_works() -> Result<()> {
 }
 
 /// Follows `cluster-key.md`. After each restart, a user writes a file.
-async fn replace_the_cluster_key(hosts: &mut DocumentedHosts, nodes: &[(&str, String)]) -> Result<()> {
+async fn rotate_cluster_key(hosts: &mut DocumentedHosts, nodes: &[(&str, String)]) -> Result<()> {
     let steps = hosts.lines("cluster-key.md", "Steps", "sh")?;
     let [create, on_namenode, for_operator, on_datanode, for_user, status, retire, retire_own] = &steps[..] else {
         bail!("{steps:?}")
@@ -303,7 +303,7 @@ async fn local_cluster_gains_keys_and_certificate() -> Result<()> {
     start(&mut hosts)?;
     hosts.run("export ASHLAR_CONFIG=C/client.toml")?;
     let has_datanodes = "[ $(ashlar admin report | grep -c alive) = 2 ]";
-    until("the datanodes are known", async || Ok(hosts.run_on("nn1", has_datanodes).is_ok())).await?;
+    until("the datanodes have registered", async || Ok(hosts.run_on("nn1", has_datanodes).is_ok())).await?;
     hosts.run_on("nn1", "seq 500000 >file; ashlar fs put file /before; cp C/client.toml unchanged.toml")?;
 
     let add_keys = hosts.commands("Begin with a cluster on one machine")?.join("\n");
@@ -316,7 +316,10 @@ async fn local_cluster_gains_keys_and_certificate() -> Result<()> {
     hosts.run(&format!("cd C; {authority}; {certificate}; {NEAR_EXPIRY}"))?;
     let file = hosts.directory.path().join("C/node-nn1.toml");
     let text = std::fs::read_to_string(&file)?;
-    let section = text.split("\n\n").find(|section| section.starts_with("[http]")).context("it has an HTTP server")?;
+    let section = text
+        .split("\n\n")
+        .find(|section| section.starts_with("[http]"))
+        .context("the configuration has no [http] section")?;
     std::fs::write(&file, text.replace(section, &hosts.lines("certificates.md", "Configuration", "toml")?.join("\n")))?;
 
     nodes.iter().try_for_each(|(_, name)| hosts.stop(name))?;

@@ -17,7 +17,7 @@ fn pattern(writer: u64, file: u64) -> Pattern {
 }
 
 fn path(name: &str) -> Path {
-    Path::parse(name.as_bytes()).expect("a plain path")
+    Path::parse(name.as_bytes()).expect("a valid path")
 }
 
 fn status(cluster: &TestCluster) -> Result<Value> {
@@ -27,12 +27,12 @@ fn status(cluster: &TestCluster) -> Result<Value> {
 
 fn datanode(cluster: &TestCluster, host: &str) -> Result<Value> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let datanodes = report["datanodes"].as_array().context("an array")?;
+    let datanodes = report["datanodes"].as_array().context("expected an array")?;
     datanodes.iter().find(|datanode| datanode["host"] == host).cloned().with_context(|| format!("no {host}"))
 }
 
 async fn until_replicated(cluster: &TestCluster) -> Result<()> {
-    until("no block is short of replicas", async || {
+    until("all blocks are fully replicated", async || {
         let status = status(cluster)?;
         let redundancy = &status["redundancy"];
         Ok(redundancy["under_replicated"] == 0 && redundancy["missing"] == 0 && redundancy["scanned_blocks"] != 0)
@@ -64,7 +64,7 @@ fn job(cluster: &TestCluster) -> Result<Value> {
 
 /// Returns the blocks that prevent the newest decommission job from finishing.
 fn blocking_blocks(cluster: &TestCluster) -> Result<Vec<Value>> {
-    Ok(job(cluster)?["held"].as_array().context("an array")?.clone())
+    Ok(job(cluster)?["held"].as_array().context("expected an array")?.clone())
 }
 
 /// The job lists each blocking block with its file and reason, until the cause is resolved.
@@ -80,7 +80,7 @@ async fn drain_reports_blocking_files_and_reasons() -> Result<()> {
     open.flush().await?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", "dn3"])?;
     let find_path = |held: &[Value], path: &str| held.iter().find(|held| held["path"] == path).cloned();
-    let (closed, unclosed) = until_some("both files are named", async || {
+    let (closed, unclosed) = until_some("both files are reported", async || {
         let held = blocking_blocks(&cluster)?;
         Ok(find_path(&held, "/0").zip(find_path(&held, "/open")))
     })
@@ -108,14 +108,14 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
     let client = cluster.client().await?;
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..2).map(|writer| tokio::spawn(write(client.clone(), writer, stop.clone()))).collect();
-    let leaving = "dn2";
+    let draining = "dn2";
     until("the datanode has some blocks", async || {
-        Ok(datanode(&cluster, leaving)?["replicas"].as_u64().is_some_and(|replicas| replicas > 3))
+        Ok(datanode(&cluster, draining)?["replicas"].as_u64().is_some_and(|replicas| replicas > 3))
     })
     .await?;
-    let number = datanode(&cluster, leaving)?["node"].to_string();
-    cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", leaving])?;
-    ensure!(datanode(&cluster, leaving)?["service"] == "decommissioning");
+    let number = datanode(&cluster, draining)?["node"].to_string();
+    cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", draining])?;
+    ensure!(datanode(&cluster, draining)?["service"] == "decommissioning");
     // The drain completes while the writers continue on other datanodes.
     let cluster = Arc::new(cluster);
     let waiting = tokio::task::spawn_blocking({
@@ -124,15 +124,15 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
     });
     let output = waiting.await??;
     ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
-    ensure!(datanode(&cluster, leaving)?["service"] == "decommissioned");
+    ensure!(datanode(&cluster, draining)?["service"] == "decommissioned");
     stop.store(true, Ordering::Relaxed);
     let mut files = Vec::new();
     for writer in writers {
         files.push(writer.await??);
     }
     ensure!(files.iter().all(|files| *files > 0), "{files:?}");
-    let mut cluster = Arc::into_inner(cluster).context("the cluster has no other owner")?;
-    cluster.stop(leaving).await?;
+    let mut cluster = Arc::into_inner(cluster).context("the cluster is still shared")?;
+    cluster.stop(draining).await?;
     for (writer, files) in (0_u64..).zip(files) {
         for file in 0..files {
             let mut reader = client.open(&path(&format!("/w{writer}/{file}"))).await?;
@@ -143,7 +143,7 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
     let dead = until("the datanode is dead and the cluster is healthy", async || {
         let status = status(&cluster)?;
         let counts_as_dead = status["datanodes"]["dead"] != 0;
-        Ok(datanode(&cluster, leaving)?["state"] == "dead" && !counts_as_dead && status["health"] == "healthy")
+        Ok(datanode(&cluster, draining)?["state"] == "dead" && !counts_as_dead && status["health"] == "healthy")
     });
     dead.await?;
     client.close().await?;
@@ -164,21 +164,24 @@ async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     cluster.kill("dn1")?;
     until("the datanode is dead", async || Ok(status(&cluster)?["datanodes"]["dead"] == 1)).await?;
     // Wait beyond `repair_after`, as measured by the leader.
-    let silence_ms =
+    let heartbeat_age_ms =
         |cluster: &TestCluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
-    until("it would be repaired", async || Ok(silence_ms(&cluster)?.is_some_and(|silent| silent > 6000))).await?;
+    until("repair_after has elapsed", async || Ok(heartbeat_age_ms(&cluster)?.is_some_and(|age| age > 6000))).await?;
     let current = status(&cluster)?;
     ensure!(current["health"] == "healthy" && current["redundancy"]["under_replicated"] == 0, "{current}");
     ensure!(current["redundancy"]["pending_copies"] == 0, "{current}");
     let other_replicas = |cluster: &TestCluster| -> Result<u64> {
-        ["dn2", "dn3", "dn4"].iter().map(|host| datanode(cluster, host)?["replicas"].as_u64().context("a number")).sum()
+        ["dn2", "dn3", "dn4"]
+            .iter()
+            .map(|host| datanode(cluster, host)?["replicas"].as_u64().context("expected a number"))
+            .sum()
     };
     let before = other_replicas(&cluster)?;
     cluster.ashlar(&["admin", "recommission", "dn1"])?;
-    until("its blocks are repaired", async || Ok(other_replicas(&cluster)? > before)).await?;
+    until("the blocks of dn1 are repaired", async || Ok(other_replicas(&cluster)? > before)).await?;
     until_replicated(&cluster).await?;
     let output = cluster.ashlar_raw(&["admin", "decommission", "nobody"]);
-    ensure!(output.status.code() == Some(1), "there is no such datanode");
+    ensure!(output.status.code() == Some(1), "an unknown datanode must be rejected");
     let output = cluster.ashlar_raw(&["admin", "maintenance", "--for", "31d", "--yes", "dn1"]);
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(output.status.code() == Some(1) && stderr.contains("30 days"), "{stderr}");
@@ -210,13 +213,13 @@ async fn drain_completes_when_other_sources_are_dead() -> Result<()> {
     let all = ["dn1", "dn2", "dn3", "dn4", "dn5"];
     let replicas = all.iter().map(|name| replica_names(name)).collect::<Result<Vec<_>>>()?;
     let share_block =
-        |(one, other): &(usize, usize)| replicas[*one].iter().any(|found| replicas[*other].contains(found));
+        |(one, other): &(usize, usize)| replicas[*one].iter().any(|replica| replicas[*other].contains(replica));
     let pairs = (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other)));
-    let (leaving, dying) = pairs.into_iter().find(share_block).context("two of them share blocks")?;
-    cluster.kill(all[dying])?;
-    let output = cluster.ashlar(&["admin", "decommission", "--yes", all[leaving]])?;
+    let (draining, victim) = pairs.into_iter().find(share_block).context("no two datanodes share a block")?;
+    cluster.kill(all[victim])?;
+    let output = cluster.ashlar(&["admin", "decommission", "--yes", all[draining]])?;
     ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
-    cluster.stop(all[leaving]).await?;
+    cluster.stop(all[draining]).await?;
     for file in 0..FILES {
         let mut reader = client.open(&path(&format!("/{file}"))).await?;
         check_content(&mut reader, pattern(9, file), LENGTH as u64).await?;
@@ -234,17 +237,20 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
     let client = cluster.client().await?;
     put_all(&client, 1, 1).await?;
     let all = ["dn1", "dn2", "dn3", "dn4"];
-    let holder = *all.iter().find(|name| cluster.replicas(name).is_ok_and(|found| !found.is_empty())).context("one")?;
+    let holder = *all
+        .iter()
+        .find(|name| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty()))
+        .context("no datanode has a replica")?;
     cluster.kill(holder)?;
-    until("it is dead", async || Ok(datanode(&cluster, holder)?["state"] == "dead")).await?;
+    until("the datanode is dead", async || Ok(datanode(&cluster, holder)?["state"] == "dead")).await?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", holder])?;
     until("the leader has counted the remaining blocks", async || {
-        Ok(datanode(&cluster, holder)?["blocks_left"].as_u64().is_some_and(|left| left > 0))
+        Ok(datanode(&cluster, holder)?["blocks_left"].as_u64().is_some_and(|count| count > 0))
     })
     .await?;
     ensure!(datanode(&cluster, holder)?["service"] == "decommissioning");
     // The block counts as stuck only when the leader no longer expects to copy it from the dead datanode.
-    let held = until_some("the block is named as stuck", async || {
+    let held = until_some("the block is reported as stuck", async || {
         Ok(blocking_blocks(&cluster)?.into_iter().find(|held| held["reason"] == "no-source"))
     })
     .await?;
@@ -279,8 +285,8 @@ async fn decommissioned_datanode_is_forgotten_once_stopped() -> Result<()> {
     check_refused(&cluster, "there is no datanode dn4")?;
 
     cluster.spawn("dn4")?;
-    until("it is a new datanode", async || {
-        Ok(datanode(&cluster, "dn4").is_ok_and(|found| found["service"] == "in-service"))
+    until("dn4 registers as a new datanode", async || {
+        Ok(datanode(&cluster, "dn4").is_ok_and(|node| node["service"] == "in-service"))
     })
     .await?;
     cluster.until_healthy().await?;

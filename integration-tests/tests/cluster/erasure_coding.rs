@@ -19,7 +19,7 @@ pub(crate) fn options(datanodes: usize) -> ClusterOptions {
 }
 
 pub(crate) fn path(file: u64) -> Path {
-    Path::parse(format!("/f{file}").as_bytes()).expect("a plain path")
+    Path::parse(format!("/f{file}").as_bytes()).expect("a valid path")
 }
 
 /// Files `/f0`, `/f1` and so on, of one length.
@@ -57,7 +57,7 @@ impl NumberedFiles {
 pub(crate) struct ScrapedMetrics(String);
 
 impl ScrapedMetrics {
-    pub(crate) async fn of(cluster: &TestCluster) -> Result<Self> {
+    pub(crate) async fn scrape(cluster: &TestCluster) -> Result<Self> {
         let address = cluster.web_address(&cluster.leader().await?)?;
         Ok(Self(http::get(address, "/metrics", &[]).await?.text()))
     }
@@ -82,18 +82,18 @@ impl ScrapedMetrics {
     }
 }
 
-/// Redefines the class of all files.
-pub(crate) fn define(cluster: &TestCluster, stage: &str) -> Result<()> {
+/// Sets the stage of the default storage class.
+pub(crate) fn set_standard_class(cluster: &TestCluster, stage: &str) -> Result<()> {
     cluster.ashlar(&["admin", "class", "set", "STANDARD", stage]).map(drop)
 }
 
 pub(crate) async fn until_metrics(
     cluster: &TestCluster,
-    what: &str,
+    description: &str,
     condition: impl Fn(&ScrapedMetrics) -> bool,
 ) -> Result<()> {
-    let waited = until(what, async || Ok(condition(&ScrapedMetrics::of(cluster).await?))).await;
-    waited.with_context(|| String::from_utf8_lossy(&cluster.ashlar_raw(&["admin", "status"]).stdout).into_owned())
+    let result = until(description, async || Ok(condition(&ScrapedMetrics::scrape(cluster).await?))).await;
+    result.with_context(|| String::from_utf8_lossy(&cluster.ashlar_raw(&["admin", "status"]).stdout).into_owned())
 }
 
 /// Waits until three quarters of the files are in settled stripes. The last blocks may not fill one.
@@ -109,7 +109,7 @@ pub(crate) async fn until_coded(cluster: &TestCluster, files: &NumberedFiles) ->
 /// Writes files of one block, codes them, and waits until the datanodes have deleted the other replicas.
 pub(crate) async fn write_coded(cluster: &TestCluster, count: u64, stage: &str) -> Result<NumberedFiles> {
     let files = NumberedFiles::write(cluster, count, BLOCK).await?;
-    define(cluster, stage)?;
+    set_standard_class(cluster, stage)?;
     until_coded(cluster, &files).await?;
     cluster.ashlar(&["admin", "reclaim", "--yes"])?;
     Ok(files)
@@ -124,9 +124,9 @@ async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> 
     let mut cluster = TestCluster::start(options(6).with("ASHLAR_NAMENODE__REPAIR_AFTER", "1h")).await?;
     let files = NumberedFiles::write(&cluster, 8, 3 * BLOCK + 70_001).await?;
     let mut cached = cluster.client().await?.open(&path(0)).await?;
-    define(&cluster, "any:4+2")?;
+    set_standard_class(&cluster, "any:4+2")?;
     until_coded(&cluster, &files).await?;
-    let metrics = ScrapedMetrics::of(&cluster).await?;
+    let metrics = ScrapedMetrics::scrape(&cluster).await?;
     ensure!(100 * metrics.bytes("parity") <= 54 * metrics.bytes("live"));
     until("the surplus replicas are deleted", async || Ok(replica_count(&cluster, 6)? <= 64)).await?;
 
@@ -137,8 +137,8 @@ async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> 
         .await
         .context("with a block map from before the conversion")?;
     until_metrics(&cluster, "the stripes have no margin", |metrics| metrics.get("stripes{margin=\"0\"}") > 0).await?;
-    ensure!(ScrapedMetrics::of(&cluster).await?.get("missing_blocks") == 0);
-    ensure!(!cluster.ashlar_raw(&["admin", "status"]).status.success(), "the cluster is not healthy");
+    ensure!(ScrapedMetrics::scrape(&cluster).await?.get("missing_blocks") == 0);
+    ensure!(!cluster.ashlar_raw(&["admin", "status"]).status.success(), "the cluster must be unhealthy");
     ensure!(!cluster.ashlar_raw(&["admin", "ok-to-stop", "dn3"]).status.success(), "a third host must not stop");
     files.check(&cluster).await?;
 
@@ -154,7 +154,7 @@ async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> 
 async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
     let mut cluster = TestCluster::start(options(6)).await?;
     let files = NumberedFiles::write(&cluster, 60, 64 << 10).await?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
@@ -173,7 +173,7 @@ async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
 async fn drain_moves_columns_and_then_narrows_stripes() -> Result<()> {
     let mut cluster = TestCluster::start(options(6)).await?;
     let files = NumberedFiles::write(&cluster, 6, 3 * BLOCK).await?;
-    define(&cluster, "any:3+2")?;
+    set_standard_class(&cluster, "any:3+2")?;
     until_coded(&cluster, &files).await?;
     for name in ["dn6", "dn5"] {
         cluster.ashlar(&["admin", "decommission", "--yes", name])?;
@@ -188,13 +188,13 @@ async fn drain_moves_columns_and_then_narrows_stripes() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() -> Result<()> {
+async fn deletion_and_class_change_retire_stripes() -> Result<()> {
     // Any dead member retires its stripe: the deleted files may be a small part of one.
     let options =
         options(4).with("ASHLAR_NAMENODE__TRASH_EXPIRY", "0s").with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "1");
     let cluster = TestCluster::start(options).await?;
     let files = NumberedFiles::write(&cluster, 16, BLOCK).await?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     for file in 0..8 {
         cluster.ashlar(&["fs", "rm", &format!("/f{file}")])?;
@@ -206,7 +206,7 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
     let scrubbed = cluster.ashlar(&["admin", "scrub", "--stripes"])?;
     ensure!(scrubbed.contains("with correct parity, 0 with wrong parity") && !scrubbed.starts_with("0B"), "{scrubbed}");
 
-    define(&cluster, "any")?;
+    set_standard_class(&cluster, "any")?;
     until_metrics(&cluster, "no stripe is left", |metrics| metrics.bytes("parity") == 0).await?;
     until("each block has three replicas, and nothing else is stored", async || Ok(replica_count(&cluster, 4)? == 24))
         .await?;
@@ -218,7 +218,7 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
 async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
     let mut cluster = TestCluster::start(options(4).with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "100")).await?;
     let files = NumberedFiles::write(&cluster, 16, BLOCK).await?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "--yes", "/f0", "/f1", "/f2", "/f3"])?;
     until_metrics(&cluster, "the members are dead", |metrics| metrics.bytes("dead") == 4 * BLOCK as u64).await?;
@@ -237,10 +237,10 @@ async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
 async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> {
     let mut cluster = TestCluster::start(options(4)).await?;
     let files = NumberedFiles::write(&cluster, 8, BLOCK).await?;
-    define(&cluster, "archive:2+2")?;
-    let waits =
+    set_standard_class(&cluster, "archive:2+2")?;
+    let is_waiting =
         |metrics: &ScrapedMetrics| metrics.get("coding_waiting_bytes{reason=\"too_few_hosts\"}") == files.bytes();
-    until_metrics(&cluster, "the blocks wait for the medium", waits).await?;
+    until_metrics(&cluster, "the blocks wait for the medium", is_waiting).await?;
     let doctor = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
     ensure!(doctor.contains("STANDARD"), "{doctor}");
 
@@ -259,8 +259,8 @@ async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> 
     until("the first volumes are empty", async || Ok(replica_count(&cluster, 4)? == 0)).await?;
     files.check(&cluster).await?;
 
-    define(&cluster, "hdd:2+2")?;
-    // All members and the parity of at least one stripe.
+    set_standard_class(&cluster, "hdd:2+2")?;
+    // Expect all members, and the parity of at least one stripe.
     until("the columns have moved back", async || Ok(replica_count(&cluster, 4)? >= 8 + 2)).await?;
     until_coded(&cluster, &files).await?;
     files.check(&cluster).await?;
@@ -275,7 +275,7 @@ async fn balance_moves_columns_to_an_empty_host() -> Result<()> {
     let mut cluster = TestCluster::start(options(5).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4", "dn5"], "64m").await?;
     cluster.stop("dn5").await?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     let mut files = NumberedFiles { numbers: 0..0, length: BLOCK };
     let client = cluster.client().await?;
     // Each column is one block. A source keeps less than that above its share, so the new host ends within 7% of the mean.

@@ -6,7 +6,9 @@ use std::os::unix::fs::FileExt;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{ClusterOptions, SmallDisks, TestCluster, no_disks_here, skipped, until};
 
-use crate::erasure_coding::{BLOCK, NumberedFiles, ScrapedMetrics, define, options, until_coded, until_metrics};
+use crate::erasure_coding::{
+    BLOCK, NumberedFiles, ScrapedMetrics, options, set_standard_class, until_coded, until_metrics,
+};
 
 async fn check_with_two_hosts_dead(mut cluster: TestCluster, files: &NumberedFiles) -> Result<()> {
     cluster.kill("dn3")?;
@@ -20,7 +22,7 @@ async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<
     let slow = ClusterOptions { namenodes: 3, ..options(4) }.with("ASHLAR_NAMENODE__CODING_RATE", "8MiB");
     let mut cluster = TestCluster::start(slow.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")).await?;
     let files = NumberedFiles::write(&cluster, 4, 4 * BLOCK).await?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     for victim in [None, Some("dn1"), Some("dn2")] {
         let is_busy = |metrics: &ScrapedMetrics| metrics.get("tasks{kind=\"encode\"}") > 0 || metrics.bytes("live") > 0;
         until_metrics(&cluster, "a stripe is being coded", is_busy).await?;
@@ -44,15 +46,15 @@ async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<
 async fn damaged_data_and_parity_are_read_around_and_rebuilt() -> Result<()> {
     let cluster = TestCluster::start(options(4)).await?;
     let files = NumberedFiles::write(&cluster, 4, 2 * BLOCK).await?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     // Each stripe has a column on each of the two hosts.
     for replica in [cluster.replicas("dn1")?, cluster.replicas("dn2")?].concat() {
         let Ok(file) = File::options().read(true).write(true).open(replica) else { continue };
-        let place = file.metadata()?.len() / 2;
+        let offset = file.metadata()?.len() / 2;
         let mut byte = [0];
-        file.read_exact_at(&mut byte, place)?;
-        file.write_all_at(&[byte[0] ^ 1], place)?;
+        file.read_exact_at(&mut byte, offset)?;
+        file.write_all_at(&[byte[0] ^ 1], offset)?;
     }
     files.check(&cluster).await?;
     cluster.ashlar_raw(&["admin", "scrub"]);
@@ -75,9 +77,9 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
     for file in &ballast {
         ensure!(fs::write(file, vec![0; 64 << 20]).is_err(), "the disk is not full");
     }
-    define(&cluster, "any:2+2")?;
-    let waits = |metrics: &ScrapedMetrics| metrics.get("coding_waiting_bytes{reason=\"no_space\"}") > 0;
-    until_metrics(&cluster, "the blocks wait for space", waits).await?;
+    set_standard_class(&cluster, "any:2+2")?;
+    let is_waiting = |metrics: &ScrapedMetrics| metrics.get("coding_waiting_bytes{reason=\"no_space\"}") > 0;
+    until_metrics(&cluster, "the blocks wait for space", is_waiting).await?;
     files.check(&cluster).await?;
     ballast.iter().try_for_each(fs::remove_file)?;
     until_coded(&cluster, &files).await?;
@@ -87,29 +89,29 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn backup_from_before_a_move_and_a_retirement_restores_all_files() -> Result<()> {
+async fn restore_survives_moved_and_retired_stripes() -> Result<()> {
     let mut cluster = TestCluster::start(options(5).with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "1s")).await?;
     let files = NumberedFiles::write(&cluster, 6, 2 * BLOCK).await?;
     // The backup then orders the deletion of replicas on volumes that become homes afterwards.
     cluster.ashlar(&["admin", "job", "pause", "deletion"])?;
-    define(&cluster, "any:2+2")?;
+    set_standard_class(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     let backup = cluster.root().join("metadata.backup");
-    let backup = backup.to_str().context("a plain name")?;
+    let backup = backup.to_str().context("path is not UTF-8")?;
     cluster.ashlar(&["admin", "backup", backup])?;
     cluster.ashlar(&["admin", "job", "resume", "deletion"])?;
 
     // All parity of the backup is deleted, and most of the replicas that it lists.
-    define(&cluster, "any")?;
+    set_standard_class(&cluster, "any")?;
     until_metrics(&cluster, "no stripe is left", |metrics| metrics.bytes("parity") == 0).await?;
-    define(&cluster, "any:3+2")?;
+    set_standard_class(&cluster, "any:3+2")?;
     until_coded(&cluster, &files).await?;
     cluster.ashlar(&["admin", "reclaim", "--yes"])?;
 
     cluster.kill("nn1")?;
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     let config = cluster.root().join("node-nn1.toml");
-    cluster.ashlar(&["restore", "-c", config.to_str().context("a plain name")?, backup])?;
+    cluster.ashlar(&["restore", "-c", config.to_str().context("path is not UTF-8")?, backup])?;
     cluster.spawn("nn1")?;
     until("safe mode ends", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.ashlar(&["admin", "job", "resume", "deletion"])?;

@@ -36,13 +36,13 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
         let mut writer = client.create(&path, CreateOptions::default()).await?;
         writer.write(Pattern(index as u64).bytes(0, LENGTH)).await?;
         writer.flush().await?;
-        let tampering = SyscallFault::with(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
+        let injection = SyscallFault::with(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
         writer.close().await.with_context(|| format!("{victim} dies {when}"))?;
         cluster.wait_for_crash(victim).await?;
-        drop(tampering);
+        drop(injection);
         check_content(&mut client.open(&path).await?, Pattern(index as u64), LENGTH as u64).await?;
         cluster.spawn(victim)?;
-        until("every block is fully replicated, and nothing is left half-done", async || {
+        until("all blocks are fully replicated and finalized", async || {
             let is_clean = cluster.replicas(victim)?.len() == index + 1 && !has_open_replica(&cluster, victim)?;
             Ok(is_clean && cluster.passes_fsck())
         })

@@ -15,13 +15,13 @@ fn json(cluster: &TestCluster, arguments: &[&str]) -> Result<Value> {
 }
 
 fn path_str(path: &std::path::Path) -> Result<&str> {
-    path.to_str().context("a plain name")
+    path.to_str().context("path is not UTF-8")
 }
 
 /// Returns the kinds of the jobs that completed successfully.
 fn completed_jobs(cluster: &TestCluster) -> Result<Vec<String>> {
     let jobs = json(cluster, &["admin", "job", "ls", "--json"])?;
-    let jobs = jobs.as_array().context("an array")?.iter().filter(|job| job["state"] == "done");
+    let jobs = jobs.as_array().context("expected an array")?.iter().filter(|job| job["state"] == "done");
     Ok(jobs.filter_map(|job| job["kind"].as_str()).map(str::to_owned).collect())
 }
 
@@ -31,7 +31,7 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
         ClusterOptions { namenodes: 3, datanodes: 4, hosts: true, superuser: true, ..ClusterOptions::default() };
     let mut cluster = TestCluster::start(options.fast_repair()).await?;
     let root = cluster.root();
-    ensure!(root.join("dn4/client.toml").exists(), "each host has what a client needs");
+    ensure!(root.join("dn4/client.toml").exists(), "the host has no client.toml");
 
     // Store a file.
     let local = tempfile::tempdir()?;
@@ -45,16 +45,17 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
 
     // Add a datanode.
     let seed = cluster.address("nn1")?;
-    let home = root.join("dn5");
+    let node_dir = root.join("dn5");
     let listen = format!("{}:9866", host_address(25));
-    let add = ["init", path_str(&home)?, "--join", &seed, "--datanode", "dn5", "--listen", &listen, "--rack", "/r2"];
+    let add =
+        ["init", path_str(&node_dir)?, "--join", &seed, "--datanode", "dn5", "--listen", &listen, "--rack", "/r2"];
     let output = cluster.ashlar(&add)?;
     ensure!(output.contains("ashlar admin balance"), "{output}");
     cluster.spawn("dn5")?;
     until("the new datanode is alive", async || {
         let report = json(&cluster, &["admin", "report", "--json"])?;
         let new = |node: &Value| node["host"] == "dn5" && node["state"] == "alive" && node["rack"] == "/r2";
-        Ok(report["datanodes"].as_array().context("an array")?.iter().any(new))
+        Ok(report["datanodes"].as_array().context("expected an array")?.iter().any(new))
     })
     .await?;
     let balanced = cluster.ashlar(&["admin", "balance"])?;
@@ -71,9 +72,9 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     // Replace a namenode that was lost with its disk.
     cluster.kill("nn2")?;
     std::fs::remove_dir_all(root.join("nn2"))?;
-    let home = root.join("nn4");
+    let node_dir = root.join("nn4");
     let listen = format!("{}:8020", host_address(14));
-    cluster.ashlar(&["init", path_str(&home)?, "--join", &seed, "--listen", &listen])?;
+    cluster.ashlar(&["init", path_str(&node_dir)?, "--join", &seed, "--listen", &listen])?;
     cluster.spawn("nn4")?;
     let added = cluster.ashlar(&["admin", "raft", "add", &listen])?;
     ensure!(added.contains("namenode 4 votes"), "{added}");
@@ -85,7 +86,7 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     for datanode in ["dn1", "dn3", "dn4", "dn5"] {
         replicas.extend(cluster.replicas(datanode)?);
     }
-    let replica = replicas.into_iter().next().context("a datanode has a replica")?;
+    let replica = replicas.into_iter().next().context("no datanode has a replica")?;
     let damaged = File::options().read(true).write(true).open(&replica)?;
     let offset = damaged.metadata()?.len() - 100;
     let mut byte = [0];
@@ -94,8 +95,8 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     let scrub = json(&cluster, &["admin", "scrub", "--json"])?;
     ensure!(scrub["bad"] == 1, "{scrub}");
     until("every block is fully replicated", async || {
-        let checked = cluster.ashlar_raw(&["admin", "fsck", "/"]);
-        Ok(checked.status.success() && cluster.is_redundant()? && !replica.exists())
+        let fsck = cluster.ashlar_raw(&["admin", "fsck", "/"]);
+        Ok(fsck.status.success() && cluster.is_redundant()? && !replica.exists())
     })
     .await?;
     ensure!(is_intact(&cluster)?);
@@ -128,17 +129,17 @@ async fn interrupted_join_with_the_cluster_key_is_resumed() -> Result<()> {
     })
     .await?;
     let seed = cluster.address("nn1")?;
-    let home = cluster.root().join("dn2");
+    let node_dir = cluster.root().join("dn2");
     let listen = format!("{}:9866", host_address(26));
-    let join = ["init", path_str(&home)?, "--join", &seed, "--datanode", "dn2", "--listen", &listen];
+    let join = ["init", path_str(&node_dir)?, "--join", &seed, "--datanode", "dn2", "--listen", &listen];
     cluster.ashlar(&join)?;
     // The configuration is written last.
-    std::fs::remove_file(home.join("node-dn2.toml"))?;
+    std::fs::remove_file(node_dir.join("node-dn2.toml"))?;
     cluster.ashlar(&join)?;
     cluster.spawn("dn2")?;
     until("the new datanode is alive", async || {
         let report = json(&cluster, &["admin", "report", "--json"])?;
-        let datanodes = report["datanodes"].as_array().context("an array")?;
+        let datanodes = report["datanodes"].as_array().context("expected an array")?;
         Ok(datanodes.iter().any(|node| node["host"] == "dn2" && node["state"] == "alive"))
     })
     .await?;

@@ -42,7 +42,7 @@ impl ModelFile {
     async fn overwrite_for(&mut self, reader: &FileReader, offsets: &[usize]) -> Result<FileReader> {
         let attributes = self.overwrite(offsets, 8 * KIB).await?;
         let written = offsets.iter().map(|offset| *offset as u64..(offset + 8 * KIB) as u64);
-        reader.after_commit(&attributes, written).context("the reader is older than the commit")
+        reader.after_commit(&attributes, written).context("after_commit rejected the reader")
     }
 
     async fn check(&self, reader: &FileReader, offset: usize, length: usize) -> Result<()> {
@@ -54,7 +54,7 @@ impl ModelFile {
     }
 }
 
-/// Returns bytes in which no longer sequence repeats.
+/// Returns pseudorandom bytes without repeated sequences.
 fn pattern(seed: usize, length: usize) -> Vec<u8> {
     let mix = |value: u64| (value ^ (value >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     (seed..seed + length).map(|index| (mix(mix(mix(index as u64))) >> 56) as u8).collect()
@@ -67,7 +67,7 @@ async fn start() -> Result<TestCluster> {
 /// Returns the sum of the samples whose lines begin with `prefix`.
 async fn metric(cluster: &TestCluster, process: &str, prefix: &str) -> Result<u64> {
     let metrics = get(cluster.web_address(process)?, "/metrics", &[]).await?.text();
-    let value = |line: &str| Ok(line.rsplit_once(' ').context("a line ends with its value")?.1.parse::<u64>()?);
+    let value = |line: &str| Ok(line.rsplit_once(' ').context("malformed metric line")?.1.parse::<u64>()?);
     metrics.lines().filter(|line| line.starts_with(prefix)).map(value).sum()
 }
 
@@ -119,10 +119,11 @@ async fn damage_between_merged_extents_does_not_fail_the_read() -> Result<()> {
     let cluster = start().await?;
     cluster.ashlar(&["admin", "job", "pause", "compaction"])?;
     let mut file = ModelFile::create(cluster.client().await?, 2 * MIB).await?;
-    let [replica] = &cluster.replicas("dn1")?[..] else { anyhow::bail!("the file has one replica") };
+    let [replica] = &cluster.replicas("dn1")?[..] else { anyhow::bail!("expected one replica") };
     let overwritten = file.content[MIB + 8 * KIB..MIB + 9 * KIB].to_vec();
     file.overwrite(&[MIB], 32 * KIB).await?;
-    let position = memchr::memmem::find(&std::fs::read(replica)?, &overwritten).context("the replica has the bytes")?;
+    let position =
+        memchr::memmem::find(&std::fs::read(replica)?, &overwritten).context("bytes not found in the replica")?;
     let replica = std::fs::OpenOptions::new().write(true).open(replica)?;
     std::os::unix::fs::FileExt::write_all_at(&replica, &[!overwritten[0]], position as u64)?;
     file.check(&file.client.open(&file.path).await?, MIB - 8 * KIB, 48 * KIB).await
@@ -140,14 +141,14 @@ async fn read_after_own_commit_fetches_one_mib_of_the_block_map() -> Result<()> 
     for (offset, requests) in [(0, 1), (MIB - 8 * KIB, 0), (MIB + 8 * KIB, 0), (7 * MIB, 0), (MIB, 1)] {
         let before = opens().await?;
         file.check(&reader, offset, 8 * KIB).await?;
-        let found = opens().await? - before;
-        ensure!(found == requests, "{found} requests at {offset}");
+        let actual = opens().await? - before;
+        ensure!(actual == requests, "{actual} requests at {offset}");
     }
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reader_after_own_commit_sees_an_earlier_write_of_another_client() -> Result<()> {
+async fn reader_after_commit_sees_other_clients_write() -> Result<()> {
     let cluster = start().await?;
     let mut file = ModelFile::create(cluster.client().await?, 4 * MIB).await?;
     let reader = file.client.open(&file.path).await?;

@@ -16,7 +16,7 @@ fn fsck(cluster: &TestCluster, arguments: &[&str]) -> Result<(Option<i32>, Vec<V
     let output = cluster.ashlar_raw(&[&["admin", "fsck", "--json"], arguments].concat());
     let mut findings: Vec<Value> =
         serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    let last = findings.pop().context("the last object has the sums")?;
+    let last = findings.pop().context("the output has no summary")?;
     Ok((output.status.code(), findings, last["summary"].clone()))
 }
 
@@ -41,7 +41,7 @@ async fn fsck_reports_under_replicated_blocks() -> Result<()> {
     assert_eq!(blocks[0]["block"]["replicas"].as_array().map(Vec::len), Some(3));
 
     cluster.kill("dn2")?;
-    until("fsck sees that copies are missing", async || {
+    until("fsck reports under-replicated blocks", async || {
         let (code, findings, summary) = fsck(&cluster, &["/"])?;
         if summary["under_replicated"] != json!(BLOCKS) {
             return Ok(false);
@@ -52,7 +52,7 @@ async fn fsck_reports_under_replicated_blocks() -> Result<()> {
     })
     .await?;
     cluster.spawn("dn2")?;
-    until("fsck sees that they are back", async || Ok(fsck(&cluster, &[])?.0 == Some(0))).await?;
+    until("fsck passes again", async || Ok(fsck(&cluster, &[])?.0 == Some(0))).await?;
 
     let missing = cluster.ashlar_raw(&["admin", "fsck", "/nothing"]);
     assert_eq!(missing.status.code(), Some(1));
@@ -73,7 +73,7 @@ async fn fsck_verify_finds_corruption_on_disk() -> Result<()> {
     let (code, blocks, summary) = fsck(&cluster, &["--verify", "--blocks"])?;
     assert_eq!((code, blocks.len() as u64, &summary["healthy"]), (Some(0), BLOCKS + 2, &json!(true)));
 
-    let replica = cluster.replicas("dn1")?.into_iter().next().context("dn1 has some")?;
+    let replica = cluster.replicas("dn1")?.into_iter().next().context("dn1 has no replicas")?;
     let file = File::options().read(true).write(true).open(&replica)?;
     let offset = file.metadata()?.len() - 100;
     let mut byte = [0];

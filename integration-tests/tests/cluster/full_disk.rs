@@ -24,14 +24,14 @@ async fn full_disk_fails_put_without_leftovers() -> Result<()> {
     let small = local.path().join("small");
     std::fs::write(&large, Pattern(1).bytes(0, 200 << 20))?;
     std::fs::write(&small, Pattern(2).bytes(0, 1 << 20))?;
-    let put = cluster.ashlar_raw(&["fs", "put", large.to_str().expect("plain"), "/large"]);
+    let put = cluster.ashlar_raw(&["fs", "put", large.to_str().expect("path is UTF-8"), "/large"]);
     let stderr = String::from_utf8_lossy(&put.stderr).into_owned();
     assert_eq!(put.status.code(), Some(1), "{stderr}");
     assert!(stderr.contains("/large") && stderr.contains("space"), "{stderr}");
     assert_eq!(cluster.ashlar_raw(&["fs", "stat", "/large"]).status.code(), Some(1));
 
     until("the space of the failed put is free again", async || {
-        Ok(cluster.ashlar_raw(&["fs", "put", small.to_str().expect("plain"), "/small"]).status.success())
+        Ok(cluster.ashlar_raw(&["fs", "put", small.to_str().expect("path is UTF-8"), "/small"]).status.success())
     })
     .await?;
     let output = cluster.ashlar_raw(&["fs", "cat", "/small"]);
@@ -57,13 +57,13 @@ async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
     let local = tempfile::tempdir()?;
     let large = local.path().join("large");
     std::fs::write(&large, Pattern(1).bytes(0, 64 << 20))?;
-    let large = large.to_str().context("a plain name")?;
+    let large = large.to_str().context("path is not UTF-8")?;
 
     cluster.ashlar(&["fs", "put", large, "/first"])?;
     cluster.ashlar(&["fs", "rm", "/first"])?;
     let refused = cluster.ashlar_raw(&["fs", "put", large, "/second"]);
-    ensure!(!refused.status.success(), "the trash holds the space");
-    let report = until_some("the doctor names the trash", async || {
+    ensure!(!refused.status.success(), "the put must fail while the trash holds the space");
+    let report = until_some("the doctor reports the trash", async || {
         let report = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
         Ok(Some(report).filter(|report| report.contains("192MiB in the trash")))
     })
@@ -75,7 +75,7 @@ async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
     ensure!(String::from_utf8_lossy(&unconfirmed.stderr).contains("add --yes to do it"), "{unconfirmed:?}");
     let freed = cluster.ashlar(&[&command[..], &["--yes"]].concat())?;
     ensure!(freed.ends_with("MiB are free again\n"), "{freed}");
-    until("the datanodes have room again", async || {
+    until("the datanodes have free space again", async || {
         Ok(cluster.ashlar_raw(&["fs", "put", large, "/second"]).status.success())
     })
     .await?;

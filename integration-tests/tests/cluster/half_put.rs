@@ -49,7 +49,7 @@ async fn abandoned_put_leaves_no_key_or_data() -> Result<()> {
     until("the data is on the disks", async || Ok(stored()? >= 3 * 2 * 18 * MIB)).await?;
     drop((object, part));
     until("the data is deleted", async || Ok(stored()? == 0)).await?;
-    let error = objects.head("halves", b"half").await.expect_err("it was never put");
+    let error = objects.head("halves", b"half").await.expect_err("the object must not exist");
     assert_eq!(error.code(), Code::NotFound);
     assert_eq!(objects.parts(&upload, 0, 10).await?.parts, Vec::new());
     cluster.finish(&[]).await

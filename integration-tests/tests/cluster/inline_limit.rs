@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use integration_tests::{ClusterOptions, TestCluster};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_of_every_length_are_stored_at_both_ends_of_the_range() -> Result<()> {
+async fn files_round_trip_at_extreme_inline_limits() -> Result<()> {
     for limit in ["0", "256KiB"] {
         let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
         let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__INLINE_MAX", limit)).await?;

@@ -52,14 +52,11 @@ async fn create_orphan(cluster: &TestCluster, client: &Client) -> Result<PathBuf
             .await?;
         found = cluster.replicas("dn1")?.into_iter().find(|replica| !before.contains(replica));
     }
-    let replica = found.context("found just now")?;
+    let replica = found.context("dn1 has no new replica")?;
     let bytes = fs::read(&replica)?;
     client.delete(&deleted, false).await?;
     // Wait for all deletions, including those of overwritten files, so that later counts are exact.
-    until("only the replicas of the file that is kept are left", async || {
-        Ok(replicas(cluster)? == COPIES && !replica.exists())
-    })
-    .await?;
+    until("only the replicas of /kept remain", async || Ok(replicas(cluster)? == COPIES && !replica.exists())).await?;
     fs::write(&replica, bytes)?;
     Ok(replica)
 }

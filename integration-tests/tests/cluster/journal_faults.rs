@@ -10,9 +10,9 @@ use integration_tests::{ClusterOptions, Pattern, TestCluster, journal_counts, no
 use types::{Path, Timestamp};
 
 const LENGTH: usize = 64 << 10;
-/// Not a multiple of the chunk size, so that each sync rewrites the last chunk.
+/// The size of a record. It is not a multiple of the chunk size, so each sync rewrites the last chunk.
 const RECORD: usize = 1500;
-/// Enough syncs for the datanodes to write zeros ahead.
+/// The number of records per round, which is enough to make the datanodes preallocate with zeros.
 const RECORDS: u64 = 20;
 const NODES: [&str; 4] = ["nn1", "dn1", "dn2", "dn3"];
 
@@ -51,7 +51,7 @@ impl JournaledFile {
             let offset = number * 1000 + round;
             let data = record(round, number);
             self.content[offset as usize..][..RECORD].copy_from_slice(&data);
-            let end = self.journal.append(&[(offset, data)], Timestamp::EPOCH).context("the journal has room")?;
+            let end = self.journal.append(&[(offset, data)], Timestamp::EPOCH).context("the journal is full")?;
             ensure!(self.journal.wait_until_durable(end).await);
         }
         Ok(())
@@ -148,8 +148,9 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
 /// Flips a bit of a record in the only unfinished replica of a datanode.
 fn damage_record(cluster: &TestCluster, datanode: &str, record: &[u8]) -> Result<()> {
     let path = fs::read_dir(cluster.root().join(datanode).join("writing"))?.next().context("a replica")??.path();
-    let at = fs::read(&path)?.windows(record.len()).position(|bytes| bytes == record).context("the record")?;
-    Ok(File::options().write(true).open(path)?.write_all_at(&[record[0] ^ 1], at as u64)?)
+    let offset =
+        fs::read(&path)?.windows(record.len()).position(|bytes| bytes == record).context("record not found")?;
+    Ok(File::options().write(true).open(path)?.write_all_at(&[record[0] ^ 1], offset as u64)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -197,9 +198,9 @@ async fn drain_waits_for_a_journal_and_keeps_its_records() -> Result<()> {
     let is_writing = |name: &&str| {
         fs::read_dir(cluster.root().join(name).join("writing")).is_ok_and(|mut replicas| replicas.next().is_some())
     };
-    let holder = NODES.into_iter().find(is_writing).context("a datanode has the journal")?;
+    let holder = NODES.into_iter().find(is_writing).context("no datanode has the journal")?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", holder])?;
-    until("the job names the file", async || {
+    until("the job reports the file", async || {
         let job = cluster.ashlar(&["admin", "job", "show", "1"])?;
         Ok(job.contains("/file (blk_") && job.contains("being written"))
     })

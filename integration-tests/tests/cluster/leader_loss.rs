@@ -74,7 +74,7 @@ async fn acknowledged_files_survive_leader_crash() -> Result<()> {
     }
     cluster.spawn(&leader)?;
 
-    let root = client.stat(&Path::root()).await?.usage.expect("directories have their usage");
+    let root = client.stat(&Path::root()).await?.usage.expect("a directory has usage counters");
     assert_eq!((root.files, root.directories, root.bytes), (16 * 25, 16, 16 * 25 * 100));
     client.close().await?;
     cluster.finish(&[]).await

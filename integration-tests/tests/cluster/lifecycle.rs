@@ -62,8 +62,8 @@ async fn noncurrent_versions_markers_and_uploads_expire() -> Result<()> {
 
     clock.set_ahead(Duration::from_secs(3 * 86_400))?;
     let client = cluster.client().await?;
-    let left = [vec!["early/replaced", "late/replaced", "late/replaced"], vec!["late/replaced"]];
-    until("only the first rule has removed its versions and uploads", async || Ok(keys(&client).await? == left))
+    let expected = [vec!["early/replaced", "late/replaced", "late/replaced"], vec!["late/replaced"]];
+    until("only the first rule has removed its versions and uploads", async || Ok(keys(&client).await? == expected))
         .await?;
     ensure!(cluster.ashlar(&["fs", "cat", "/history/early/replaced"])? == "new");
     client.close().await?;

@@ -57,8 +57,8 @@ impl RegisterKey {
     }
 
     fn content(&self, value: RegisterValue, inline_max: u64) -> Bytes {
-        let blank = if self.path == WritePath::Block { inline_max as usize + 1 } else { 0 };
-        format!("{:020}{:blank$}", value.0, "").into()
+        let padding = if self.path == WritePath::Block { inline_max as usize + 1 } else { 0 };
+        format!("{:020}{:padding$}", value.0, "").into()
     }
 
     async fn execute(&self, client: &Client, action: RegisterAction) -> Result<RegisterOutcome, ActionError> {
@@ -204,7 +204,7 @@ impl RegisterClient {
             let bytes = rng.bytes(index * 8, 8);
             u64::from_le_bytes(bytes[..].try_into().expect("eight bytes"))
         });
-        let mut roll = move |bound: u64| rolls.next().expect("it has no end") % bound;
+        let mut roll = move |bound: u64| rolls.next().expect("the iterator is infinite") % bound;
         while !self.run.is_over.load(Ordering::Relaxed) {
             let key = &keys[roll(keys.len() as u64) as usize];
             let action = self.choose(key, roll(10));
@@ -259,9 +259,9 @@ impl RegisterClient {
     }
 }
 
-async fn progress(run: &RunProgress, when: &str) -> Result<()> {
+async fn wait_for_progress(run: &RunProgress, when: &str) -> Result<()> {
     let before = run.replies.load(Ordering::Relaxed);
-    let description = format!("clients get answers {when}");
+    let description = format!("clients get replies {when}");
     until(&description, async || {
         // Stop waiting if a client has failed. Its error is reported when it is joined.
         let is_over = run.is_over.load(Ordering::Relaxed);
@@ -282,23 +282,23 @@ pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, 
             0 => {
                 cluster.pause(&leader)?;
                 // The pause is long enough for the leader's lease to expire without its knowledge.
-                let (others, ()) =
-                    tokio::join!(progress(run, "while the leader is stopped"), tokio::time::sleep(PAUSE));
-                others?;
+                let (result, ()) =
+                    tokio::join!(wait_for_progress(run, "while the leader is stopped"), tokio::time::sleep(PAUSE));
+                result?;
                 cluster.resume(&leader)?;
             }
             1 => {
                 // Clients also read from followers, and this one has a stale state when it resumes.
-                let follower = NAMENODES.into_iter().find(|name| *name != leader).context("there are others")?;
+                let follower = NAMENODES.into_iter().find(|name| *name != leader).context("no follower")?;
                 cluster.pause(follower)?;
-                let (others, ()) =
-                    tokio::join!(progress(run, "while a follower is stopped"), tokio::time::sleep(PAUSE));
-                others?;
+                let (result, ()) =
+                    tokio::join!(wait_for_progress(run, "while a follower is stopped"), tokio::time::sleep(PAUSE));
+                result?;
                 cluster.resume(follower)?;
             }
             2 => {
                 cluster.kill(&leader)?;
-                progress(run, "while the leader is dead").await?;
+                wait_for_progress(run, "while the leader is dead").await?;
                 cluster.spawn(&leader)?;
             }
             _ => {
@@ -307,7 +307,7 @@ pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, 
                 ensure!(transfer.status.success(), "{}", String::from_utf8_lossy(&transfer.stderr));
             }
         }
-        progress(run, "afterwards").await?;
+        wait_for_progress(run, "afterwards").await?;
     }
     Ok(())
 }
@@ -324,8 +324,8 @@ pub(crate) fn duration() -> Result<Duration> {
 async fn history_is_linearizable_under_leader_faults() -> Result<()> {
     let duration = duration()?;
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
-    let last = cluster.client().await?;
-    last.objects().create_bucket(BUCKET, &Path::parse(b"/objects")?, 0o755).await?;
+    let setup_client = cluster.client().await?;
+    setup_client.objects().create_bucket(BUCKET, &Path::parse(b"/objects")?, 0o755).await?;
     let namenodes: Vec<String> = NAMENODES.into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
 
     let run = RunProgress::new();
@@ -346,14 +346,14 @@ async fn history_is_linearizable_under_leader_faults() -> Result<()> {
     run.is_over.store(true, Ordering::Relaxed);
     let mut history = Vec::new();
     for worker in workers {
-        let seen = worker.await??;
-        ensure!(reply_count(&seen) >= MIN_REPLIES, "a client got {} answers only", reply_count(&seen));
-        history.extend(seen);
+        let operations = worker.await??;
+        ensure!(reply_count(&operations) >= MIN_REPLIES, "a client got only {} replies", reply_count(&operations));
+        history.extend(operations);
     }
     fault_result?;
 
     // Read every key once more, to detect lost writes.
-    let mut reader = RegisterClient::new(0, last, run);
+    let mut reader = RegisterClient::new(0, setup_client, run);
     for key in RegisterKey::all() {
         reader.execute(&key, RegisterAction::Read).await?;
     }
@@ -369,8 +369,8 @@ fn reply_count(history: &[RegisterOperation]) -> usize {
 
 /// Checks that the history covers each kind of operation, both successful and refused.
 fn ensure_variety(history: &[RegisterOperation]) -> Result<()> {
-    let count = |is: fn(RegisterAction) -> bool, outcome: fn(RegisterOutcome) -> bool| {
-        history.iter().filter(|operation| is(operation.action) && outcome(operation.outcome)).count()
+    let count = |has_action: fn(RegisterAction) -> bool, outcome: fn(RegisterOutcome) -> bool| {
+        history.iter().filter(|operation| has_action(operation.action) && outcome(operation.outcome)).count()
     };
     let done = |outcome| outcome == RegisterOutcome::Done;
     let refused = |outcome| outcome == RegisterOutcome::Refused;
@@ -390,6 +390,10 @@ fn ensure_variety(history: &[RegisterOperation]) -> Result<()> {
         ("replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), done)),
         ("not replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), refused)),
     ];
-    ensure!(counts.iter().all(|(_, count)| *count > 0), "of {} operations: {counts:?}", history.len());
+    ensure!(
+        counts.iter().all(|(_, count)| *count > 0),
+        "some outcomes never occurred in {} operations: {counts:?}",
+        history.len()
+    );
     Ok(())
 }

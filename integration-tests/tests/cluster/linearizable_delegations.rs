@@ -1,4 +1,4 @@
-//! Clients defer changes and recall each other's delegations while leaders fail; what they saw must have an order.
+//! Deferred changes must be linearizable while clients recall each other's delegations and leaders fail.
 //!
 //! A register is a symbolic link, whose target is its value. A recall keeps a directory and a session from being delegated
 //! again for a while, so each round has new ones.
@@ -14,7 +14,7 @@ use integration_tests::{ClusterOptions, Pattern, TestCluster};
 use crate::linearizable::{RunProgress, duration, inject_faults};
 
 const CLIENTS: usize = 3;
-/// The operations of one client in one round.
+/// The number of operations per client and round.
 const STEPS: usize = 40;
 /// A client stays in its own directory for a random number of steps below this one.
 const PRIVATE_STEPS: u8 = 30;
@@ -35,8 +35,8 @@ impl DelegationHistory {
     }
 }
 
-async fn act(client: &Client, place: (InodeId, Name), action: RegisterAction) -> Result<RegisterOutcome> {
-    let refused_if = |answer: Result<(), Error>, code| match answer {
+async fn execute(client: &Client, place: (InodeId, Name), action: RegisterAction) -> Result<RegisterOutcome> {
+    let refused_if = |result: Result<(), Error>, code| match result {
         Ok(()) => Ok(RegisterOutcome::Done),
         Err(error) if error.code() == code => Ok(RegisterOutcome::Refused),
         Err(error) => Err(error.into()),
@@ -53,8 +53,8 @@ async fn act(client: &Client, place: (InodeId, Name), action: RegisterAction) ->
         }
         RegisterAction::Delete => refused_if(client.delete(place, false).await, Code::NotFound),
         RegisterAction::Read => match client.lstat(place).await {
-            Ok(found) => {
-                let target = String::from_utf8(found.target.context("it is a link")?)?;
+            Ok(attributes) => {
+                let target = String::from_utf8(attributes.target.context("expected a symlink")?)?;
                 Ok(RegisterOutcome::Found(Some(RegisterValue(target.parse()?))))
             }
             Err(error) if error.code() == Code::NotFound => Ok(RegisterOutcome::Found(None)),
@@ -64,7 +64,12 @@ async fn act(client: &Client, place: (InodeId, Name), action: RegisterAction) ->
     }
 }
 
-async fn work(client: &Client, number: usize, directories: &[InodeId], run: &RunProgress) -> Result<DelegationHistory> {
+async fn run_client(
+    client: &Client,
+    number: usize,
+    directories: &[InodeId],
+    run: &RunProgress,
+) -> Result<DelegationHistory> {
     let rng = Pattern(directories[number].get()).bytes(0, 1 + 3 * STEPS);
     let mut history = DelegationHistory::default();
     for (step, roll) in rng[1..].chunks(3).enumerate() {
@@ -83,7 +88,7 @@ async fn work(client: &Client, number: usize, directories: &[InodeId], run: &Run
         let key = format!("{directory}/{name}");
         let called = run.start.elapsed();
         let uncommitted = client.uncommitted_changes();
-        let outcome = act(client, (directory, name), action).await?;
+        let outcome = execute(client, (directory, name), action).await?;
         let answered = run.start.elapsed();
         history.deferred += usize::from(client.uncommitted_changes() > uncommitted);
         history.operations.push(RegisterOperation { key, client: number, action, outcome, called, answered });
@@ -94,7 +99,7 @@ async fn work(client: &Client, number: usize, directories: &[InodeId], run: &Run
 }
 
 /// Runs one round. Its history is empty if a delegation was revoked, which loses acknowledged changes by design.
-async fn round(config: &Config, number: usize, run: &RunProgress) -> Result<DelegationHistory> {
+async fn run_round(config: &Config, number: usize, run: &RunProgress) -> Result<DelegationHistory> {
     let join = async |client: usize| {
         let read_from = if client == 0 { ReadFrom::Any } else { ReadFrom::Leader };
         let name = Name::new(format!("{number}-{client}").as_bytes())?;
@@ -104,7 +109,8 @@ async fn round(config: &Config, number: usize, run: &RunProgress) -> Result<Dele
         anyhow::Ok((client, directory))
     };
     let (clients, directories): (Vec<_>, Vec<_>) = try_join_all((0..CLIENTS).map(join)).await?.into_iter().unzip();
-    let worked = join_all(clients.iter().enumerate().map(|(at, client)| work(client, at, &directories, run))).await;
+    let results =
+        join_all(clients.iter().enumerate().map(|(index, client)| run_client(client, index, &directories, run))).await;
     let mut is_revoked = false;
     for client in &clients {
         match client.sync_changes(InodeId::ROOT).await {
@@ -115,14 +121,14 @@ async fn round(config: &Config, number: usize, run: &RunProgress) -> Result<Dele
     // Without a leader, the sessions expire instead.
     join_all(clients.iter().map(Client::close)).await;
     let mut history = DelegationHistory::default();
-    for seen in worked.into_iter().filter(|_| !is_revoked) {
-        history.append(seen?);
+    for result in results.into_iter().filter(|_| !is_revoked) {
+        history.append(result?);
     }
     Ok(history)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
+async fn deferred_changes_are_linearizable_under_leader_faults() -> Result<()> {
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let config = cluster.client_config()?;
     let run = RunProgress::new();
@@ -133,11 +139,11 @@ async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
             let mut number = 0;
             let mut revoked = 0;
             while !run.is_over.load(Ordering::Relaxed) {
-                let seen = round(&config, number, &run).await;
-                let seen = seen.inspect_err(|_| run.is_over.store(true, Ordering::Relaxed))?;
+                let round_history = run_round(&config, number, &run).await;
+                let round_history = round_history.inspect_err(|_| run.is_over.store(true, Ordering::Relaxed))?;
                 number += 1;
-                revoked += usize::from(seen.operations.is_empty());
-                history.append(seen);
+                revoked += usize::from(round_history.operations.is_empty());
+                history.append(round_history);
             }
             ensure!(2 * revoked < number, "{revoked} of {number} rounds lost changes");
             Ok(history)

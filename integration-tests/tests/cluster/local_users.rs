@@ -34,7 +34,7 @@ impl SharedBinary {
         Ok(Self { directory, program })
     }
 
-    fn directory_of(&self, uid: u32) -> Result<PathBuf> {
+    fn create_home(&self, uid: u32) -> Result<PathBuf> {
         let path = self.directory.path().join(uid.to_string());
         fs::create_dir(&path)?;
         chown(&path, Some(uid), Some(uid))?;
@@ -72,24 +72,24 @@ async fn other_users_access_files_but_cannot_administer() -> Result<()> {
     }
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
-    let public = SharedBinary::new()?;
+    let shared = SharedBinary::new()?;
     let namenode = cluster.address("nn1")?;
     cluster.ashlar(&["fs", "chmod", "1777", "/"])?;
-    let local = public.directory.path().join("text");
+    let local = shared.directory.path().join("text");
     fs::write(&local, "of bob\n".repeat(10_000))?;
-    let local = local.to_str().context("a plain name")?;
+    let local = local.to_str().context("path is not UTF-8")?;
 
-    public.run_ok(BOB, &namenode, &["fs", "put", local, "/bob"])?;
-    ensure!(public.run_ok(BOB, &namenode, &["fs", "cat", "/bob"])?.starts_with("of bob\n"));
+    shared.run_ok(BOB, &namenode, &["fs", "put", local, "/bob"])?;
+    ensure!(shared.run_ok(BOB, &namenode, &["fs", "cat", "/bob"])?.starts_with("of bob\n"));
     ensure!(cluster.ashlar(&["fs", "stat", "--json", "/bob"])?.contains("\"uid\":3002"));
-    public.run_ok(BOB, &namenode, &["fs", "setrep", "--wait", "1", "/bob"])?;
-    public.run_ok(BOB, &namenode, &["admin", "status"])?;
+    shared.run_ok(BOB, &namenode, &["fs", "setrep", "--wait", "1", "/bob"])?;
+    shared.run_ok(BOB, &namenode, &["admin", "status"])?;
 
-    public.check_refused(BOB, &namenode, &["admin", "scrub"], "add \"3002\" to trusted_users")?;
-    public.check_refused(BOB, &namenode, &["admin", "fsck", "/"], "uid 3002 is not its owner")?;
-    let config = public.directory.path().join("client.toml");
+    shared.check_refused(BOB, &namenode, &["admin", "scrub"], "add \"3002\" to trusted_users")?;
+    shared.check_refused(BOB, &namenode, &["admin", "fsck", "/"], "uid 3002 is not its owner")?;
+    let config = shared.directory.path().join("client.toml");
     fs::copy(cluster.root().join("client.toml"), &config)?;
-    let mut impostor = public.command(BOB);
+    let mut impostor = shared.command(BOB);
     impostor.env("ASHLAR_CONFIG", config).env("ASHLAR_CLIENT__USER__UID", "0").env("ASHLAR_CLIENT__USER__GID", "0");
     let output = impostor.args(["fs", "rm", "-y", "/bob"]).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -102,33 +102,34 @@ async fn ordinary_user_can_own_shared_cluster() -> Result<()> {
     if skipped("ordinary_user_can_own_shared_cluster", &[no_other_users_here()]) {
         return Ok(());
     }
-    let public = SharedBinary::new()?;
-    let directory = public.directory_of(ANN)?.join("cluster");
-    let mut quickstart = public.command(ANN);
+    let shared = SharedBinary::new()?;
+    let directory = shared.create_home(ANN)?.join("cluster");
+    let mut quickstart = shared.command(ANN);
     quickstart
         .args(["quickstart", "--namenodes", "1", "--datanodes", "1", "--s3", "127.0.0.1:0", "--dir"])
         .arg(&directory);
     let mut quickstart = quickstart.stdout(Stdio::piped()).spawn()?;
-    let stdout = quickstart.stdout.take().context("stdout is piped")?;
+    let stdout = quickstart.stdout.take().context("stdout is not piped")?;
     let is_ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
-    ensure!(is_ready, "quickstart ended without its ready line");
-    let namenode = namenode_of(&directory)?;
+    ensure!(is_ready, "quickstart exited before it was ready");
+    let namenode = namenode_address(&directory)?;
 
-    public.run_ok(ANN, &namenode, &["admin", "scrub"])?;
-    public.run_ok(ANN, &namenode, &["fs", "mkdir", "/shared"])?;
-    public.run_ok(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
-    public.run_ok(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
-    public.check_refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
-    public.check_refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
+    shared.run_ok(ANN, &namenode, &["admin", "scrub"])?;
+    shared.run_ok(ANN, &namenode, &["fs", "mkdir", "/shared"])?;
+    shared.run_ok(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
+    shared.run_ok(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
+    shared.check_refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
+    shared.check_refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
 
-    kill_process(Pid::from_raw(i32::try_from(quickstart.id())?).context("a process has an id")?, Signal::INT)?;
+    kill_process(Pid::from_raw(i32::try_from(quickstart.id())?).context("invalid pid")?, Signal::INT)?;
     until("quickstart stops", async || Ok(quickstart.try_wait()?.is_some())).await?;
     Ok(())
 }
 
 /// Returns the address of the only namenode.
-fn namenode_of(directory: &Path) -> Result<String> {
+fn namenode_address(directory: &Path) -> Result<String> {
     let text = fs::read_to_string(directory.join("client.toml"))?;
-    let line = text.lines().find_map(|line| line.strip_prefix("namenodes = [\"")).context("it names the namenodes")?;
+    let line =
+        text.lines().find_map(|line| line.strip_prefix("namenodes = [\"")).context("client.toml lists no namenodes")?;
     Ok(line.trim_end_matches("\"]").to_owned())
 }

@@ -30,11 +30,11 @@ async fn lost_writer(cluster: &TestCluster, client: &Client) -> Result<(Child, C
     client.put(&path()?, PATTERN.bytes(0, INITIAL_LENGTH as usize), CreateOptions::default()).await?;
     let mut writer =
         cluster.command().args(["fs", "append", "-", "/log"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let mut stdin = writer.stdin.take().context("stdin is piped")?;
+    let mut stdin = writer.stdin.take().context("stdin is not piped")?;
     for offset in (0..APPENDED_LENGTH).step_by(1 << 20) {
         stdin.write_all(&PATTERN.bytes(INITIAL_LENGTH + offset, 1 << 20))?;
     }
-    until("its block is on a datanode", async || has_open_replica(&cluster.root().join("dn1"))).await?;
+    until("the writer's block reaches dn1", async || has_open_replica(&cluster.root().join("dn1"))).await?;
     Ok((writer, stdin))
 }
 
@@ -63,9 +63,12 @@ async fn take_over(client: &Client, more: u64) -> Result<u64> {
         Err(error) => Err(error.into()),
     })
     .await?;
-    let mut writer = opened.context("it was opened")?;
+    let mut writer = opened.context("the file was not opened")?;
     let recovered = writer.position();
-    ensure!((INITIAL_LENGTH..=INITIAL_LENGTH + APPENDED_LENGTH).contains(&recovered), "it ended at {recovered}");
+    ensure!(
+        (INITIAL_LENGTH..=INITIAL_LENGTH + APPENDED_LENGTH).contains(&recovered),
+        "unexpected recovered length {recovered}"
+    );
     let start = recovered / 8 * 8;
     writer
         .write(PATTERN.bytes(start, (recovered - start + more) as usize).slice((recovered - start) as usize..))
@@ -112,7 +115,7 @@ async fn suspended_writer_is_fenced_after_takeover() -> Result<()> {
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(stderr.contains("/log"), "{stderr}");
     check_content(&mut client.open(&path()?).await?, PATTERN, length).await?;
-    ensure!(!client.stat(&path()?).await?.writing, "its lease is free");
+    ensure!(!client.stat(&path()?).await?.writing, "the lease must be released");
     cluster.finish(&[]).await
 }
 
@@ -142,7 +145,7 @@ async fn write_survives_two_datanode_crashes_in_one_block() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn file_is_released_when_its_last_block_cannot_be_finished() -> Result<()> {
+async fn lease_is_released_when_finalize_fails() -> Result<()> {
     let cluster = TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..options() }).await?;
     let client = cluster.client().await?;
     let mut writer = client.create(&path()?, CreateOptions::default()).await?;

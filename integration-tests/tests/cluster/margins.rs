@@ -1,12 +1,13 @@
-//! The margin that `status` reports is true, background work keeps it, and the remedies of the runbook restore it.
+//! The failure margin that `status` reports is accurate, is preserved by background work, and is restored by the
+//! runbook's remedies.
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::{ClusterOptions, FrozenDisk, TestCluster, no_disks_here, skipped, until, until_ok};
 
 use crate::erasure_coding::{NumberedFiles, options, until_metrics, write_coded};
-use crate::operator::{admin, first_stripe, follow, items, until_finding, until_margin, until_no_finding};
+use crate::operator::{admin, apply_runbook, first_stripe, items, until_finding, until_margin, until_no_finding};
 
-async fn check_without(mut cluster: TestCluster, files: &NumberedFiles, lost: &[&str]) -> Result<()> {
+async fn check_survives_loss(mut cluster: TestCluster, files: &NumberedFiles, lost: &[&str]) -> Result<()> {
     lost.iter().try_for_each(|datanode| cluster.kill(datanode))?;
     files.check(&cluster).await?;
     cluster.finish(&[]).await
@@ -17,7 +18,7 @@ fn with_two_replicas(datanodes: usize) -> ClusterOptions {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn crowded_rack_is_reported_until_the_lost_host_is_decommissioned() -> Result<()> {
+async fn crowded_rack_is_reported_until_decommission() -> Result<()> {
     let racks = [("dn1", 1), ("dn2", 1), ("dn3", 1), ("dn4", 2), ("dn5", 2), ("dn6", 3), ("dn7", 3)];
     let options = racks
         .into_iter()
@@ -28,11 +29,11 @@ async fn crowded_rack_is_reported_until_the_lost_host_is_decommissioned() -> Res
     cluster.kill("dn7")?;
     until_finding(&cluster, "too many columns in one rack").await?;
     until_margin(&cluster, 2, 0).await?;
-    ensure!(!cluster.passes_fsck(), "fsck lists the files");
-    follow(&cluster, "Crowded stripes", &[("NODE", "dn7")])?;
+    ensure!(!cluster.passes_fsck(), "fsck must report the affected files");
+    apply_runbook(&cluster, "Crowded stripes", &[("NODE", "dn7")])?;
     until_margin(&cluster, 2, 1).await?;
     until_no_finding(&cluster, "rack").await?;
-    check_without(cluster, &files, &["dn1", "dn2", "dn3"]).await
+    check_survives_loss(cluster, &files, &["dn1", "dn2", "dn3"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -46,39 +47,39 @@ async fn retirement_keeps_the_margin_of_the_code() -> Result<()> {
     cluster.kill("dn1")?;
     until_metrics(&cluster, "the stripes are retired", |metrics| metrics.bytes("parity") == 0).await?;
     until_margin(&cluster, 3, 0).await?;
-    check_without(cluster, &files, &["dn2", "dn3", "dn4"]).await
+    check_survives_loss(cluster, &files, &["dn2", "dn3", "dn4"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stripe_that_needs_more_hosts_is_retired_with_less_parity() -> Result<()> {
+async fn too_wide_stripe_is_retired_with_less_parity() -> Result<()> {
     let mut cluster = TestCluster::start(with_two_replicas(4)).await?;
     let files = write_coded(&cluster, 8, "any:2+2").await?;
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
     until_finding(&cluster, "too few hosts or racks are in service").await?;
-    follow(&cluster, "Stuck stripes", &[("CLASS", "STANDARD"), ("STAGE", "any")])?;
+    apply_runbook(&cluster, "Stuck stripes", &[("CLASS", "STANDARD"), ("STAGE", "any")])?;
     until_metrics(&cluster, "the stripes are retired", |metrics| metrics.bytes("parity") == 0).await?;
     until_margin(&cluster, 1, 0).await?;
-    check_without(cluster, &files, &["dn3"]).await
+    check_survives_loss(cluster, &files, &["dn3"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parity_is_rebuilt_during_a_maintenance_that_doctor_names() -> Result<()> {
+async fn parity_is_rebuilt_during_maintenance() -> Result<()> {
     let mut cluster = TestCluster::start(options(6)).await?;
     let files = write_coded(&cluster, 8, "any:2+2").await?;
     let (columns, parity) = first_stripe(&cluster)?;
-    let away = columns[0][0].host.as_str();
-    cluster.ashlar(&["admin", "maintenance", away, "--for", "2h"])?;
-    cluster.stop(away).await?;
+    let offline = columns[0][0].host.as_str();
+    cluster.ashlar(&["admin", "maintenance", offline, "--for", "2h"])?;
+    cluster.stop(offline).await?;
     let finding = until_finding(&cluster, "during the maintenance of").await?;
-    ensure!(finding["severity"] == "notice" && finding["what"].to_string().contains(away), "{finding}");
+    ensure!(finding["severity"] == "notice" && finding["what"].to_string().contains(offline), "{finding}");
     cluster.kill(&parity[0].host)?;
     until_metrics(&cluster, "both hosts are dead", |metrics| metrics.get("datanodes{state=\"dead\"}") == 2).await?;
     until_margin(&cluster, 1, 0).await?;
-    cluster.spawn(away)?;
-    follow(&cluster, "Stripes in maintenance", &[("NODE", away)])?;
+    cluster.spawn(offline)?;
+    apply_runbook(&cluster, "Stripes in maintenance", &[("NODE", offline)])?;
     until_margin(&cluster, 2, 0).await?;
-    check_without(cluster, &files, &[&columns[1][0].host, &parity[1].host]).await
+    check_survives_loss(cluster, &files, &[&columns[1][0].host, &parity[1].host]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,12 +92,12 @@ async fn ok_to_stop_does_not_rely_on_a_hung_disk() -> Result<()> {
         TestCluster::start(options(5).with("ASHLAR_DATANODE__HEARTBEAT", "200ms").on_disk("dn1", 4096)).await?;
     write_coded(&cluster, 12, "any:3+2").await?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
-    let verdict = || cluster.ashlar_raw(&["admin", "ok-to-stop", "dn2", "dn3"]).status.code();
-    ensure!(verdict() == Some(0));
+    let exit_code = || cluster.ashlar_raw(&["admin", "ok-to-stop", "dn2", "dn3"]).status.code();
+    ensure!(exit_code() == Some(0));
     let frozen = FrozenDisk::of(&cluster, "dn1")?;
     until_finding(&cluster, "stuck-disk").await?;
     until_margin(&cluster, 1, 0).await?;
-    ensure!(verdict() == Some(3));
+    ensure!(exit_code() == Some(3));
     drop(frozen);
     until_margin(&cluster, 2, 0).await?;
     cluster.finish(&[]).await
@@ -109,12 +110,12 @@ async fn unreadable_files_are_listed_under_each_lost_datanode() -> Result<()> {
     let (columns, _) = first_stripe(&cluster)?;
     columns.iter().try_for_each(|column| cluster.kill(&column[0].host))?;
     until_margin(&cluster, -1, -1).await?;
-    until_ok("both datanodes explain the loss", async || {
+    until_ok("the loss is reported for both datanodes", async || {
         let findings = admin(&cluster, &["doctor"])?;
-        let explains_it = |finding: &&serde_json::Value| {
+        let reports_loss = |finding: &&serde_json::Value| {
             finding["cause"] == "lost-datanode" && finding.to_string().contains("too few columns")
         };
-        ensure!(items(&findings).iter().filter(explains_it).count() == 2, "{findings}");
+        ensure!(items(&findings).iter().filter(reports_loss).count() == 2, "{findings}");
         Ok(())
     })
     .await?;
@@ -122,7 +123,7 @@ async fn unreadable_files_are_listed_under_each_lost_datanode() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn volume_that_is_missing_from_the_configuration_is_named() -> Result<()> {
+async fn unconfigured_volume_is_reported() -> Result<()> {
     let mut cluster = TestCluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let first = cluster.root().join("dn1");
     let second = cluster.root().join("disk2");
@@ -130,18 +131,18 @@ async fn volume_that_is_missing_from_the_configuration_is_named() -> Result<()> 
     let files = NumberedFiles::write(&cluster, 16, 1 << 20).await?;
     cluster.set_volumes("dn1", &[&first]).await?;
     let finding = until_finding(&cluster, "(dn1) runs without its volume").await?;
-    ensure!(finding["what"].to_string().contains(second.to_str().context("a plain name")?), "{finding}");
+    ensure!(finding["what"].to_string().contains(second.to_str().context("path is not UTF-8")?), "{finding}");
     cluster.set_volumes("dn1", &[&first, &second]).await?;
     until_no_finding(&cluster, "dead-disk").await?;
     until("no block is missing", async || Ok(cluster.passes_fsck())).await?;
-    check_without(cluster, &files, &[]).await
+    check_survives_loss(cluster, &files, &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setrep_waits_for_replicas_that_the_code_does_not_replace() -> Result<()> {
+async fn setrep_waits_for_extra_replicas_of_coded_block() -> Result<()> {
     let cluster = TestCluster::start(with_two_replicas(4)).await?;
     write_coded(&cluster, 4, "any:2+1").await?;
-    let path = first_stripe(&cluster)?.0[0][0].path.clone().context("it is data")?;
+    let path = first_stripe(&cluster)?.0[0][0].path.clone().context("expected a data block")?;
     cluster.ashlar(&["fs", "setrep", "-w", "4", &path])?;
     let lines = admin(&cluster, &["fsck", "--blocks", &path])?;
     ensure!(items(&lines[0]["block"]["replicas"]).len() == 4, "{lines}");

@@ -21,11 +21,11 @@ fn join(cluster: &mut TestCluster) -> Result<(String, String)> {
     let root = cluster.root();
     let seed = members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("a live member")?;
     let seed = seed["address"].as_str().context("an address")?.to_owned();
-    let output = cluster.ashlar(&["init", root.to_str().context("a plain name")?, "--join", &seed])?;
+    let output = cluster.ashlar(&["init", root.to_str().context("path is not UTF-8")?, "--join", &seed])?;
     let address =
         output.lines().find_map(|line| line.trim().strip_prefix("ashlar admin raft add ")).context(output.clone())?;
     let node = output.strip_prefix("created the directory of namenode ").and_then(|rest| rest.split(';').next());
-    let name = format!("nn{}", node.context("its number")?);
+    let name = format!("nn{}", node.context("no node id in the output")?);
     cluster.spawn(&name)?;
     Ok((name, address.to_owned()))
 }
@@ -39,7 +39,7 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
     std::fs::write(&content, "content")?;
     let put = |cluster: &TestCluster, name: &str| {
         let path = format!("/load/{name}");
-        cluster.ashlar(&["fs", "put", content.to_str().context("a plain name")?, &path])
+        cluster.ashlar(&["fs", "put", content.to_str().context("path is not UTF-8")?, &path])
     };
     put(&cluster, "before")?;
     cluster.kill("nn2")?;
@@ -59,7 +59,7 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
     cluster.ashlar(&["admin", "raft", "remove", "2"])?;
     ensure!(voters(&cluster)? == [1, 3, 4], "{:?}", members(&cluster)?);
     let status = load.wait()?;
-    ensure!(status.success(), "the load ended with {status}");
+    ensure!(status.success(), "the writer exited with {status}");
     cluster.until_healthy().await?;
 
     // The new member restarts from its own disk, and is needed for the majority.
@@ -68,7 +68,7 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
     cluster.kill("nn3")?;
     cluster.kill("nn4")?;
     cluster.spawn("nn4")?;
-    until("two of three serve", async || Ok(put(&cluster, "after").is_ok())).await?;
+    until("a write succeeds with two of three members", async || Ok(put(&cluster, "after").is_ok())).await?;
     for file in ["before", "without", "1", "20", "after"] {
         ensure!(cluster.ashlar(&["fs", "cat", &format!("/load/{file}")])? == "content");
     }
@@ -123,7 +123,7 @@ async fn failed_sync_stops_namenode() -> Result<()> {
     let tracer = tracer.args(["-f", "-q", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", inject, "-p", &pid]);
     let mut strace = tracer.spawn()?;
     // Only a member with a working disk can acknowledge the change.
-    until("a change is made", async || Ok(cluster.ashlar(&["fs", "mkdir", "-p", "/made"]).is_ok())).await?;
+    until("a mkdir succeeds", async || Ok(cluster.ashlar(&["fs", "mkdir", "-p", "/made"]).is_ok())).await?;
     cluster.wait_for_crash(&victim).await?;
     strace.wait()?;
     ensure!(cluster.leader().await? != victim);
@@ -132,13 +132,13 @@ async fn failed_sync_stops_namenode() -> Result<()> {
     cluster.finish(&["stable storage failed", "panicked at"]).await
 }
 
-fn state_of(cluster: &TestCluster, namenode: &str, datanode: &str) -> Result<Option<String>> {
+fn datanode_state(cluster: &TestCluster, namenode: &str, datanode: &str) -> Result<Option<String>> {
     let output = cluster.ashlar_raw(&["admin", "report", "--json", "--cluster", namenode]);
     // The report may fail while there is no leader.
     let Ok(report) = serde_json::from_slice::<Value>(&output.stdout) else { return Ok(None) };
     let datanodes = report["datanodes"].as_array().context("a list of datanodes")?;
-    let found = datanodes.iter().find(|found| found["host"] == datanode);
-    Ok(found.and_then(|found| found["state"].as_str()).map(str::to_owned))
+    let node = datanodes.iter().find(|node| node["host"] == datanode);
+    Ok(node.and_then(|node| node["state"].as_str()).map(str::to_owned))
 }
 
 /// Datanodes are configured with one namenode. It stops leading, and then it dies.
@@ -154,15 +154,16 @@ async fn datanodes_discover_new_namenodes() -> Result<()> {
     let restart = async |cluster: &mut TestCluster| -> Result<()> {
         cluster.kill("dn1")?;
         until("the outage is detected", async || {
-            Ok(state_of(cluster, &second, "dn1")?.is_some_and(|state| state != "alive"))
+            Ok(datanode_state(cluster, &second, "dn1")?.is_some_and(|state| state != "alive"))
         })
         .await?;
         cluster.spawn("dn1")?;
-        until("it is back", async || Ok(state_of(cluster, &second, "dn1")?.as_deref() == Some("alive"))).await
+        until("dn1 is alive again", async || Ok(datanode_state(cluster, &second, "dn1")?.as_deref() == Some("alive")))
+            .await
     };
     cluster.ashlar(&["admin", "raft", "transfer", "2"])?;
-    restart(&mut cluster).await.context("its only configured namenode follows")?;
+    restart(&mut cluster).await.context("with the configured namenode as a follower")?;
     cluster.kill("nn1")?;
-    restart(&mut cluster).await.context("its only configured namenode is gone")?;
+    restart(&mut cluster).await.context("with the configured namenode dead")?;
     Ok(())
 }

@@ -13,9 +13,9 @@ use types::Path;
 const WRITERS: u64 = 40;
 const LENGTH: usize = 12 << 20;
 /// The memory limit of the datanode in bytes: 256 MiB of write windows, plus the process itself.
-const MEMORY: u64 = 352 << 20;
+const MEMORY_LIMIT: u64 = 352 << 20;
 /// The memory at which the windows are nearly full.
-const FULL: u64 = 200 << 20;
+const WINDOWS_FULL: u64 = 200 << 20;
 
 /// Returns the peak resident memory of a process in bytes, without the pages of its program.
 fn peak_memory(pid: u32) -> Result<u64> {
@@ -38,7 +38,7 @@ async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
     let pid = cluster.pid("dn1")?;
     let client = cluster.client().await?;
     let path = |writer: u64| Path::parse(format!("/w{writer}").as_bytes());
-    let tampering = SyscallFault::with(pid, "pwrite64", "delay_enter=2s", None).await?;
+    let injection = SyscallFault::with(pid, "pwrite64", "delay_enter=2s", None).await?;
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         // Each writer has its own client, because a client limits the data in flight of all its writers.
@@ -53,13 +53,13 @@ async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
             client.close().await
         }));
     }
-    until("the windows are full", async || Ok(peak_memory(pid)? >= FULL)).await?;
-    drop(tampering);
+    until("the windows are full", async || Ok(peak_memory(pid)? >= WINDOWS_FULL)).await?;
+    drop(injection);
     for writer in writers {
         writer.await??;
     }
     let peak = peak_memory(pid)?;
-    ensure!(peak <= MEMORY, "the datanode used {peak} bytes");
+    ensure!(peak <= MEMORY_LIMIT, "the datanode used {peak} bytes");
     for writer in 0..WRITERS {
         check_content(&mut client.open(&path(writer)?).await?, Pattern(writer), LENGTH as u64).await?;
     }

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use integration_tests::http::get;
 use integration_tests::{ClusterOptions, Pattern, TestCluster, manual, until};
 
-use crate::snapshots::{has, names, put, refused};
+use crate::snapshots::{check_refused, has_content, put, snapshot_names};
 
 pub(crate) const ROUND: &str = "ashlar mirror --config primary.toml /data --to standby.toml:/data --verify";
 
@@ -42,13 +42,13 @@ impl Sites {
         line.replace("primary.toml", &config(&self.primary)).replace("standby.toml", &config(&self.standby))
     }
 
-    /// Runs a command line, and returns all that it printed.
+    /// Runs a command line, and returns its combined stdout and stderr.
     pub(crate) fn run(&self, line: &str) -> Result<String> {
         self.primary
             .shell(&format!("out=$({} 2>&1) && echo \"$out\" || {{ echo \"$out\" >&2; exit 1; }}", self.fill(line)))
     }
 
-    pub(crate) fn follow(&self, heading: &str) -> Result<()> {
+    pub(crate) fn run_documented(&self, heading: &str) -> Result<()> {
         manual::commands("mirror.md", heading, &[])?
             .iter()
             .try_for_each(|line| self.primary.shell(&self.fill(line)).map(drop))
@@ -64,22 +64,28 @@ impl Sites {
 async fn failover_and_failback_work_as_documented() -> Result<()> {
     let mut sites = Sites::start().await?;
     put(&sites.primary, "/data/sub/old", 1, 5 << 20)?;
-    sites.follow("Set up a mirror")?;
+    sites.run_documented("Set up a mirror")?;
     put(&sites.primary, "/data/not-mirrored", 2, 300_000)?;
     sites.primary.kill_all()?;
 
-    sites.follow("Fail over")?;
-    ensure!(has(&sites.standby, "/data/sub/old", 1, 5 << 20));
+    sites.run_documented("Fail over")?;
+    ensure!(has_content(&sites.standby, "/data/sub/old", 1, 5 << 20));
     put(&sites.standby, "/data/on-standby", 3, 300_000)?;
 
     ["nn1", "dn1"].into_iter().try_for_each(|name| sites.primary.spawn(name))?;
     sites.primary.until_healthy().await?;
-    sites.follow("Fail back")?;
+    sites.run_documented("Fail back")?;
     ensure!(
-        has(&sites.primary, "/data/on-standby", 3, 300_000) && !has(&sites.primary, "/data/not-mirrored", 2, 300_000)
+        has_content(&sites.primary, "/data/on-standby", 3, 300_000)
+            && !has_content(&sites.primary, "/data/not-mirrored", 2, 300_000)
     );
-    let kept = names(&sites.primary, "/data")?.into_iter().find(|name| name.starts_with("before-mirror-"));
-    ensure!(kept.is_some_and(|name| has(&sites.primary, &format!("/data/.snapshot/{name}/not-mirrored"), 2, 300_000)));
+    let kept = snapshot_names(&sites.primary, "/data")?.into_iter().find(|name| name.starts_with("before-mirror-"));
+    ensure!(kept.is_some_and(|name| has_content(
+        &sites.primary,
+        &format!("/data/.snapshot/{name}/not-mirrored"),
+        2,
+        300_000
+    )));
     sites.run(ROUND)?;
     sites.finish().await
 }
@@ -98,14 +104,14 @@ async fn round_copies_only_changes_and_refuses_changed_target() -> Result<()> {
     put(&sites.primary, "/data/new", 2, 1000)?;
     let second = sites.run(ROUND)?;
     ensure!(second.contains(" 1000B in") && second.contains("the copy is identical"), "{second}");
-    ensure!(names(&sites.primary, "/data")?.len() == 1 && names(&sites.standby, "/data")?.len() == 1);
+    ensure!(snapshot_names(&sites.primary, "/data")?.len() == 1 && snapshot_names(&sites.standby, "/data")?.len() == 1);
 
     put(&sites.standby, "/data/foreign", 3, 10)?;
-    refused(&sites.primary, &sites.fill(ROUND), "\"foreign\" has changed there")?;
-    ensure!(has(&sites.standby, "/data/foreign", 3, 10));
+    check_refused(&sites.primary, &sites.fill(ROUND), "\"foreign\" has changed there")?;
+    ensure!(has_content(&sites.standby, "/data/foreign", 3, 10));
     sites.run(&format!("{ROUND} --force"))?;
-    ensure!(!has(&sites.standby, "/data/foreign", 3, 10));
-    refused(&sites.primary, &sites.fill("ashlar mirror /data --to primary.toml:/data/moved/copy"), "overlap")?;
+    ensure!(!has_content(&sites.standby, "/data/foreign", 3, 10));
+    check_refused(&sites.primary, &sites.fill("ashlar mirror /data --to primary.toml:/data/moved/copy"), "overlap")?;
     sites.finish().await
 }
 
@@ -114,7 +120,7 @@ async fn killed_round_keeps_recovery_point_and_is_continued() -> Result<()> {
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/first", 1, 300_000)?;
     sites.run(ROUND)?;
-    let recovery_point = format!("/data/.snapshot/{}", names(&sites.standby, "/data")?[0]);
+    let recovery_point = format!("/data/.snapshot/{}", snapshot_names(&sites.standby, "/data")?[0]);
     put(&sites.primary, "/data/first", 2, 5 << 20)?;
     put(&sites.primary, "/data/sub/second", 3, 10)?;
 
@@ -122,16 +128,18 @@ async fn killed_round_keeps_recovery_point_and_is_continued() -> Result<()> {
     sites.standby.pause("dn1")?;
     let arguments = sites.fill(ROUND);
     let mut round = sites.primary.command().args(arguments.split(' ').skip(1)).stderr(Stdio::null()).spawn()?;
-    let started = until("the round has begun", async || Ok(names(&sites.standby, "/data")?.len() > 1)).await;
+    let started = until("the round has begun", async || Ok(snapshot_names(&sites.standby, "/data")?.len() > 1)).await;
     round.kill()?;
     round.wait()?;
     started?;
     sites.standby.resume("dn1")?;
     sites.standby.until_healthy().await?;
-    ensure!(has(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
+    ensure!(has_content(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
 
     sites.run(ROUND)?;
-    ensure!(has(&sites.standby, "/data/first", 2, 5 << 20) && names(&sites.standby, "/data")?.len() == 1);
+    ensure!(
+        has_content(&sites.standby, "/data/first", 2, 5 << 20) && snapshot_names(&sites.standby, "/data")?.len() == 1
+    );
     let web = sites.standby.web_address("nn1")?;
     let lag = "ashlar_namenode_mirror_lag_seconds{directory=\"/data\"}";
     until("the target reports its lag", async || Ok(get(web, "/metrics", &[]).await?.text().contains(lag))).await?;
@@ -160,7 +168,7 @@ async fn round_merges_only_nearby_ranges() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn scattered_pages_share_blocks_and_commits() -> Result<()> {
-    // One more than a commit holds.
+    // This exceeds the limit of edits per commit by one.
     const PAGES: u64 = 1025;
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/disk", 1, 17 << 20)?;
@@ -226,9 +234,10 @@ async fn time_to_live_waits_for_the_failover() -> Result<()> {
     // The leader visits the directories in the order of their creation.
     sites.standby.shell("ashlar fs mkdir /later && ashlar fs ttl set 1s /later")?;
     put(&sites.standby, "/later/old", 1, 10)?;
-    until("the rule outside has run", async || Ok(!has(&sites.standby, "/later/old", 1, 10))).await?;
-    ensure!(has(&sites.standby, "/data/sub/old", 1, 10));
-    sites.follow("Fail over")?;
-    until("the copied rule runs", async || Ok(!has(&sites.standby, "/data/sub/old", 1, 10))).await?;
+    until("the TTL rule outside the mirror has run", async || Ok(!has_content(&sites.standby, "/later/old", 1, 10)))
+        .await?;
+    ensure!(has_content(&sites.standby, "/data/sub/old", 1, 10));
+    sites.run_documented("Fail over")?;
+    until("the copied rule runs", async || Ok(!has_content(&sites.standby, "/data/sub/old", 1, 10))).await?;
     sites.finish().await
 }

@@ -8,7 +8,7 @@ use integration_tests::{TestCluster, manual};
 
 use crate::mirror::{ROUND, Sites};
 use crate::mirror_histories::versions;
-use crate::snapshots::{has, names, put, refused};
+use crate::snapshots::{check_refused, has_content, put, snapshot_names};
 
 fn store(cluster: &TestCluster, object: &str, content: &str) -> Result<()> {
     cluster.shell(&format!("printf {content} | ashlar object put - {object}")).map(drop)
@@ -41,7 +41,7 @@ async fn versioned_bucket_fails_over_and_back_as_documented() -> Result<()> {
         store(&sites.primary, &format!("data/{key}"), content)?;
     }
     sites.primary.ashlar(&["object", "rm", "data/gone"])?;
-    sites.follow("Set up a mirror")?;
+    sites.run_documented("Set up a mirror")?;
     let primary = sites.primary.client().await?;
     let standby = sites.standby.client().await?;
     let mirrored = versions(&primary, "data").await?;
@@ -49,19 +49,19 @@ async fn versioned_bucket_fails_over_and_back_as_documented() -> Result<()> {
     let original = primary.objects().bucket_details("data").await?;
     let copy = standby.objects().bucket_details("data").await?;
     ensure!((original.versioning, original.lifecycle) == (copy.versioning, copy.lifecycle));
-    let locked = mirrored.iter().find(|version| version.key == "report").context("listed")?;
+    let locked = mirrored.iter().find(|version| version.key == "report").context("the version is not listed")?;
     let deleted = standby.objects().delete_version(("data", b"report"), locked.id, None, true).await;
     ensure!(deleted.is_err_and(|error| error.reason() == Some(types::Reason::ObjectLocked)));
 
     store(&sites.primary, "data/report", "unmirrored")?;
     store(&sites.primary, "data/only-here", "unmirrored")?;
     sites.primary.kill_all()?;
-    sites.follow("Fail over")?;
+    sites.run_documented("Fail over")?;
     store(&sites.standby, "data/report", "third")?;
     sites.standby.ashlar(&["object", "rm", "data/logs/2030/a"])?;
     ["nn1", "dn1"].into_iter().try_for_each(|name| sites.primary.spawn(name))?;
     sites.primary.until_healthy().await?;
-    sites.follow("Fail back")?;
+    sites.run_documented("Fail back")?;
 
     let all = versions(&primary, "data").await?;
     ensure!(versions(&standby, "data").await? == all, "{all:#?}");
@@ -91,11 +91,11 @@ async fn mirrored_deletion_is_recovered_as_documented() -> Result<()> {
     objects.set_versioning("data", Versioning::Enabled).await?;
     store(&sites.primary, "data/report", "valuable")?;
     put(&sites.primary, "/data/sub/file", 1, 300_000)?;
-    sites.follow("Keep a history")?;
-    let point = names(&sites.standby, "/data")?
+    sites.run_documented("Keep a history")?;
+    let recovery_point = snapshot_names(&sites.standby, "/data")?
         .into_iter()
         .find(|name| name.starts_with("auto-1d-"))
-        .context("a daily point")?;
+        .context("no daily recovery point")?;
 
     sites.primary.shell("ashlar fs rm -r --skip-trash /data/sub")?;
     for version in versions(&sites.primary.client().await?, "data").await? {
@@ -104,10 +104,12 @@ async fn mirrored_deletion_is_recovered_as_documented() -> Result<()> {
     sites.run(ROUND)?;
     ensure!(sites.standby.ashlar(&["object", "ls", "--versions", "data"])?.is_empty());
 
-    for line in manual::commands("mirror.md", "Recover from a mirrored deletion", &[("POINT", &point)])? {
+    for line in manual::commands("mirror.md", "Recover from a mirrored deletion", &[("POINT", &recovery_point)])? {
         sites.run(&line)?;
     }
-    ensure!(read(&sites.primary, "data/report")? == "valuable" && has(&sites.primary, "/data/sub/file", 1, 300_000));
+    ensure!(
+        read(&sites.primary, "data/report")? == "valuable" && has_content(&sites.primary, "/data/sub/file", 1, 300_000)
+    );
     ensure!(
         versions(&sites.primary.client().await?, "data").await?
             == versions(&sites.standby.client().await?, "data").await?
@@ -116,7 +118,7 @@ async fn mirrored_deletion_is_recovered_as_documented() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn buckets_below_the_directory_come_move_and_go() -> Result<()> {
+async fn nested_buckets_are_created_moved_and_deleted() -> Result<()> {
     let sites = Sites::start().await?;
     let primary = sites.primary.client().await?;
     let standby = sites.standby.client().await?;
@@ -145,7 +147,11 @@ async fn buckets_below_the_directory_come_move_and_go() -> Result<()> {
         primary.objects().delete_version(("inner", b"dir/key"), version.id, None, false).await?;
     }
     primary.objects().delete_bucket("inner").await?;
-    refused(&sites.primary, &sites.fill(ROUND), "/data/moved/inner: it would have to be removed, but has snapshots")?;
+    check_refused(
+        &sites.primary,
+        &sites.fill(ROUND),
+        "/data/moved/inner: it would have to be removed, but has snapshots",
+    )?;
     sites.standby.shell("ashlar fs snapshot rm --yes /data/moved/inner own")?;
     sites.run(ROUND)?;
     ensure!(standby.objects().buckets().await?.iter().map(|bucket| &bucket.name).eq(["taken"]));

@@ -11,7 +11,7 @@ use types::Path;
 
 use crate::mirror::{ROUND, Sites};
 use crate::snapshot_faults::skipped_without_root;
-use crate::snapshots::{has, names, put, refused};
+use crate::snapshots::{check_refused, has_content, put, snapshot_names};
 
 /// A mirror in the background, which ends with the test.
 struct MirrorProcess {
@@ -29,9 +29,9 @@ impl MirrorProcess {
 
     async fn until_printed(&mut self, text: &str) -> Result<()> {
         until(&format!("the mirror prints {text:?}"), async || {
-            let ended = self.child.try_wait()?;
+            let exit_status = self.child.try_wait()?;
             let printed = fs::read_to_string(&self.stderr)?;
-            ensure!(printed.contains(text) || ended.is_none(), "the mirror has ended: {printed}");
+            ensure!(printed.contains(text) || exit_status.is_none(), "the mirror exited: {printed}");
             Ok(printed.contains(text))
         })
         .await
@@ -51,21 +51,27 @@ async fn rounds_resume_after_an_exceeded_quota() -> Result<()> {
     sites.standby.shell("ashlar fs mkdir /data && ashlar fs quota --space 400KiB /data")?;
     put(&sites.primary, "/data/first", 1, 300_000)?;
     put(&sites.primary, "/data/sub/second", 2, 300_000)?;
-    refused(&sites.primary, &sites.fill(ROUND), "quota exceeded")?;
+    check_refused(&sites.primary, &sites.fill(ROUND), "quota exceeded")?;
     sites.standby.shell("ashlar fs quota --space 700KiB /data")?;
     put(&sites.primary, "/data/later", 4, 0)?;
     let resumed = sites.run(ROUND)?;
-    ensure!(resumed.contains("293KiB in"), "the first round keeps its complete file: {resumed}");
-    ensure!(has(&sites.standby, "/data/later", 4, 0), "a round covers the source as it was at its start");
+    ensure!(resumed.contains("293KiB in"), "the completed file must not be copied again: {resumed}");
+    ensure!(
+        has_content(&sites.standby, "/data/later", 4, 0),
+        "the round must include all files that existed at its start"
+    );
 
-    let recovery_point = format!("/data/.snapshot/{}", names(&sites.standby, "/data")?[0]);
+    let recovery_point = format!("/data/.snapshot/{}", snapshot_names(&sites.standby, "/data")?[0]);
     sites.primary.shell("ashlar fs mv /data/first /data/moved")?;
     put(&sites.primary, "/data/third", 3, 300_000)?;
-    refused(&sites.primary, &sites.fill(ROUND), "quota exceeded")?;
-    ensure!(has(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
-    ensure!(sites.standby.ashlar(&["fs", "ls", "/data"])? == "first\nlater\nsub/\n", "the failed round is rolled back");
+    check_refused(&sites.primary, &sites.fill(ROUND), "quota exceeded")?;
+    ensure!(has_content(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
+    ensure!(
+        sites.standby.ashlar(&["fs", "ls", "/data"])? == "first\nlater\nsub/\n",
+        "the failed round must be rolled back"
+    );
     sites.standby.shell("ashlar fs quota --space none /data")?;
-    ensure!(sites.run(ROUND)?.contains("the copy is identical") && names(&sites.standby, "/data")?.len() == 1);
+    ensure!(sites.run(ROUND)?.contains("the copy is identical") && snapshot_names(&sites.standby, "/data")?.len() == 1);
     sites.finish().await
 }
 
@@ -78,18 +84,18 @@ async fn round_resumes_after_a_full_disk() -> Result<()> {
     let _disks = SmallDisks::of(&mut sites.standby, &["dn1"], "24m").await?;
     put(&sites.primary, "/data/first", 1, 300_000)?;
     sites.run(ROUND)?;
-    let recovery_point = format!("/data/.snapshot/{}", names(&sites.standby, "/data")?[0]);
+    let recovery_point = format!("/data/.snapshot/{}", snapshot_names(&sites.standby, "/data")?[0]);
     sites.primary.shell("ashlar fs mv /data/first /data/moved")?;
     put(&sites.primary, "/data/large", 2, 28 << 20)?;
-    refused(&sites.primary, &sites.fill(ROUND), "space")?;
-    ensure!(has(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
+    check_refused(&sites.primary, &sites.fill(ROUND), "space")?;
+    ensure!(has_content(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
 
     sites.primary.shell("ashlar fs truncate -s 2MiB /data/large")?;
     let round = until_some("the space of the failed copy is free again", async || match sites.run(ROUND) {
         Err(error) if error.to_string().contains("space") => Ok(None),
         result => result.map(Some),
     });
-    ensure!(round.await?.contains("the copy is identical") && has(&sites.standby, "/data/large", 2, 2 << 20));
+    ensure!(round.await?.contains("the copy is identical") && has_content(&sites.standby, "/data/large", 2, 2 << 20));
     sites.finish().await
 }
 
@@ -105,7 +111,7 @@ async fn periodic_mirror_survives_an_outage_of_the_target() -> Result<()> {
     ["nn1", "dn1"].into_iter().try_for_each(|name| sites.standby.spawn(name))?;
     mirror.until_printed("293KiB: the copy is identical").await?;
     drop(mirror);
-    ensure!(has(&sites.standby, "/data/new", 1, 300_000));
+    ensure!(has_content(&sites.standby, "/data/new", 1, 300_000));
     sites.finish().await
 }
 

@@ -28,11 +28,11 @@ pub(crate) struct ListedVersion {
 
 pub(crate) async fn versions(client: &Client, bucket: &str) -> Result<Vec<ListedVersion>> {
     let objects = client.objects();
-    let mut found = Vec::new();
+    let mut listed = Vec::new();
     for item in
         objects.list_versions_with_locks(bucket, ListKeys { max: MAX_KEYS, ..ListKeys::default() }, None).await?.items
     {
-        let version = item.version.context("there is no delimiter")?;
+        let version = item.version.context("unexpected common prefix")?;
         let mut content = None;
         if let Some(mut reader) = objects.open_version(bucket, &item.key, Some(version.id), false).await?.value {
             let bytes = reader.next_chunk().await?.unwrap_or_default();
@@ -40,7 +40,7 @@ pub(crate) async fn versions(client: &Client, bucket: &str) -> Result<Vec<Listed
         }
         let key = String::from_utf8(item.key)?;
         let modified = version.modified;
-        found.push(ListedVersion {
+        listed.push(ListedVersion {
             key,
             id: version.id,
             is_latest: version.is_latest,
@@ -49,40 +49,41 @@ pub(crate) async fn versions(client: &Client, bucket: &str) -> Result<Vec<Listed
             content,
         });
     }
-    Ok(found)
+    Ok(listed)
 }
 
 /// A sequence of random numbers.
-struct Draws(Pattern, u64);
+struct PatternRng(Pattern, u64);
 
-impl Draws {
-    fn below(&mut self, bound: usize) -> usize {
+impl PatternRng {
+    fn next_below(&mut self, bound: usize) -> usize {
         self.1 += 8;
         self.0.bytes(self.1, 4).iter().fold(0, |number, byte| number << 8 | usize::from(*byte)) % bound
     }
 }
 
 struct MirrorHistory {
-    draws: Draws,
+    rng: PatternRng,
     bucket: String,
     path: Path,
     has_locks: bool,
 }
 
 impl MirrorHistory {
-    async fn change(&mut self, client: &Client) -> Result<()> {
+    async fn apply_random_change(&mut self, client: &Client) -> Result<()> {
         let objects = client.objects();
         let bucket = self.bucket.as_str();
-        let key = KEYS[self.draws.below(KEYS.len())];
-        let length = [9, 9, 100_000][self.draws.below(3)];
-        let content = Pattern(self.draws.below(1 << 20) as u64).bytes(0, length);
-        let mut known = versions(client, bucket).await?;
+        let key = KEYS[self.rng.next_below(KEYS.len())];
+        let length = [9, 9, 100_000][self.rng.next_below(3)];
+        let content = Pattern(self.rng.next_below(1 << 20) as u64).bytes(0, length);
+        let mut existing = versions(client, bucket).await?;
         // The key of a directory has no version to lock or restore.
-        known.retain(|version| !version.key.ends_with('/'));
-        let chosen =
-            known.get(self.draws.below(known.len() + 1)).map(|version| ((bucket, version.key.as_bytes()), version.id));
+        existing.retain(|version| !version.key.ends_with('/'));
+        let chosen = existing
+            .get(self.rng.next_below(existing.len() + 1))
+            .map(|version| ((bucket, version.key.as_bytes()), version.id));
         let file = Path::parse(format!("{}/{key}", self.path).as_bytes())?;
-        let changed = match (self.draws.below(12), chosen) {
+        let result = match (self.rng.next_below(12), chosen) {
             (0..=3, _) | (_, None) => {
                 objects.put(bucket, key.as_bytes(), content, PutOptions::default()).await.map(drop)
             }
@@ -94,29 +95,31 @@ impl MirrorHistory {
                 .map(drop),
             (9, Some(((_, key), id))) => objects.restore_version(bucket, key, Some(id)).await.map(drop),
             (10, Some((object, id))) if self.has_locks => {
-                objects.set_legal_hold(object, Some(id), self.draws.below(2) == 0).await
+                objects.set_legal_hold(object, Some(id), self.rng.next_below(2) == 0).await
             }
             (_, Some((object, id))) if self.has_locks => {
-                let mode = [RetentionMode::Governance, RetentionMode::Compliance][self.draws.below(2)];
-                let until = Timestamp::from_nanos((4_000_000_000 + self.draws.1) * 1_000_000_000);
+                let mode = [RetentionMode::Governance, RetentionMode::Compliance][self.rng.next_below(2)];
+                let until = Timestamp::from_nanos((4_000_000_000 + self.rng.1) * 1_000_000_000);
                 objects.set_retention(object, Some(id), Some(Retention { mode, until }), true).await
             }
             _ => {
-                objects.set_versioning(bucket, [Versioning::Enabled, Versioning::Suspended][self.draws.below(2)]).await
+                objects
+                    .set_versioning(bucket, [Versioning::Enabled, Versioning::Suspended][self.rng.next_below(2)])
+                    .await
             }
         };
-        match changed {
+        match result {
             // Locks and versions refuse changes, and markers have no content or lock.
             Err(error) if matches!(error.code(), Code::NotPermitted | Code::InvalidArgument | Code::NoAttribute) => {
                 Ok(())
             }
-            changed => Ok(changed?),
+            result => Ok(result?),
         }
     }
 
-    async fn changes(&mut self, client: &Client) -> Result<()> {
-        for _ in 0..=self.draws.below(8) {
-            self.change(client).await?;
+    async fn apply_random_changes(&mut self, client: &Client) -> Result<()> {
+        for _ in 0..=self.rng.next_below(8) {
+            self.apply_random_change(client).await?;
         }
         Ok(())
     }
@@ -139,7 +142,7 @@ impl MirrorHistory {
     async fn interrupted_round(&mut self, source: &Client, target: &TestCluster) -> Result<()> {
         let target = target.client().await?;
         let mirror = Mirror::new((source, &self.path), (&target, &self.path)).await?;
-        let mut polls = 20 + self.draws.below(100);
+        let mut polls = 20 + self.rng.next_below(100);
         let progress = TransferProgress::default();
         {
             let mut round = pin!(mirror.round(MirrorOptions::default(), &progress));
@@ -163,16 +166,16 @@ impl MirrorHistory {
             source.objects().set_versioning(&self.bucket, Versioning::Locking { default: None }).await?;
         }
         for round in 0..ROUNDS {
-            self.changes(&source).await?;
-            if self.draws.below(2) == 0 {
+            self.apply_random_changes(&source).await?;
+            if self.rng.next_below(2) == 0 {
                 self.interrupted_round(&source, clusters[1]).await.context("the interrupted round")?;
-                self.changes(&source).await?;
+                self.apply_random_changes(&source).await?;
             }
             self.round(&source, &target, false).await.with_context(|| format!("round {round}"))?;
             let original = versions(&source, &self.bucket).await?;
             let copy = versions(&target, &self.bucket).await?;
             ensure!(original == copy, "round {round}: {}", difference(&original, &copy));
-            if self.draws.below(4) == 0 {
+            if self.rng.next_below(4) == 0 {
                 self.fail_over(&target).await?;
                 clusters.reverse();
                 std::mem::swap(&mut source, &mut target);
@@ -183,7 +186,7 @@ impl MirrorHistory {
     }
 
     async fn fail_over(&self, standby: &Client) -> Result<()> {
-        let snapshots = standby.snapshots(&self.path).await?.context("it allows snapshots")?.snapshots;
+        let snapshots = standby.snapshots(&self.path).await?.context("snapshots are not enabled")?.snapshots;
         let point =
             snapshots.iter().rfind(|snapshot| snapshot.name.starts_with("mirror-copy")).context("a recovery point")?;
         standby.restore_snapshot(point, &TransferProgress::default()).await?;
@@ -192,22 +195,23 @@ impl MirrorHistory {
 
     /// Both sides change after a failover. The failback makes the standby's objects current, and destroys no version of the primary.
     async fn diverge(&mut self, primary: &Client, (standby, cluster): (&Client, &TestCluster)) -> Result<()> {
-        self.changes(primary).await?;
+        self.apply_random_changes(primary).await?;
         self.interrupted_round(primary, cluster).await?;
-        self.changes(primary).await?;
+        self.apply_random_changes(primary).await?;
         self.fail_over(standby).await?;
         let before = versions(standby, &self.bucket).await?;
-        self.changes(standby).await?;
-        self.changes(primary).await?;
+        self.apply_random_changes(standby).await?;
+        self.apply_random_changes(primary).await?;
         let is_shared = |version: &ListedVersion| before.iter().any(|shared| shared.content == version.content);
-        let mut own = versions(primary, &self.bucket).await?;
-        own.retain(|version| version.id != VersionId::NULL && version.content.is_some() && !is_shared(version));
+        let mut primary_only = versions(primary, &self.bucket).await?;
+        primary_only
+            .retain(|version| version.id != VersionId::NULL && version.content.is_some() && !is_shared(version));
         self.round(standby, primary, true).await.context("the failback")?;
         self.round(standby, primary, false).await.context("the second failback")?;
         self.round(primary, standby, false).await.context("the original direction")?;
         let original = versions(primary, &self.bucket).await?;
         let copy = versions(standby, &self.bucket).await?;
-        for version in own {
+        for version in primary_only {
             let is_kept = |all: &[ListedVersion]| {
                 all.iter().any(|kept| (kept.id, &kept.content) == (version.id, &version.content))
             };
@@ -235,7 +239,7 @@ async fn mirror_of_a_bucket_has_the_same_versions() -> Result<()> {
     for seed in first..first + 2 {
         let bucket = format!("history-{seed}");
         let path = Path::parse(format!("/{bucket}").as_bytes())?;
-        let mut history = MirrorHistory { draws: Draws(Pattern(seed), 0), bucket, path, has_locks: seed % 2 == 1 };
+        let mut history = MirrorHistory { rng: PatternRng(Pattern(seed), 0), bucket, path, has_locks: seed % 2 == 1 };
         Box::pin(history.run(&sites)).await.with_context(|| format!("seed {seed}"))?;
     }
     for cluster in [&sites.primary, &sites.standby] {

@@ -1,4 +1,4 @@
-//! Clusters with host names whose name server is silent or out of date.
+//! Clusters with host names and an unresponsive or stale name server.
 
 use anyhow::{Result, ensure};
 use integration_tests::{Machine, no_machine_here, skipped, until};
@@ -61,8 +61,10 @@ async fn datanode_follows_a_name_that_was_outdated_at_its_start() -> Result<()> 
     terminal.run("ashlar fs put /tmp/file /file")?;
 
     terminal.run("ip address delete 10.9.0.2/32 dev lo; echo '10.9.0.3 dn1.example.test' >/etc/hosts")?;
-    until("it has the new address", async || Ok(terminal.run("ashlar admin report")?.contains("10.9.0.3:9866")))
-        .await?;
+    until("the datanode advertises the new address", async || {
+        Ok(terminal.run("ashlar admin report")?.contains("10.9.0.3:9866"))
+    })
+    .await?;
     ensure!(terminal.run("ashlar fs cat /file | cmp - /tmp/file")?.is_empty());
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Users that only a directory service knows, and names that both the cluster and the machine know.
+//! Resolution of users from a directory service, and of names defined both in the cluster and on the host.
 
 use anyhow::{Result, ensure};
 use integration_tests::{Machine, no_machine_here, skipped};

@@ -50,22 +50,22 @@ fn check_refused(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&st
 
 /// Joins a new datanode with an invitation, which is passed only to its own host.
 fn join(cluster: &mut TestCluster, network: &VirtualNetwork, name: &str, invitation: &str) -> Result<()> {
-    let home = cluster.root().join(name);
+    let node_dir = cluster.root().join(name);
     let seed = network.address("nn1");
     let listen = network.address(name);
     let mut init = network.command(name, binary());
-    init.arg("init").arg(&home).args(["--join", &format!("{seed}:8020"), "--datanode", name]);
+    init.arg("init").arg(&node_dir).args(["--join", &format!("{seed}:8020"), "--datanode", name]);
     init.args(["--listen", &format!("{listen}:9866"), "--invitation", "-"]).env_remove("ASHLAR_CONFIG");
     let mut init = init.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    init.stdin.take().expect("the stream is piped").write_all(invitation.as_bytes())?;
+    init.stdin.take().expect("stdin is piped").write_all(invitation.as_bytes())?;
     let output = init.wait_with_output()?;
     ensure!(output.status.success(), "{output:?}");
     cluster.spawn(name)
 }
 
-fn state_of(cluster: &TestCluster, host: &str) -> Result<Option<Value>> {
+fn datanode_state(cluster: &TestCluster, host: &str) -> Result<Option<Value>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let datanodes = report["datanodes"].as_array().context("a report lists the datanodes")?;
+    let datanodes = report["datanodes"].as_array().context("the report has no datanode list")?;
     Ok(datanodes.iter().find(|node| node["host"] == host).map(|node| node["state"].clone()))
 }
 
@@ -84,7 +84,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
     let file = format!("/{NAME}");
     let source = local.path().join("source");
     std::fs::write(&source, &content)?;
-    let source = source.to_str().expect("a plain name");
+    let source = source.to_str().expect("path is UTF-8");
     let is_intact = |file: &str| cluster.ashlar_raw(&["fs", "cat", file]).stdout == content.as_bytes();
 
     let capture = network.capture()?;
@@ -97,16 +97,16 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
     let frames = capture.end()?;
     ensure!(
         contains_bytes(&frames, b"PRI * HTTP/2.0"),
-        "the capture of {} bytes has no plain connection",
+        "the capture of {} bytes has no plaintext connection",
         frames.len()
     );
     // The content crosses the network three times in the pipeline, and once to the reader.
-    ensure!(frames.len() > 4 * content.len(), "{} bytes are not all that was sent", frames.len());
+    ensure!(frames.len() > 4 * content.len(), "the capture is incomplete: {} bytes", frames.len());
     ensure!(
         !contains_bytes(&frames, NAME.as_bytes()) && !contains_bytes(&frames, LINE.trim_end().as_bytes()),
-        "the network shows the file"
+        "the file's name or content was sent in plaintext"
     );
-    ensure!(!has_token(&frames)?, "the network shows a token");
+    ensure!(!has_token(&frames)?, "a token was sent in plaintext");
 
     for host in [cluster.leader().await?, "dn2".to_owned()] {
         network.unplug(&host)?;
@@ -162,8 +162,10 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
 
     let invitation = cluster.ashlar(&["admin", "invite", "dn2"])?;
     join(&mut cluster, &network, "dn2", &invitation)?;
-    until("the new datanode is alive", async || Ok(state_of(&cluster, "dn2")?.is_some_and(|state| state == "alive")))
-        .await?;
+    until("the new datanode is alive", async || {
+        Ok(datanode_state(&cluster, "dn2")?.is_some_and(|state| state == "alive"))
+    })
+    .await?;
     let error = join(&mut cluster, &network, "dn2", &invitation).expect_err("the datanode exists");
     ensure!(error.to_string().contains("already exists"), "{error}");
 
@@ -171,7 +173,7 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     let file = local.path().join("alice.toml");
     let source = local.path().join("source");
     std::fs::write(&source, LINE)?;
-    let text = |path: &Path| path.to_str().expect("a plain name").to_owned();
+    let text = |path: &Path| path.to_str().expect("path is UTF-8").to_owned();
     cluster.ashlar(&["fs", "mkdir", "/home"])?;
     cluster.ashlar(&["fs", "chmod", "1777", "/home"])?;
     cluster.ashlar(&["admin", "user", "add", "alice", "--uid", "1001"])?;
@@ -189,7 +191,7 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     check_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
     cluster.ashlar(&["admin", "user", "enable", "alice"])?;
     ensure!(as_user(&network, Some(&file), &["fs", "ls", "/"])?.status.success());
-    cluster.ashlar(&["admin", "key", "rm", key["access_key"].as_str().context("it has a name")?])?;
+    cluster.ashlar(&["admin", "key", "rm", key["access_key"].as_str().context("the output has no access_key")?])?;
     check_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
 
     // Run the command that the output suggests.
@@ -197,10 +199,11 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     let advice = expelled
         .lines()
         .find(|line| line.trim_start().starts_with("ashlar "))
-        .context("the output suggests a command")?;
-    until("the datanode is dead", async || Ok(state_of(&cluster, "dn2")?.is_some_and(|state| state == "dead"))).await?;
+        .context("the output suggests no command")?;
+    until("the datanode is dead", async || Ok(datanode_state(&cluster, "dn2")?.is_some_and(|state| state == "dead")))
+        .await?;
     cluster.kill("dn2")?;
     cluster.shell(advice)?;
-    ensure!(state_of(&cluster, "dn2")?.is_none(), "it is forgotten");
+    ensure!(datanode_state(&cluster, "dn2")?.is_none(), "dn2 is still listed");
     cluster.finish(&[]).await
 }

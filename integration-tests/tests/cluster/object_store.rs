@@ -42,7 +42,7 @@ async fn store_passes_conformance_tests() -> Result<()> {
     integration::multipart(&store, &store).await;
     integration::multipart_out_of_order(&store).await;
     integration::multipart_race_condition(&store, true).await;
-    let all = store.list(None).map_ok(|found| found.location).boxed();
+    let all = store.list(None).map_ok(|object| object.location).boxed();
     store.delete_stream(all).try_collect::<Vec<_>>().await?;
     integration::stream_get(&store).await;
     cluster.finish(&[]).await
@@ -73,7 +73,7 @@ async fn exactly_one_conditional_put_wins() -> Result<()> {
             Err(error) => ensure!(matches!(error, Error::AlreadyExists { .. }), "{error}"),
         }
     }
-    let [first] = &winners[..] else { anyhow::bail!("{} puts have created it", winners.len()) };
+    let [first] = &winners[..] else { anyhow::bail!("expected one successful create, got {}", winners.len()) };
     ensure!(store.head(&path).await?.e_tag == first.e_tag);
     let version = UpdateVersion { e_tag: first.e_tag.clone(), version: None };
     let mut updated = Vec::new();
@@ -83,11 +83,11 @@ async fn exactly_one_conditional_put_wins() -> Result<()> {
             Err(error) => ensure!(matches!(error, Error::Precondition { .. }), "{error}"),
         }
     }
-    let [second] = &updated[..] else { anyhow::bail!("{} updates have happened", updated.len()) };
+    let [second] = &updated[..] else { anyhow::bail!("expected one successful update, got {}", updated.len()) };
     let fetched = store.get(&path).await?;
     ensure!(fetched.meta.e_tag == second.e_tag && second.e_tag != first.e_tag);
     let content = fetched.bytes().await?;
-    ensure!(content.iter().all(|byte| *byte == content[0]), "a reader was given a mixture");
+    ensure!(content.iter().all(|byte| *byte == content[0]), "the content mixes several puts");
     cluster.finish(&[]).await
 }
 
@@ -102,8 +102,8 @@ async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
     let attributes = [(Attribute::ContentType, "text/x-kept"), (Attribute::Metadata("colour".into()), "blue")];
     let options = PutOptions { tags, attributes: attributes.into_iter().collect(), ..PutOptions::default() };
     store.put_opts(&path, "kept".into(), options).await?;
-    let found = store.objects().head(BUCKET, b"a/b/kept").await?;
-    ensure!(found.tags == b"team=data", "{:?}", found.tags);
+    let object = store.objects().head(BUCKET, b"a/b/kept").await?;
+    ensure!(object.tags == b"team=data", "{:?}", object.tags);
     ensure!(cluster.ashlar(&["fs", "cat", "/lake/a/b/kept"])? == "kept");
     let output = cluster.ashlar(&["object", "stat", "lake/a/b/kept"])?;
     for expected in ["text/x-kept", "x-amz-meta-colour", "team=data"] {
@@ -117,7 +117,7 @@ async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
         ensure!(fetched.attributes.get(&Attribute::ContentType).is_some_and(|kind| kind.as_ref() == "text/x-kept"));
         ensure!(store.objects().head(BUCKET, name.as_bytes()).await?.tags == b"team=data");
     }
-    ensure!(cluster.ashlar(&["fs", "ls", "/lake"])? == "copied\nmoved\n", "no directory is left");
+    ensure!(cluster.ashlar(&["fs", "ls", "/lake"])? == "copied\nmoved\n", "empty directories must be removed");
     let cold = PutOptions::from(object_store::Attributes::from_iter([(Attribute::StorageClass, "GLACIER")]));
     ensure!(matches!(store.put_opts(&path, "x".into(), cold).await, Err(Error::NotSupported { .. })));
     let old = GetOptions::new().with_version(Some("1"));
@@ -125,7 +125,7 @@ async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
     // A file written through another interface also has an etag for conditional updates.
     let local = cluster.root().join("local");
     std::fs::write(&local, "by the other interface")?;
-    cluster.ashlar(&["fs", "put", local.to_str().expect("a plain name"), "/lake/other"])?;
+    cluster.ashlar(&["fs", "put", local.to_str().expect("path is UTF-8"), "/lake/other"])?;
     let other = store.get(&Path::from("other")).await?;
     let version = UpdateVersion { e_tag: other.meta.e_tag.clone(), version: None };
     ensure!(other.bytes().await? == "by the other interface");
@@ -133,7 +133,7 @@ async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
     // Directory objects are not listed, and a missing bucket is an error.
     let if_absent = NativePutOptions { condition: Some(Condition::Absent), ..NativePutOptions::default() };
     store.objects().put(BUCKET, b"directory/", Bytes::new(), if_absent).await?;
-    let listed: Vec<_> = store.list(None).map_ok(|found| found.location.to_string()).try_collect().await?;
+    let listed: Vec<_> = store.list(None).map_ok(|object| object.location.to_string()).try_collect().await?;
     ensure!(listed == ["copied", "moved", "other"], "{listed:?}");
     let client = cluster.client().await?;
     let missing_bucket = AshlarStore::new(&client, "no-such-bucket");
@@ -152,7 +152,7 @@ async fn ranges_and_parts_of_large_objects_are_exact() -> Result<()> {
     // Upload the parts in reverse order.
     let parts: Vec<_> = pieces.iter().map(|piece| upload.put_part(PutPayload::from(piece.clone()))).collect();
     futures::future::try_join_all(parts.into_iter().rev()).await?;
-    ensure!(matches!(store.head(&path).await, Err(Error::NotFound { .. })), "nothing is seen of it yet");
+    ensure!(matches!(store.head(&path).await, Err(Error::NotFound { .. })), "an incomplete upload must be invisible");
     upload.complete().await?;
     ensure!(store.get(&path).await?.bytes().await? == content);
     let ranges = [0..1, 699_999..700_002, 1_400_000..2_900_000, 3_500_000..3_500_010];
@@ -190,7 +190,7 @@ async fn overwrite_in_place_never_yields_mixed_content() -> Result<()> {
     store.put(&path, vec![1; LENGTH].into()).await?;
     let mut reading = store.get(&path).await?.into_stream();
     let mut unopened = store.objects().open(BUCKET, b"changed").await?;
-    let mut received = reading.try_next().await?.context("it has bytes")?.to_vec();
+    let mut received = reading.try_next().await?.context("the stream is empty")?.to_vec();
 
     let file = types::Path::parse(b"/lake/changed")?;
     client.write_at(&file, 0, vec![2; LENGTH].into(), ContentOptions::default()).await?;
@@ -206,10 +206,10 @@ async fn overwrite_in_place_never_yields_mixed_content() -> Result<()> {
             Err(error) => break Err(error),
         }
     };
-    ensure!(received.iter().all(|byte| *byte == 1), "bytes of two contents");
+    ensure!(received.iter().all(|byte| *byte == 1), "the reader mixed old and new content");
     ensure!(result.is_err_and(|error| error.to_string().contains("changed while it was read")));
     let refused = unopened.next_chunk().await.map(|chunk| chunk.map(|chunk| chunk.len()));
     ensure!(refused.as_ref().is_err_and(|error| error.code() == Code::SourceChanged), "{refused:?}");
-    ensure!(store.get(&path).await?.bytes().await? == vec![2; LENGTH], "opened again");
+    ensure!(store.get(&path).await?.bytes().await? == vec![2; LENGTH], "a new reader must see the new content");
     cluster.finish(&[]).await
 }

@@ -6,7 +6,7 @@ use client::objects::Versioning;
 use integration_tests::TestCluster;
 use serde_json::Value;
 
-use crate::snapshots::{refused, start};
+use crate::snapshots::{check_refused, start};
 use crate::web::Browser;
 
 /// Starts a cluster in which `data/dir/report` was written twice. Returns the ids, newest first. The older one is under legal hold.
@@ -46,9 +46,9 @@ async fn command_lists_reads_and_restores_versions() -> Result<()> {
     );
     ensure!(cluster.ashlar(&["object", "ls", "-r", "--versions", "data"])?.contains("[legal hold]  dir/report"));
     let marker = lines[0]["version_id"].as_str().context("an id")?;
-    refused(&cluster, &format!("ashlar object restore --version-id {marker} data/dir/report"), "delete marker")?;
-    refused(&cluster, "ashlar object restore data/dir/rep", "no earlier version")?;
-    refused(&cluster, "ashlar object get --version-id 17 data/dir/report -", "expected an id")?;
+    check_refused(&cluster, &format!("ashlar object restore --version-id {marker} data/dir/report"), "delete marker")?;
+    check_refused(&cluster, "ashlar object restore data/dir/rep", "no earlier version")?;
+    check_refused(&cluster, "ashlar object get --version-id 17 data/dir/report -", "expected an id")?;
 
     cluster.shell("ashlar object restore data/dir/report")?;
     ensure!(current(&cluster)? == "second");

@@ -6,7 +6,7 @@ use client::objects::{PutOptions, Versioning};
 use integration_tests::{ClusterOptions, TestCluster, until};
 use types::Path;
 
-/// More than one command seals.
+/// The number of objects, which exceeds what one command can seal.
 const OBJECTS: usize = 1100;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,4 +1,4 @@
-//! What an operator sees and does, for the tests of erasure coding.
+//! Helpers that inspect and repair a cluster through the admin commands, for the erasure coding tests.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -20,7 +20,7 @@ pub(crate) fn items(array: &Value) -> &[Value] {
     array.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Waits for a finding that has a text in its description, or in one of its consequences.
+/// Waits for a finding whose description or consequences contain `text`.
 pub(crate) async fn until_finding(cluster: &TestCluster, text: &str) -> Result<Value> {
     until_ok(&format!("doctor reports {text:?}"), async || {
         let findings = admin(cluster, &["doctor"])?;
@@ -52,7 +52,7 @@ pub(crate) async fn until_margin(cluster: &TestCluster, hosts: i64, racks: i64) 
 }
 
 /// Runs the commands of a section of the runbook.
-pub(crate) fn follow(cluster: &TestCluster, heading: &str, values: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn apply_runbook(cluster: &TestCluster, heading: &str, values: &[(&str, &str)]) -> Result<()> {
     manual::commands("runbook.md", heading, values)?.iter().try_for_each(|command| cluster.shell(command).map(drop))
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn follow(cluster: &TestCluster, heading: &str, values: &[(&str, &str
 pub(crate) struct StripeReplica {
     pub(crate) host: String,
     pub(crate) file: PathBuf,
-    /// The file in the cluster; absent for parity.
+    /// The path of the file that owns the block, or `None` for parity.
     pub(crate) path: Option<String>,
 }
 
@@ -76,7 +76,8 @@ impl StripeReplica {
     }
 }
 
-/// Returns the pieces of each data column of one stripe, and its parity blocks. The stripe must be settled.
+/// Returns the replicas of one stripe: those of each data column, and those of its parity blocks. The stripe must be
+/// settled.
 pub(crate) fn first_stripe(cluster: &TestCluster) -> Result<(Vec<Vec<StripeReplica>>, Vec<StripeReplica>)> {
     let lines = admin(cluster, &["fsck", "--blocks"])?;
     let id =
@@ -91,12 +92,12 @@ pub(crate) fn first_stripe(cluster: &TestCluster) -> Result<(Vec<Vec<StripeRepli
         let mut column = Vec::new();
         for file in cluster.replicas(&host)? {
             let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let (block, _generation) = name.rsplit_once('-').context("the name of a replica")?;
-            let piece = StripeReplica { host: host.clone(), file, path: paths.get(block).cloned().flatten() };
-            if piece.path.is_some() {
-                column.push(piece);
+            let (block, _generation) = name.rsplit_once('-').context("malformed replica name")?;
+            let replica = StripeReplica { host: host.clone(), file, path: paths.get(block).cloned().flatten() };
+            if replica.path.is_some() {
+                column.push(replica);
             } else if block.starts_with(&format!("{id:016x}-")) {
-                parity.push(piece);
+                parity.push(replica);
             }
         }
         columns.extend((!column.is_empty()).then_some(column));

@@ -10,7 +10,7 @@ use types::{Code, Path};
 fn run(cluster: &TestCluster, uid: u32, arguments: &[&str]) -> Output {
     let mut command = cluster.command();
     command.env("ASHLAR_CLIENT__USER__UID", uid.to_string()).env("ASHLAR_CLIENT__USER__GID", "100");
-    command.args(arguments).output().expect("the binary can be started")
+    command.args(arguments).output().expect("failed to run ashlar")
 }
 
 fn run_ok(cluster: &TestCluster, uid: u32, arguments: &[&str]) -> Result<String> {
@@ -36,7 +36,7 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     run_ok(&cluster, root, &["fs", "chmod", "1777", "/"])?;
     let file = cluster.root().join("local");
     std::fs::write(&file, b"of alice")?;
-    let local = file.to_str().expect("a plain name");
+    let local = file.to_str().expect("path is UTF-8");
 
     run_ok(&cluster, alice, &["fs", "mkdir", "-p", "/alice/sub"])?;
     run_ok(&cluster, alice, &["fs", "put", local, "/alice/sub/f"])?;
@@ -102,10 +102,11 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     let path = |text: &str| Path::parse(text.as_bytes());
     let created = client.mkdir(&path("/m")?, MkdirOptions::default()).await?;
     ensure!((created.uid, created.gid) == (alice, 100));
-    let error = client.create(&path("/alice/x")?, CreateOptions::default()).await.expect_err("bob's by now");
+    let error =
+        client.create(&path("/alice/x")?, CreateOptions::default()).await.expect_err("the directory belongs to bob");
     ensure!(error.code() == Code::Denied, "{error}");
     let change = AttrChange { uid: Some(bob), ..AttrChange::default() };
-    let error = client.set_attr(&path("/m")?, change).await.expect_err("not root");
+    let error = client.set_attr(&path("/m")?, change).await.expect_err("only root may change the owner");
     ensure!(error.code() == Code::NotPermitted, "{error}");
     client.close().await?;
     cluster.finish(&[]).await
@@ -131,7 +132,7 @@ async fn acls_and_supergroup_grant_access() -> Result<()> {
     run_ok(&cluster, alice, &["fs", "setfacl", "-m", "u:4001:rX,d:u:4001:rwX,d:o::-", "/alice"])?;
     run_ok(&cluster, bob, &["fs", "cat", "/alice/f"])?;
     let acl = run_ok(&cluster, bob, &["fs", "getfacl", "/alice"])?;
-    let (_, entries) = acl.split_once("user::").expect("the owner comes first");
+    let (_, entries) = acl.split_once("user::").expect("the ACL has an owner entry");
     let expected = "rwx\nuser:4001:r-x\ngroup::---\nmask::r-x\nother::---\ndefault:user::rwx\ndefault:user:4001:rwx\n\
                   default:group::---\ndefault:mask::rwx\ndefault:other::---\n\n";
     ensure!(entries == expected, "{acl}");

@@ -7,14 +7,14 @@ use serde_json::Value;
 
 fn policy(cluster: &TestCluster, name: &str) -> Result<Value> {
     let all: Value = serde_json::from_str(&cluster.ashlar(&["admin", "policy", "ls", "--json"])?)?;
-    let found = all.as_array().context("an array")?.iter().find(|policy| policy["name"] == name);
+    let found = all.as_array().context("expected an array")?.iter().find(|policy| policy["name"] == name);
     Ok(found.context("a policy")?.clone())
 }
 
 fn put(cluster: &TestCluster, name: &str) -> Result<Value> {
     let local = cluster.root().join("local");
     std::fs::write(&local, vec![7; 100_000])?;
-    cluster.ashlar(&["fs", "put", local.to_str().context("a plain name")?, name])?;
+    cluster.ashlar(&["fs", "put", local.to_str().context("path is not UTF-8")?, name])?;
     let stat: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", name])?)?;
     Ok(stat[0].clone())
 }
@@ -30,7 +30,7 @@ async fn policy_applies_immediately_and_survives_failover() -> Result<()> {
     ensure!(after["replication"] == 2 && after["block_size"] == 1 << 20, "{after}");
     cluster.ashlar(&["fs", "rm", "/after"])?;
     let trash = cluster.ashlar(&["fs", "trash", "ls", "--json"])?;
-    ensure!(!trash.contains("/after"), "there is no trash any more: {trash}");
+    ensure!(!trash.contains("/after"), "the trash must be disabled: {trash}");
 
     let leader = cluster.leader().await?;
     cluster.kill(&leader)?;
@@ -63,7 +63,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
     ensure!(refused.status.code() == Some(1) && stderr.contains("admin safemode leave"), "{stderr}");
     let read = cluster.ashlar_raw(&["fs", "cat", "/kept"]);
-    ensure!(read.status.success() && read.stdout == vec![7; 100_000], "it is read");
+    ensure!(read.status.success() && read.stdout == vec![7; 100_000], "reads must succeed in safe mode");
 
     // Kill the leader and a datanode. Nothing is repaired while safe mode is on.
     let leader = cluster.leader().await?;
@@ -71,25 +71,25 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     let holder = ["dn1", "dn2", "dn3", "dn4"]
         .into_iter()
         .find(|node| cluster.replicas(node).is_ok_and(|replicas| !replicas.is_empty()));
-    let holder = holder.context("a datanode has the block")?;
+    let holder = holder.context("no datanode has the block")?;
     cluster.kill(holder)?;
-    until("the loss is known", async || {
+    until("the block is under-replicated", async || {
         let status = cluster.ashlar_raw(&["admin", "status", "--json"]);
         let status: Value = serde_json::from_slice(&status.stdout)?;
         Ok(status["redundancy"]["under_replicated"] == 1)
     })
     .await?;
     ensure!(cluster.ashlar(&["admin", "safemode", "get"])?.contains("is on"));
-    let silence_ms = |cluster: &TestCluster| -> Result<u64> {
+    let heartbeat_age_ms = |cluster: &TestCluster| -> Result<u64> {
         let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-        let nodes = report["datanodes"].as_array().context("an array")?;
-        let lost = nodes.iter().find(|node| node["host"] == holder).context("it is known")?;
-        lost["last_heartbeat_ms"].as_u64().context("a number")
+        let nodes = report["datanodes"].as_array().context("expected an array")?;
+        let lost = nodes.iter().find(|node| node["host"] == holder).context("the datanode is not in the report")?;
+        lost["last_heartbeat_ms"].as_u64().context("expected a number")
     };
-    until("it would have been repaired long ago", async || Ok(silence_ms(&cluster)? > 8000)).await?;
-    ensure!(replicas(&cluster)? == 3, "only two live replicas and the lost one exist");
+    until("repair_after has elapsed twice", async || Ok(heartbeat_age_ms(&cluster)? > 8000)).await?;
+    ensure!(replicas(&cluster)? == 3, "safe mode must suppress repairs");
     cluster.ashlar(&["admin", "safemode", "leave"])?;
-    until("it is repaired", async || Ok(replicas(&cluster)? == 4)).await?;
+    until("the block is repaired", async || Ok(replicas(&cluster)? == 4)).await?;
     cluster.ashlar(&["fs", "mkdir", "/new"])?;
     cluster.spawn(holder)?;
     cluster.spawn(&leader)?;

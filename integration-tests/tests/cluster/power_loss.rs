@@ -39,7 +39,7 @@ fn options() -> ClusterOptions {
 }
 
 fn path(name: &str) -> Path {
-    Path::parse(format!("/{name}").as_bytes()).expect("a plain name")
+    Path::parse(format!("/{name}").as_bytes()).expect("a valid path")
 }
 
 async fn create_and_write(client: &Client, name: &str, pattern: Pattern, level: Durability) -> Result<FileWriter> {
@@ -56,7 +56,7 @@ async fn lose_power(cluster: &mut TestCluster) -> Result<()> {
     until("all datanodes are alive", async || {
         let report = cluster.ashlar_raw(&["admin", "report", "--json"]);
         let Ok(report) = serde_json::from_slice::<Value>(&report.stdout) else { return Ok(false) };
-        let datanodes = report["datanodes"].as_array().context("an array")?;
+        let datanodes = report["datanodes"].as_array().context("expected an array")?;
         Ok(datanodes.iter().filter(|datanode| datanode["state"] == "alive").count() == 3)
     })
     .await
@@ -108,7 +108,7 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
                 durable.insert(name, (pattern, LENGTH));
             }
             LastOperation::Sync | LastOperation::Flush => {
-                client.recover_lease(&path(name), true).await.context("its writer is gone")?;
+                client.recover_lease(&path(name), true).await.context("recovering the lease")?;
                 let length = client.stat(&path(name)).await?.length.get();
                 ensure!((LENGTH..=LENGTH + MAX_UNSYNCED).contains(&length), "{name} has {length} bytes");
                 durable.insert(name, (pattern, length));
@@ -130,7 +130,7 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
 /// Checks that reading a file with the level `memory`, which may have lost data, returns correct bytes or an error.
 async fn check_no_wrong_data(client: &Client, name: &str, pattern: Pattern) -> Result<()> {
     let mut reader = client.open(&path(name)).await?;
-    ensure!(reader.attributes().length.get() == LENGTH, "the file has its acknowledged length");
+    ensure!(reader.attributes().length.get() == LENGTH, "the length differs from the acknowledged one");
     let mut offset = 0;
     while let Ok(Some(chunk)) = reader.next_chunk().await {
         let expected = pattern.bytes(0, LENGTH as usize);
@@ -169,8 +169,8 @@ async fn small_files_survive_power_loss_and_full_disk() -> Result<()> {
         }
     }
     let records = cluster.replicas("dn2")?.into_iter().filter(|replica| containers::locate(replica).1.is_some());
-    ensure!(records.count() >= 150, "the files are in containers");
+    ensure!(records.count() >= 150, "too few replicas are in containers");
     cluster.disk("dn1")?.empty()?;
-    until("the disk that was full gets its replicas", async || Ok(cluster.passes_fsck())).await?;
+    until("the replicas of dn1 are repaired", async || Ok(cluster.passes_fsck())).await?;
     cluster.ashlar(&["admin", "fsck", "--verify"]).map(drop)
 }

@@ -15,17 +15,17 @@ impl Quickstart {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--dir"]).arg(dir).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = Self(command.spawn()?);
-        let stdout = child.0.stdout.take().context("stdout is piped")?;
+        let stdout = child.0.stdout.take().context("stdout is not piped")?;
         let ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
-        ensure!(ready, "quickstart ended without its ready line");
+        ensure!(ready, "quickstart exited before it was ready");
         Ok(child)
     }
 
     async fn interrupt(mut self) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("a process has an id")?;
+        let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("invalid pid")?;
         kill_process(pid, Signal::INT)?;
         until("quickstart stops", async || Ok(self.0.try_wait()?.is_some())).await?;
-        ensure!(self.0.wait()?.success(), "quickstart did not end with success");
+        ensure!(self.0.wait()?.success(), "quickstart exited with an error");
         Ok(())
     }
 }
@@ -53,9 +53,9 @@ async fn quickstart_serves_when_ready_and_keeps_data() -> Result<()> {
     std::fs::write(&text, "ashlar\n".repeat(10_000))?;
 
     let running = Quickstart::start(&dir)?;
-    ashlar(&dir, &["fs", "put", text.to_str().context("plain")?, "/text"])?;
+    ashlar(&dir, &["fs", "put", text.to_str().context("path is not UTF-8")?, "/text"])?;
     let second = Command::new(binary()).args(["quickstart", "--dir"]).arg(&dir).output()?;
-    assert_eq!(second.status.code(), Some(1), "two quickstarts share a directory");
+    assert_eq!(second.status.code(), Some(1), "a second quickstart must not share the directory");
     running.interrupt().await?;
 
     let running = Quickstart::start(&dir)?;

@@ -11,7 +11,7 @@ async fn exceeded_quota_rejects_writes_without_leftovers() -> Result<()> {
             .await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 1 << 20])?;
-    let local = file.to_str().expect("a plain name");
+    let local = file.to_str().expect("path is UTF-8");
     cluster.ashlar(&["fs", "mkdir", "-p", "/team/a"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "--inodes", "3", "/team"])?;
     cluster.ashlar(&["fs", "put", local, "/team/a/one"])?;
@@ -37,7 +37,7 @@ async fn exceeded_quota_rejects_writes_without_leftovers() -> Result<()> {
 
 /// The writer's task fails while the caller waits for `close`, on another thread.
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_close_always_names_the_quota() -> Result<()> {
+async fn rejected_close_reports_quota() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
             .await?;
@@ -51,7 +51,7 @@ async fn refused_close_always_names_the_quota() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_append_releases_the_file_while_its_session_lives() -> Result<()> {
+async fn rejected_append_releases_lease() -> Result<()> {
     const FITS: usize = 100_000;
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })

@@ -15,7 +15,7 @@ const FILES: u64 = 8;
 const BLOCKS: usize = 4;
 
 fn path(name: &str) -> Path {
-    Path::parse(name.as_bytes()).expect("a plain path")
+    Path::parse(name.as_bytes()).expect("a valid path")
 }
 
 fn options() -> CreateOptions {
@@ -25,8 +25,8 @@ fn options() -> CreateOptions {
 /// Returns the rack of each datanode from `admin report`.
 fn racks(cluster: &TestCluster) -> Result<BTreeMap<String, String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let text = |datanode: &Value, key: &str| datanode[key].as_str().map(str::to_owned).context("a text");
-    let datanodes = report["datanodes"].as_array().context("an array")?;
+    let text = |datanode: &Value, key: &str| datanode[key].as_str().map(str::to_owned).context("expected a string");
+    let datanodes = report["datanodes"].as_array().context("expected an array")?;
     datanodes.iter().map(|datanode| Ok((text(datanode, "host")?, text(datanode, "rack")?))).collect()
 }
 
@@ -35,7 +35,7 @@ fn blocks(cluster: &TestCluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut blocks: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for datanode in cluster.names().into_iter().filter(|name| name.starts_with("dn")) {
         for replica in cluster.replicas(&datanode)? {
-            let name = replica.file_name().and_then(|name| name.to_str()).context("a plain name")?;
+            let name = replica.file_name().and_then(|name| name.to_str()).context("path is not UTF-8")?;
             // Strip the generation.
             let block = name.rsplit_once('-').map_or(name, |(block, _)| block);
             blocks.entry(block.to_owned()).or_default().insert(datanode.clone());
@@ -67,7 +67,7 @@ async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
     write_map(&rack_map, &map)?;
     let settings = ClusterOptions { datanodes: 5, ..ClusterOptions::default() }
         .fast_repair()
-        .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("a plain path")?)
+        .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("path is not UTF-8")?)
         .with("ASHLAR_NAMENODE__RACK_INTERVAL", "200ms");
     let mut cluster = TestCluster::start(settings).await?;
     let expected = || map.iter().map(|(host, rack)| ((*host).to_owned(), (*rack).to_owned())).collect();
@@ -105,6 +105,6 @@ async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
     write_map(&rack_map, &map)?;
     until("the new map is applied", async || Ok(racks(&cluster)?.get("dn5").is_some_and(|rack| rack == "/a"))).await?;
     until("every block is in two racks", async || is_spread(&cluster, &map)).await?;
-    until("nothing is short of replicas", async || cluster.is_redundant()).await?;
+    until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
     cluster.finish(&[]).await
 }

@@ -76,7 +76,7 @@ async fn random_writes_match_model_across_restart() -> Result<()> {
     client.put(&path(ModeledFile::PATH), Bytes::from_static(b"short"), CreateOptions::default()).await?;
     let mut modeled = ModeledFile { client: client.clone(), expected: b"short".to_vec() };
     modeled.write(9, test_data(1, 20)).await?;
-    ensure!(client.extents(&path(ModeledFile::PATH), 0).await?.count == 0, "the file is still inline");
+    ensure!(client.extents(&path(ModeledFile::PATH), 0).await?.count == 0, "the file must still be inline");
     // The file exceeds the inline limit, gets holes, and is overwritten across block boundaries.
     modeled.truncate(300_000).await?;
     modeled.write(100_001, test_data(2, 100_000)).await?;
@@ -96,13 +96,13 @@ async fn random_writes_match_model_across_restart() -> Result<()> {
     modeled.expected.resize(6_000_000, 0);
     modeled.expected.copy_within(99_500..1_099_500, 5_000_000);
     modeled.check().await?;
-    ensure!(cluster.replicas("dn1")?.len() == replicas, "no byte was copied");
+    ensure!(cluster.replicas("dn1")?.len() == replicas, "a clone must not create replicas");
     modeled.write(500_000, test_data(6, 70_000)).await?;
     ensure!(read(&client, "/copy").await? == copied, "the copy changed");
     client.concat(&path("/file"), &[Place::from(path("/copy"))], DEFAULT_OPTIONS).await?;
     modeled.expected.extend_from_slice(&copied);
     modeled.check().await?;
-    ensure!(client.stat(&path("/copy")).await.is_err(), "it has vanished");
+    ensure!(client.stat(&path("/copy")).await.is_err(), "concat must remove its source");
     let names = cluster.names();
     cluster.kill_all()?;
     for name in names {
@@ -137,20 +137,20 @@ async fn concurrent_appends_lose_no_line() -> Result<()> {
     for writer in writers {
         writer.await??;
     }
-    let content = String::from_utf8(read(&first, "/log").await?).context("text")?;
+    let content = String::from_utf8(read(&first, "/log").await?).context("the content is not UTF-8")?;
     for number in 0..CLIENTS {
         let prefix = format!("{number} ");
         let lines: Vec<&str> = content.split_inclusive('\n').filter(|line| line.starts_with(&prefix)).collect();
         let expected: Vec<String> = (0..LINES).map(|index| line(number, index)).collect();
-        ensure!(lines == expected, "the lines of client {number}");
+        ensure!(lines == expected, "the lines of client {number} differ");
     }
     ensure!(content.lines().count() == CLIENTS * LINES);
-    ensure!(first.extents(&path("/log"), 0).await?.count > 0, "it is in blocks");
+    ensure!(first.extents(&path("/log"), 0).await?.count > 0, "the file is still inline");
     cluster.finish(&[]).await
 }
 
 async fn status(client: &Client) -> Result<client::MemberStatus> {
-    let (_, status) = client.admin().status().await.pop().context("one namenode")?;
+    let (_, status) = client.admin().status().await.pop().context("no namenode status")?;
     Ok(status?)
 }
 
@@ -172,6 +172,6 @@ async fn small_file_takes_one_command_and_leaks_no_block() -> Result<()> {
     let refused = client.put(&path("/f7"), test_data(1, 20_000), CreateOptions::default()).await;
     ensure!(refused.is_err_and(|error| error.code() == types::Code::Exists));
     client.close().await?;
-    ensure!(status(&other).await?.blocks == 100, "preallocated blocks are freed");
+    ensure!(status(&other).await?.blocks == 100, "preallocated blocks must be freed");
     cluster.finish(&[]).await
 }

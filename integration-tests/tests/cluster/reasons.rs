@@ -31,7 +31,7 @@ enum RowStep {
     Library(LibraryCall),
 }
 
-/// A request and the failure that it must have, or `None` if no request of the interface can meet the reason.
+/// A request and its expected failure, or `None` if the interface cannot trigger the reason.
 type Cell<Failure> = Option<(&'static str, Failure)>;
 
 struct Row {
@@ -70,8 +70,9 @@ impl Row {
         Ok(())
     }
 
-    /// Runs the requests of the row. Safe mode refuses the setup of other rows, so it lasts only for these.
-    async fn in_effect<T>(&self, cluster: &TestCluster, requests: impl Future<Output = Result<T>>) -> Result<T> {
+    /// Runs the requests of the row. Safe mode is enabled only during them, because it would block the setup of other
+    /// rows.
+    async fn run_requests<T>(&self, cluster: &TestCluster, requests: impl Future<Output = Result<T>>) -> Result<T> {
         if self.reason != Reason::SafeMode {
             return requests.await;
         }
@@ -97,8 +98,8 @@ async fn every_interface_reports_each_reason() -> Result<()> {
     let mut mismatches = Vec::new();
     for row in TABLE {
         row.prepare(&interfaces.cluster, &client).await?;
-        let found = interfaces.check(row).await.with_context(|| format!("provoking {:?}", row.reason))?;
-        mismatches.extend(found.into_iter().map(|mismatch| format!("{:?}, {mismatch}", row.reason)));
+        let row_mismatches = interfaces.check(row).await.with_context(|| format!("provoking {:?}", row.reason))?;
+        mismatches.extend(row_mismatches.into_iter().map(|mismatch| format!("{:?}, {mismatch}", row.reason)));
     }
     ensure!(mismatches.is_empty(), "{}", mismatches.join("\n"));
     client.close().await?;
@@ -115,8 +116,8 @@ async fn released_namenodes_yield_the_same_reasons() -> Result<()> {
     let client = cluster.client().await?;
     for row in TABLE.iter().filter(|row| row.since <= release.level) {
         row.prepare(&cluster, &client).await?;
-        let found = row.in_effect(&cluster, library(&cluster, row)).await?;
-        ensure!(found == Some((Some(row.reason), row.library.1)), "{release:?}, {:?}: {found:?}", row.reason);
+        let actual = row.run_requests(&cluster, library(&cluster, row)).await?;
+        ensure!(actual == Some((Some(row.reason), row.library.1)), "{release:?}, {:?}: {actual:?}", row.reason);
     }
     client.close().await?;
     cluster.finish(&[]).await

@@ -42,7 +42,7 @@ fn options() -> ClusterOptions {
         .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
 }
 
-/// Takes the file from its writer, and returns its content.
+/// Recovers the file's lease, and returns its content.
 async fn recover(cluster: &TestCluster) -> Result<Vec<u8>> {
     until("the file is recovered", async || Ok(cluster.ashlar(&["fs", "recover", "-f", "/file"]).is_ok())).await?;
     Ok(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout)
@@ -77,7 +77,7 @@ async fn recovery_keeps_flushes_beyond_a_quota() -> Result<()> {
     let mut file = RelayedFile::create(&cluster).await?;
     file.client.set_quota(Path::parse(b"/")?, Quota { raw_bytes: Some(1), inodes: None }).await?;
     file.flush_piece(true).await?;
-    ensure!(file.stream.close().await.is_err(), "the quota refuses the length");
+    ensure!(file.stream.close().await.is_err(), "the close must exceed the quota");
     ensure!(recover(&cluster).await? == content(2));
     cluster.finish(&[]).await
 }
@@ -96,9 +96,13 @@ async fn power_cut_keeps_syncs_and_does_not_block_recovery() -> Result<()> {
         file.flush_piece(false).await?;
         cluster.cut_power_and_restart(&NODES)?;
         cluster.until_healthy().await?;
-        let found = recover(&cluster).await?;
-        let least = if syncs { 2 * PIECE } else { PIECE };
-        ensure!(found.len() >= least && content(3).starts_with(&found), "{} bytes are left", found.len());
+        let recovered = recover(&cluster).await?;
+        let min_length = if syncs { 2 * PIECE } else { PIECE };
+        ensure!(
+            recovered.len() >= min_length && content(3).starts_with(&recovered),
+            "{} bytes are left",
+            recovered.len()
+        );
         cluster.finish(&[]).await?;
     }
     Ok(())

@@ -29,7 +29,7 @@ async fn acknowledged_changes_survive_full_restart() -> Result<()> {
         for (index, length) in lengths.iter().enumerate().skip(2) {
             check_content(&mut client.open(&path(index)?).await?, Pattern(index as u64), *length as u64).await?;
         }
-        assert!(client.stat(&path(1)?).await.is_err(), "a deleted file is back");
+        assert!(client.stat(&path(1)?).await.is_err(), "a deleted file reappeared");
         check_content(&mut client.open(&Path::parse(b"/renamed")?).await?, Pattern(0), lengths[0] as u64).await?;
     }
     cluster.finish(&[]).await

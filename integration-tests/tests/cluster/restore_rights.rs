@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration_tests::TestCluster;
 
-use crate::snapshots::{names, refused, start};
+use crate::snapshots::{check_refused, snapshot_names, start};
 
 const OWNER: &str = "export ASHLAR_CLIENT__USER__UID=1000 ASHLAR_CLIENT__USER__GID=1000";
 const RESTORE: &str = "ashlar fs snapshot restore --yes /data kept 2>&1";
@@ -19,7 +19,7 @@ fn as_owner(cluster: &TestCluster, line: &str) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn owner_restores_what_it_could_by_hand() -> Result<()> {
+async fn owner_restores_within_own_permissions() -> Result<()> {
     let cluster = start_with_owner().await?;
     as_owner(&cluster, "for name in listed closed; do echo old | ashlar fs put - /data/sub/$name; done")?;
     as_owner(
@@ -43,9 +43,9 @@ async fn owner_restores_what_it_could_by_hand() -> Result<()> {
         let stat = async |top: &str| {
             Ok::<_, anyhow::Error>(client.stat(client::Path::parse(format!("{top}{path}").as_bytes())?).await?)
         };
-        let present = stat("/data").await?;
-        let past = stat("/data/.snapshot/kept").await?;
-        ensure!((present.mode, present.mtime) == (mode, past.mtime), "{path}: {present:?}");
+        let current = stat("/data").await?;
+        let original = stat("/data/.snapshot/kept").await?;
+        ensure!((current.mode, current.mtime) == (mode, original.mtime), "{path}: {current:?}");
     }
     cluster.finish(&[]).await
 }
@@ -81,9 +81,9 @@ async fn restore_that_cannot_finish_changes_nothing() -> Result<()> {
     for (change, message, remedy) in obstacles {
         cluster.shell(change)?;
         let tree = cluster.ashlar(&["fs", "ls", "-R", "/data"])?;
-        refused(&cluster, &format!("{OWNER} && ashlar fs snapshot restore --yes /data kept"), message)?;
+        check_refused(&cluster, &format!("{OWNER} && ashlar fs snapshot restore --yes /data kept"), message)?;
         ensure!(
-            cluster.ashlar(&["fs", "ls", "-R", "/data"])? == tree && names(&cluster, "/data")? == ["kept"],
+            cluster.ashlar(&["fs", "ls", "-R", "/data"])? == tree && snapshot_names(&cluster, "/data")? == ["kept"],
             "{change}"
         );
         cluster.shell(remedy)?;
@@ -94,7 +94,7 @@ async fn restore_that_cannot_finish_changes_nothing() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_keeps_names_outside_and_the_settings_of_directories() -> Result<()> {
+async fn restore_keeps_outside_links_and_directory_settings() -> Result<()> {
     let cluster = start().await?;
     cluster.shell("echo old | ashlar fs put - /data/log && ashlar fs ln /data/log /data/sub/link && ashlar fs mkdir /data/limited")?;
     cluster.shell("ashlar fs quota --space 1MiB /data/limited && ashlar fs ttl set 30d /data/limited && ashlar fs snapshot create /data kept")?;

@@ -1,4 +1,4 @@
-//! `admin session`.
+//! Listing and ending sessions with `admin session`.
 
 use anyhow::{Context, Result, ensure};
 use client::{AppendOptions, Code};
@@ -19,12 +19,15 @@ async fn ending_a_session_releases_its_files() -> Result<()> {
     let session = sessions.as_array().and_then(|sessions| sessions.last()).context("a session")?["session"].to_string();
     let refused = other.append(&path, AppendOptions::default()).await.map(drop);
     ensure!(refused.is_err_and(|error| error.code() == Code::LeaseHeld));
-    let unconfirmed =
-        cluster.ashlar(&["admin", "session", "end", &session]).expect_err("its client is active").to_string();
+    let unconfirmed = cluster
+        .ashlar(&["admin", "session", "end", &session])
+        .expect_err("ending an active session requires --yes")
+        .to_string();
     ensure!(unconfirmed.contains("add --yes"), "{unconfirmed}");
     cluster.ashlar(&["admin", "session", "end", &session, "--yes"])?;
     other.append(&path, AppendOptions::default()).await?.close().await?;
-    let unknown = cluster.ashlar(&["admin", "session", "end", &session]).expect_err("it has ended").to_string();
+    let unknown =
+        cluster.ashlar(&["admin", "session", "end", &session]).expect_err("the session has already ended").to_string();
     ensure!(unknown.contains("there is no session"), "{unknown}");
     cluster.finish(&[]).await
 }

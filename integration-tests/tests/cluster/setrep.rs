@@ -24,11 +24,11 @@ async fn setrep_adds_and_removes_replicas() -> Result<()> {
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
     client.put(&path, Pattern(7).bytes(0, BLOCKS * PIECE), options).await?;
     ensure!(replicas(&cluster)? == 3 * BLOCKS);
-    ensure!(!cluster.ashlar_raw(&["fs", "setrep", "2", "/d"]).status.success(), "a directory takes -R");
+    ensure!(!cluster.ashlar_raw(&["fs", "setrep", "2", "/d"]).status.success(), "a directory requires -R");
     for (replication, path) in [("4", "/d/f"), ("2", "/d"), ("1", "/d/f"), ("3", "/d")] {
         cluster.ashlar(&["fs", "setrep", "-R", "-w", replication, path])?;
         let expected = replication.parse::<usize>()? * BLOCKS;
-        until("the disks have as many copies", async || Ok(replicas(&cluster)? == expected)).await?;
+        until("the replica count matches", async || Ok(replicas(&cluster)? == expected)).await?;
     }
     check_content(&mut client.open(&path).await?, Pattern(7), (BLOCKS * PIECE) as u64).await?;
     cluster.finish(&[]).await

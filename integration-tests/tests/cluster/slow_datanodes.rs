@@ -30,7 +30,7 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     client.put(&path, Pattern(1).bytes(0, 8 * PIECE), options()).await?;
 
     let calls = "pwrite64,pwritev,fdatasync,sendfile,pread64";
-    let tampering = SyscallFault::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
+    let injection = SyscallFault::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
     let started = Instant::now();
     check_content(&mut client.open(&path).await?, Pattern(1), 8 * PIECE as u64).await?;
     ensure!(started.elapsed() < TIME_LIMIT, "reading took {:?}", started.elapsed());
@@ -42,7 +42,7 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     }
     writer.close().await?;
     ensure!(started.elapsed() < TIME_LIMIT, "writing took {:?}", started.elapsed());
-    drop(tampering);
+    drop(injection);
     check_content(&mut client.open(&path).await?, Pattern(2), 8 * PIECE as u64).await?;
     until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     client.close().await?;
@@ -50,7 +50,7 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
 }
 
 fn path(file: u64) -> Path {
-    Path::parse(format!("/f{file}").as_bytes()).expect("a plain name")
+    Path::parse(format!("/f{file}").as_bytes()).expect("a valid path")
 }
 
 /// Returns the number of replicas on the given datanodes, by file name.
@@ -102,13 +102,13 @@ async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
     modify_files(&client).await?;
     open.write(Pattern(4).bytes(PIECE as u64, PIECE)).await?;
     open.close().await?;
-    until("its blocks are repaired", async || {
+    until("the blocks of dn2 are repaired", async || {
         Ok(replicas(&cluster, &["dn1", "dn3", "dn4"])?.values().all(|copies| *copies == 3) && cluster.passes_fsck())
     })
     .await?;
     cluster.resume("dn2")?;
     check(&client).await?;
-    until("every block has three copies on disks, and none is left over", async || {
+    until("every block has exactly three replicas", async || {
         let counts = replicas(&cluster, &["dn1", "dn2", "dn3", "dn4"])?;
         Ok(counts.values().all(|copies| *copies == 3) && cluster.passes_fsck())
     })

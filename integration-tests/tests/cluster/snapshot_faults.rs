@@ -8,20 +8,20 @@ use client::{Client, CreateOptions, MkdirOptions, TransferProgress};
 use integration_tests::{ClusterOptions, SmallDisks, TestCluster, skipped, until};
 use types::Path;
 
-use crate::snapshots::{has, names, put, refused, snapshot_bytes, start};
+use crate::snapshots::{check_refused, has_content, put, snapshot_bytes, snapshot_names, start};
 
 const LENGTH: usize = 300_000;
 
-pub(crate) fn skipped_without_root(what: &str) -> bool {
-    skipped(what, &[(!rustix::process::geteuid().is_root()).then_some("only root can mount a small file system")])
+pub(crate) fn skipped_without_root(test: &str) -> bool {
+    skipped(test, &[(!rustix::process::geteuid().is_root()).then_some("only root can mount a small file system")])
 }
 
 fn path(text: &str) -> Result<Path> {
     Ok(Path::parse(text.as_bytes())?)
 }
 
-/// Removes the only present name of a file that the snapshot `kept` contains, so that the snapshot alone holds its blocks.
-async fn leave_to_snapshot(cluster: &TestCluster, length: usize) -> Result<()> {
+/// Creates a file, takes the snapshot `kept` and removes the file, so that only the snapshot references its blocks.
+async fn create_snapshot_only_file(cluster: &TestCluster, length: usize) -> Result<()> {
     put(cluster, "/data/file", 1, length)?;
     cluster.shell("ashlar fs snapshot create /data kept && ashlar fs rm --skip-trash /data/file")?;
     cluster.shell("ashlar admin reclaim --yes")?;
@@ -74,12 +74,12 @@ async fn interrupted_restore_resumes() -> Result<()> {
         interrupt_restore(cluster.client().await?, entries).await?;
     }
     ensure!(cluster.ashlar(&["fs", "ls", "/data"])?.contains(".ashlar-staging-"));
-    let first_undo = names(&cluster, "/data")?[2].clone();
+    let first_undo = snapshot_names(&cluster, "/data")?[2].clone();
     for (name, expected) in [("kept", "kept"), (first_undo.as_str(), "changed")] {
         let printed = cluster.shell(&format!("ashlar fs snapshot restore --yes /data {name} 2>&1"))?;
         ensure!(
             name != "kept" || printed.ends_with(&format!("{first_undo}\n")),
-            "the way back is the first attempt's: {printed}"
+            "the undo snapshot must be that of the first attempt: {printed}"
         );
         let local = tempfile::tempdir()?;
         let get = format!("ashlar fs get -r /data present && ashlar fs get -r /data/.snapshot/{expected} expected");
@@ -90,17 +90,20 @@ async fn interrupted_restore_resumes() -> Result<()> {
 
 /// An interrupted mirror round leaves a directory with the id of a snapshot of the source, which the target can assign too.
 #[tokio::test(flavor = "multi_thread")]
-async fn restore_removes_a_foreign_staging_directory_with_its_own_snapshot_id() -> Result<()> {
+async fn restore_removes_colliding_staging_directory() -> Result<()> {
     let cluster = start().await?;
     let client = cluster.client().await?;
     client.allow_snapshots(&path("/data")?, 16).await?;
     let kept = client.create_snapshot(&path("/data")?, "kept").await?;
-    // Snapshots take their ids from the numbers of inodes, of which the two directories take one each.
+    // Snapshot ids share a counter with inode ids, and the two directories consume one each.
     let next_id = kept.id.get() + 3;
     for name in [format!("{next_id}"), format!("{next_id}-{:x}", kept.created.nanos())] {
         client.mkdir(&path(&format!("/data/.ashlar-staging-{name}"))?, MkdirOptions::default()).await?;
     }
-    let undo = client.restore_snapshot(&kept, &TransferProgress::default()).await?.context("the directory differs")?;
+    let undo = client
+        .restore_snapshot(&kept, &TransferProgress::default())
+        .await?
+        .context("the restore created no undo snapshot")?;
     ensure!(undo.id.get() == next_id, "the ids must collide");
     ensure!(cluster.ashlar(&["fs", "ls", "/data"])? == "sub/\n");
     client.close().await?;
@@ -111,17 +114,21 @@ async fn restore_removes_a_foreign_staging_directory_with_its_own_snapshot_id() 
 async fn restore_is_undone_after_an_exceeded_quota() -> Result<()> {
     const RESTORE: &str = "ashlar fs snapshot restore --yes /data kept";
     let cluster = start().await?;
-    leave_to_snapshot(&cluster, LENGTH).await?;
+    create_snapshot_only_file(&cluster, LENGTH).await?;
     cluster.shell("ashlar fs touch /data/added && ashlar fs quota --space 100KiB /data")?;
-    refused(&cluster, RESTORE, "quota exceeded")?;
-    ensure!(cluster.ashlar(&["fs", "ls", "/data"])? == "added\nsub/\n" && names(&cluster, "/data")? == ["kept"]);
+    check_refused(&cluster, RESTORE, "quota exceeded")?;
+    ensure!(
+        cluster.ashlar(&["fs", "ls", "/data"])? == "added\nsub/\n" && snapshot_names(&cluster, "/data")? == ["kept"]
+    );
     cluster.shell(&format!("ashlar fs quota --space 400KiB /data && {RESTORE}"))?;
-    ensure!(has(&cluster, "/data/file", 1, LENGTH) && cluster.ashlar(&["fs", "ls", "/data"])? == "file\nsub/\n");
+    ensure!(
+        has_content(&cluster, "/data/file", 1, LENGTH) && cluster.ashlar(&["fs", "ls", "/data"])? == "file\nsub/\n"
+    );
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_names_snapshots_on_a_full_disk_and_a_restore_needs_no_space() -> Result<()> {
+async fn full_disk_reports_snapshots_and_allows_restore() -> Result<()> {
     const LARGE: usize = 12 << 20;
     if skipped_without_root("snapshots on a full disk") {
         return Ok(());
@@ -134,23 +141,23 @@ async fn doctor_names_snapshots_on_a_full_disk_and_a_restore_needs_no_space() ->
     let mut cluster = TestCluster::start(options).await?;
     let _disks = SmallDisks::of(&mut cluster, &["dn1"], "32m").await?;
     cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
-    leave_to_snapshot(&cluster, LARGE).await?;
+    create_snapshot_only_file(&cluster, LARGE).await?;
     std::fs::write(cluster.root().join("dn1").canonicalize()?.with_file_name("filler"), vec![1; 17 << 20])?;
-    until("the doctor names the snapshots", async || {
+    until("the doctor reports the snapshots", async || {
         let findings = cluster.ashlar_raw(&["admin", "doctor"]).stdout;
         Ok(String::from_utf8_lossy(&findings).contains("snapshots hold 12.0MiB"))
     })
     .await?;
-    ensure!(put(&cluster, "/other", 2, LARGE).is_err(), "the disk is full");
+    ensure!(put(&cluster, "/other", 2, LARGE).is_err(), "a put succeeded on a full disk");
     cluster.shell("ashlar fs snapshot restore --yes /data kept")?;
-    ensure!(has(&cluster, "/data/file", 1, LARGE));
+    ensure!(has_content(&cluster, "/data/file", 1, LARGE));
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metadata_backup_restores_snapshots() -> Result<()> {
     let mut cluster = start().await?;
-    leave_to_snapshot(&cluster, LENGTH).await?;
+    create_snapshot_only_file(&cluster, LENGTH).await?;
     let backup = cluster.root().join("metadata.backup");
     let config = cluster.config("nn1");
     cluster.shell(&format!("ashlar admin backup {} && ashlar fs snapshot create /data lost", backup.display()))?;
@@ -158,13 +165,17 @@ async fn metadata_backup_restores_snapshots() -> Result<()> {
     std::fs::remove_dir_all(cluster.root().join("nn1"))?;
     cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
     cluster.spawn("nn1")?;
-    until("the namenode leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    until("the namenode is leader", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
-    ensure!(names(&cluster, "/data")? == ["kept"] && has(&cluster, "/data/.snapshot/kept/file", 1, LENGTH));
+    ensure!(
+        snapshot_names(&cluster, "/data")? == ["kept"] && has_content(&cluster, "/data/.snapshot/kept/file", 1, LENGTH)
+    );
 
     put(&cluster, "/data/file", 2, LENGTH)?;
     cluster.shell("ashlar fs snapshot create /data new && ashlar fs snapshot restore --yes /data kept")?;
-    ensure!(has(&cluster, "/data/file", 1, LENGTH) && has(&cluster, "/data/.snapshot/new/file", 2, LENGTH));
+    ensure!(
+        has_content(&cluster, "/data/file", 1, LENGTH) && has_content(&cluster, "/data/.snapshot/new/file", 2, LENGTH)
+    );
     cluster.ashlar(&["admin", "fsck"])?;
     cluster.finish(&[]).await
 }
@@ -178,12 +189,12 @@ async fn decommission_moves_blocks_that_only_a_snapshot_holds() -> Result<()> {
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
     let mut cluster = TestCluster::start(options).await?;
     cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
-    leave_to_snapshot(&cluster, LENGTH).await?;
+    create_snapshot_only_file(&cluster, LENGTH).await?;
     let has_replicas = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
-    let holder = ["dn1", "dn2"].into_iter().find(has_replicas).context("a datanode has the block")?;
+    let holder = ["dn1", "dn2"].into_iter().find(has_replicas).context("no datanode has the block")?;
     cluster.ashlar(&["admin", "decommission", "--yes", holder])?;
     cluster.stop(holder).await?;
     std::fs::remove_dir_all(cluster.root().join(holder))?;
-    ensure!(has(&cluster, "/data/.snapshot/kept/file", 1, LENGTH));
+    ensure!(has_content(&cluster, "/data/.snapshot/kept/file", 1, LENGTH));
     cluster.finish(&[]).await
 }

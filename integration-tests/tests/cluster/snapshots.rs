@@ -15,24 +15,24 @@ pub(crate) async fn start() -> Result<TestCluster> {
 pub(crate) fn put(cluster: &TestCluster, path: &str, pattern: u64, length: usize) -> Result<()> {
     let local = cluster.root().join("upload");
     std::fs::write(&local, Pattern(pattern).bytes(0, length))?;
-    cluster.ashlar(&["fs", "put", "-f", local.to_str().context("a plain name")?, path]).map(drop)
+    cluster.ashlar(&["fs", "put", "-f", local.to_str().context("path is not UTF-8")?, path]).map(drop)
 }
 
 /// Returns whether a file has the bytes of a pattern.
-pub(crate) fn has(cluster: &TestCluster, path: &str, pattern: u64, length: usize) -> bool {
+pub(crate) fn has_content(cluster: &TestCluster, path: &str, pattern: u64, length: usize) -> bool {
     let output = cluster.ashlar_raw(&["fs", "cat", path]);
     output.status.success() && output.stdout == Pattern(pattern).bytes(0, length)
 }
 
 /// Checks that a command line fails with a message.
-pub(crate) fn refused(cluster: &TestCluster, line: &str, message: &str) -> Result<()> {
+pub(crate) fn check_refused(cluster: &TestCluster, line: &str, message: &str) -> Result<()> {
     let result = cluster.shell(line);
     let stderr = result.as_ref().err().map(|error| error.to_string().replacen(line, "", 1));
     ensure!(stderr.is_some_and(|stderr| stderr.contains(message)), "{line}: expected {message:?}, got {result:?}");
     Ok(())
 }
 
-pub(crate) fn names(cluster: &TestCluster, directory: &str) -> Result<Vec<String>> {
+pub(crate) fn snapshot_names(cluster: &TestCluster, directory: &str) -> Result<Vec<String>> {
     let lines: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["fs", "snapshot", "ls", "--json", directory])?)?;
     Ok(lines.iter().filter_map(|line| line["name"].as_str().map(str::to_owned)).collect())
 }
@@ -56,7 +56,7 @@ async fn snapshot_keeps_removed_data_until_deleted() -> Result<()> {
         .await?;
     let usage = cluster.ashlar(&["fs", "du", "--snapshots", "--bytes", "/"])?;
     ensure!(usage.split_whitespace().eq([&LENGTH.to_string(), "1", "/data"]), "{usage}");
-    let space = until_some("df has its figures", async || Ok(cluster.ashlar(&["fs", "df", "--json"]).ok())).await?;
+    let space = until_some("df succeeds", async || Ok(cluster.ashlar(&["fs", "df", "--json"]).ok())).await?;
     let space: Value = serde_json::from_str(&space)?;
     ensure!(space["snapshots"] == LENGTH && space["capacity"].as_u64() > space["free"].as_u64(), "{space}");
     let preview = cluster.ashlar(&["fs", "snapshot", "rm", "--dry-run", "/data", "monday"])?;
@@ -65,11 +65,13 @@ async fn snapshot_keeps_removed_data_until_deleted() -> Result<()> {
     cluster.kill_all()?;
     ["nn1", "dn1"].into_iter().try_for_each(|name| cluster.spawn(name))?;
     cluster.until_healthy().await?;
-    ensure!(has(&cluster, "/data/.snapshot/monday/sub/large", 1, LENGTH));
-    ensure!(has(&cluster, "/data/.snapshot/monday/small", 2, 100) && has(&cluster, "/data/small", 3, 200));
+    ensure!(has_content(&cluster, "/data/.snapshot/monday/sub/large", 1, LENGTH));
+    ensure!(
+        has_content(&cluster, "/data/.snapshot/monday/small", 2, 100) && has_content(&cluster, "/data/small", 3, 200)
+    );
     cluster.ashlar(&["admin", "fsck"])?;
 
-    refused(&cluster, "ashlar fs snapshot rm /data monday", "add --yes")?;
+    check_refused(&cluster, "ashlar fs snapshot rm /data monday", "add --yes")?;
     cluster.ashlar(&["fs", "snapshot", "rm", "--yes", "/data", "monday"])?;
     until("the replica is deleted", async || {
         Ok(snapshot_bytes(&cluster)? == Some(0) && cluster.replicas("dn1")?.is_empty())
@@ -93,20 +95,20 @@ async fn restore_undoes_changes_and_can_be_undone() -> Result<()> {
     lines.sort_unstable();
     ensure!(lines == ["+ added", "- removed", "M ./", "M changed", "M other/", "R sub/ -> other/"], "{difference}");
 
-    refused(&cluster, "ashlar fs snapshot restore /data a", "add --yes")?;
+    check_refused(&cluster, "ashlar fs snapshot restore /data a", "add --yes")?;
     cluster.shell("ashlar fs snapshot restore /data a --yes")?;
     ensure!(
         [(1, "/data/sub/moved"), (2, "/data/removed"), (3, "/data/changed")]
             .iter()
-            .all(|(n, path)| has(&cluster, path, *n, 300_000))
+            .all(|(n, path)| has_content(&cluster, path, *n, 300_000))
     );
     ensure!(cluster.ashlar(&["fs", "ls", "/data"])?.lines().count() == 3);
 
     cluster.shell("ashlar fs snapshot restore /data --latest before-restore --yes")?;
     ensure!(
-        has(&cluster, "/data/changed", 3, 10)
-            && has(&cluster, "/data/other/moved", 1, 300_000)
-            && has(&cluster, "/data/added", 0, 0)
+        has_content(&cluster, "/data/changed", 3, 10)
+            && has_content(&cluster, "/data/other/moved", 1, 300_000)
+            && has_content(&cluster, "/data/added", 0, 0)
     );
     cluster.ashlar(&["admin", "fsck"])?;
     cluster.finish(&[]).await
@@ -132,9 +134,9 @@ async fn invalid_requests_name_their_cause() -> Result<()> {
         ("ASHLAR_CLIENT__USER__UID=4242 ASHLAR_CLIENT__USER__GID=4242 ashlar fs snapshot rm --yes /data a", "owner"),
         ("for name in b c d e; do ashlar fs snapshot create /data $name || exit; done", "limit"),
     ] {
-        refused(&cluster, line, message)?;
+        check_refused(&cluster, line, message)?;
     }
-    ensure!(names(&cluster, "/data")? == ["a", "b", "c", "d"] && has(&cluster, "/data/file", 1, 10));
+    ensure!(snapshot_names(&cluster, "/data")? == ["a", "b", "c", "d"] && has_content(&cluster, "/data/file", 1, 10));
     cluster.finish(&[]).await
 }
 
@@ -144,7 +146,7 @@ async fn schedule_retains_its_newest_snapshots() -> Result<()> {
     cluster.shell("ashlar fs snapshot create /data manual && ashlar fs snapshot schedule /data --every 1s --keep 2")?;
     let mut seen = std::collections::BTreeSet::new();
     until("the schedule has replaced a snapshot", async || {
-        let names = names(&cluster, "/data")?;
+        let names = snapshot_names(&cluster, "/data")?;
         ensure!(names.len() <= 3 && names[0] == "manual", "{names:?}");
         seen.extend(names);
         Ok(seen.len() > 3)

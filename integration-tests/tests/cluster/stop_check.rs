@@ -3,13 +3,13 @@
 use anyhow::{Result, ensure};
 use integration_tests::{ClusterOptions, TestCluster};
 
-fn verdict(cluster: &TestCluster, arguments: &[&str]) -> (Option<i32>, String) {
+fn run_admin(cluster: &TestCluster, arguments: &[&str]) -> (Option<i32>, String) {
     let output = cluster.ashlar_raw(&[&["admin"], arguments].concat());
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ok_to_stop_counts_nodes_that_are_out_already() -> Result<()> {
+async fn ok_to_stop_counts_unavailable_nodes() -> Result<()> {
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     cluster.shell("head -c 300000 /dev/zero | ashlar fs put - /file")?;
     ensure!(cluster.ashlar(&["admin", "ok-to-stop", "dn1", "nn1"])? == "ok to stop dn1, nn1\n");
@@ -23,10 +23,10 @@ async fn ok_to_stop_counts_nodes_that_are_out_already() -> Result<()> {
         (&["nn3", "dn1"], 0, "ok to stop"),
         (&["dn9"], 1, "there is no datanode dn9"),
     ] {
-        let found = verdict(&cluster, &[&["ok-to-stop"], nodes].concat());
-        ensure!(found.0 == Some(code) && found.1.contains(text), "{nodes:?}: {found:?}");
+        let outcome = run_admin(&cluster, &[&["ok-to-stop"], nodes].concat());
+        ensure!(outcome.0 == Some(code) && outcome.1.contains(text), "{nodes:?}: {outcome:?}");
     }
-    let refused = verdict(&cluster, &["maintenance", "dn2", "--for", "1h"]);
+    let refused = run_admin(&cluster, &["maintenance", "dn2", "--for", "1h"]);
     ensure!(refused.0 == Some(1) && refused.1.contains("add --yes"), "{refused:?}");
     cluster.finish(&[]).await
 }
@@ -37,8 +37,8 @@ async fn wait_needs_a_heartbeat_of_the_new_process() -> Result<()> {
         ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "25s");
     let mut cluster = TestCluster::start(options).await?;
     cluster.kill("dn1")?;
-    let found = verdict(&cluster, &["wait", "--restarted", "dn1", "--timeout", "2s"]);
-    ensure!(found.0 == Some(3) && found.1.contains("(dn1) has sent no heartbeat since its restart"), "{found:?}");
+    let outcome = run_admin(&cluster, &["wait", "--restarted", "dn1", "--timeout", "2s"]);
+    ensure!(outcome.0 == Some(3) && outcome.1.contains("(dn1) has sent no heartbeat since its restart"), "{outcome:?}");
     cluster.spawn("dn1")?;
     ensure!(cluster.ashlar(&["admin", "wait", "--restarted", "dn1", "--timeout", "80s"])? == "healthy\n");
     cluster.finish(&[]).await

@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{ClusterOptions, Pattern, TestCluster};
 use serde_json::{Value, json};
 
-/// Longer than an inline file.
+/// The length of the test files, which exceeds the inline limit.
 pub(crate) const LENGTH: usize = 200_000;
 
 /// Returns the options of a cluster with one datanode, whose medium is `hdd`.
@@ -30,15 +30,15 @@ pub(crate) fn put(cluster: &TestCluster, arguments: &str) -> Result<()> {
     run(cluster, &format!("fs put {} {arguments}", local.display())).map(drop)
 }
 
-/// Returns the classes that the paths name, with `-` for none.
+/// Returns the storage class of each path, or `-` if it has none.
 pub(crate) fn classes(cluster: &TestCluster, paths: &str) -> Result<String> {
-    let found: Vec<Value> = serde_json::from_str(&run(cluster, &format!("fs stat --json {paths}"))?)?;
-    Ok(found.iter().map(|found| found["class"].as_str().unwrap_or("-")).collect::<Vec<_>>().join(" "))
+    let stat: Vec<Value> = serde_json::from_str(&run(cluster, &format!("fs stat --json {paths}"))?)?;
+    Ok(stat.iter().map(|stat| stat["class"].as_str().unwrap_or("-")).collect::<Vec<_>>().join(" "))
 }
 
-fn listed(cluster: &TestCluster, name: &str) -> Result<Value> {
+fn class_entry(cluster: &TestCluster, name: &str) -> Result<Value> {
     let all: Vec<Value> = serde_json::from_str(&run(cluster, "admin class ls --json")?)?;
-    all.into_iter().find(|class| class["name"] == name).context("the class is listed")
+    all.into_iter().find(|class| class["name"] == name).context("the class is not listed")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -54,15 +54,15 @@ async fn files_get_their_class_from_creator_directory_or_cluster() -> Result<()>
     ensure!(classes(&cluster, paths)? == "WARM - WARM STANDARD_IA STANDARD_IA -", "{}", classes(&cluster, paths)?);
     let policies: Value = serde_json::from_str(&run(&cluster, "admin policy show --path /d/below --json")?)?;
     ensure!(policies[2] == json!({"name": "class", "value": "WARM", "from": "/d"}), "{policies}");
-    ensure!(listed(&cluster, "WARM")?["stages"][0]["bytes"] == LENGTH);
+    ensure!(class_entry(&cluster, "WARM")?["stages"][0]["bytes"] == LENGTH);
 
     run(&cluster, "admin policy set class WARM")?;
-    let warm = listed(&cluster, "WARM")?;
+    let warm = class_entry(&cluster, "WARM")?;
     ensure!(warm["default"] == true && warm["stages"][0]["bytes"] == 2 * LENGTH, "{warm}");
     ensure!(run(&cluster, "fs stat /plain")?.contains("WARM (the cluster's default)"));
     run(&cluster, "admin policy unset class")?;
     run(&cluster, "admin policy unset class --path /d")?;
-    ensure!(listed(&cluster, "STANDARD")?["default"] == true);
+    ensure!(class_entry(&cluster, "STANDARD")?["default"] == true);
 
     run(&cluster, "fs setclass -R -w warm /d")?;
     run(&cluster, "fs setclass - /kept")?;
@@ -91,7 +91,7 @@ async fn wait_for_an_impossible_class_ends_with_advice() -> Result<()> {
     ensure!(code == Some(3) && message.contains("195KiB waiting") && message.contains("admin doctor"), "{message}");
     let stat: Value = serde_json::from_str(&run(&cluster, "fs stat --json /f")?)?;
     ensure!(stat[0]["class_progress"] == json!({"bytes": LENGTH, "coded_bytes": 0, "waiting_bytes": LENGTH}), "{stat}");
-    ensure!(listed(&cluster, "CODED")?["stages"][0]["uncoded_bytes"] == LENGTH);
+    ensure!(class_entry(&cluster, "CODED")?["stages"][0]["uncoded_bytes"] == LENGTH);
     cluster.finish(&[]).await
 }
 

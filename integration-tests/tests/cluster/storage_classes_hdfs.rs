@@ -22,7 +22,7 @@ impl WebHdfs {
         Ok((response.status, serde_json::from_slice(&response.body).unwrap_or_default()))
     }
 
-    async fn succeed(&self, path: &str, operation: &str) -> Result<Value> {
+    async fn call_ok(&self, path: &str, operation: &str) -> Result<Value> {
         let (status, document) = self.call(path, operation).await?;
         ensure!(status == 200, "{operation} {path}: {status} {document}");
         Ok(document)
@@ -43,7 +43,7 @@ async fn storage_policies_are_classes_and_reach_inheriting_files() -> Result<()>
 
     run(&cluster, "admin class set COLD archive")?;
     run(&cluster, "admin class set ALL_SSD ssd")?;
-    let all = web.succeed("/", "GETALLSTORAGEPOLICY").await?;
+    let all = web.call_ok("/", "GETALLSTORAGEPOLICY").await?;
     let cold = &all["BlockStoragePolicies"]["BlockStoragePolicy"][2];
     ensure!(cold["name"] == "COLD" && cold["id"] == 2 && cold["storageTypes"] == json!(["ARCHIVE"]), "{all}");
     let files = "/d/f /d/below/f /d/own/f /d/named";
@@ -55,17 +55,17 @@ async fn storage_policies_are_classes_and_reach_inheriting_files() -> Result<()>
         ("/d/named", "UNSETSTORAGEPOLICY", "COLD COLD COLD COLD"),
         ("/d/f", "SETSTORAGEPOLICY&storagepolicy=ALL_SSD", "ALL_SSD COLD COLD COLD"),
     ] {
-        web.succeed(path, operation).await?;
+        web.call_ok(path, operation).await?;
         ensure!(classes(&cluster, files)? == expected, "{operation} {path}: {}", classes(&cluster, files)?);
     }
     for (path, name) in [("/", "HOT"), ("/d/below", "COLD"), ("/d/f", "ALL_SSD")] {
-        ensure!(web.succeed(path, "GETSTORAGEPOLICY").await?["BlockStoragePolicy"]["name"] == name, "{path}");
+        ensure!(web.call_ok(path, "GETSTORAGEPOLICY").await?["BlockStoragePolicy"]["name"] == name, "{path}");
     }
-    ensure!(web.succeed("/d/f", "GETFILESTATUS").await?["FileStatus"]["storagePolicy"] == 12);
-    ensure!(web.succeed("/d/below", "LISTSTATUS").await?["FileStatuses"]["FileStatus"][0]["storagePolicy"] == 2);
+    ensure!(web.call_ok("/d/f", "GETFILESTATUS").await?["FileStatus"]["storagePolicy"] == 12);
+    ensure!(web.call_ok("/d/below", "LISTSTATUS").await?["FileStatuses"]["FileStatus"][0]["storagePolicy"] == 2);
 
     run(&cluster, "fs mv /moved /d/below/moved")?;
-    web.succeed("/", "SATISFYSTORAGEPOLICY").await?;
+    web.call_ok("/", "SATISFYSTORAGEPOLICY").await?;
     ensure!(classes(&cluster, "/d/below/moved /d/f")? == "COLD ALL_SSD");
     ensure!(web.call("/none", "SATISFYSTORAGEPOLICY").await?.0 == 404);
     cluster.finish(&[]).await

@@ -5,8 +5,8 @@ use std::fs;
 use anyhow::{Result, ensure};
 use integration_tests::TestCluster;
 
-use crate::erasure_coding::{BLOCK, NumberedFiles, define, options, path, until_coded};
-use crate::operator::{admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
+use crate::erasure_coding::{BLOCK, NumberedFiles, options, path, set_standard_class, until_coded};
+use crate::operator::{admin, apply_runbook, first_stripe, until_finding, until_margin, until_no_finding};
 
 /// Returns a cluster whose backup precedes the coding of its files.
 async fn coded_after_a_backup() -> Result<(TestCluster, NumberedFiles)> {
@@ -15,7 +15,7 @@ async fn coded_after_a_backup() -> Result<(TestCluster, NumberedFiles)> {
     cluster.shell(&format!("ashlar admin backup {}/backup", cluster.root().display()))?;
     // The stripes also get members that the backup does not know.
     cluster.shell("for name in 1 2 3 4; do head -c 1M /dev/urandom | ashlar fs put - /newer$name; done")?;
-    define(&cluster, "any:4+2")?;
+    set_standard_class(&cluster, "any:4+2")?;
     until_coded(&cluster, &files).await?;
     cluster.ashlar(&["admin", "reclaim", "--yes"])?;
     Ok((cluster, files))
@@ -38,7 +38,7 @@ async fn files_survive_a_restore_with_two_lost_hosts() -> Result<()> {
     let (columns, parity) = first_stripe(&cluster)?;
     cluster.kill(&columns[0][0].host)?;
     cluster.kill(&parity[0].host)?;
-    // Rubbish fills the first pages of the listing that has the only description left.
+    // Invalid descriptions fill the first listing pages of the datanode that has the only valid one.
     for inode in 2..12 {
         let file = format!("{}/stripes/{inode:016x}-00000000", parity[1].host);
         fs::write(cluster.root().join(file), vec![7; 100_000])?;
@@ -62,7 +62,7 @@ async fn restore_blames_no_disk_and_leaves_no_description() -> Result<()> {
     ensure!(!findings.contains("damaged-replicas"), "{findings}");
     cluster.ashlar(&["admin", "safemode", "leave"])?;
     until_finding(&cluster, "from a backup of").await?;
-    follow(&cluster, "Restored", &[])?;
+    apply_runbook(&cluster, "Restored", &[])?;
     until_no_finding(&cluster, "cause").await?;
     let descriptions = format!("find {} -path '*/stripes/*'", cluster.root().display());
     integration_tests::until("the descriptions are deleted", async || Ok(cluster.shell(&descriptions)?.is_empty()))
@@ -76,7 +76,7 @@ async fn running_datanodes_and_clients_follow_a_second_restore() -> Result<()> {
     let (mut cluster, files) = coded_after_a_backup().await?;
     restore(&mut cluster)?;
     until_margin(&cluster, 2, 0).await?;
-    // Datanodes and a client see a higher term and index than a restore begins with.
+    // Raise the term and index that the datanodes and a client have seen above those of a restored namenode.
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     until_margin(&cluster, 2, 0).await?;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 fn trash(cluster: &TestCluster) -> Result<Vec<Value>> {
     let listed: Value = serde_json::from_str(&cluster.ashlar(&["fs", "trash", "ls", "--json"])?)?;
-    Ok(listed.as_array().context("an array")?.clone())
+    Ok(listed.as_array().context("expected an array")?.clone())
 }
 
 fn check_refused(cluster: &TestCluster, arguments: &[&str], reason: &str) -> Result<()> {
@@ -24,7 +24,7 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     let file = cluster.root().join("local");
     let content: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
     std::fs::write(&file, &content)?;
-    let local = file.to_str().expect("a plain name");
+    let local = file.to_str().expect("path is UTF-8");
     cluster.ashlar(&["fs", "mkdir", "-p", "/a/b"])?;
     cluster.ashlar(&["fs", "put", local, "/a/b/f"])?;
     let before = cluster.ashlar(&["fs", "stat", "--json", "/a/b/f"])?;
@@ -47,7 +47,7 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     ensure!(trash(&cluster)?.is_empty());
     ensure!(cluster.ashlar(&["fs", "stat", "--json", "/a/b"])?.contains("\"files\":1"));
     let fetched = cluster.root().join("fetched");
-    cluster.ashlar(&["fs", "get", "/a/b/f", fetched.to_str().expect("a plain name")])?;
+    cluster.ashlar(&["fs", "get", "/a/b/f", fetched.to_str().expect("path is UTF-8")])?;
     ensure!(std::fs::read(fetched)? == content, "the bytes differ");
     let after = cluster.ashlar(&["fs", "stat", "--json", "/a/b/f"])?;
     ensure!(after == before, "the attributes differ: {before} and {after}");
@@ -72,7 +72,7 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     };
     let before = stat(&cluster)?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/gone"])?;
-    ensure!(trash(&cluster)?.is_empty(), "the user does not see it");
+    ensure!(trash(&cluster)?.is_empty(), "a soft-deleted file must not be in the trash");
     let soft_deleted: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["admin", "undelete", "ls", "--json"])?)?;
     ensure!(soft_deleted.iter().any(|item| item["path"] == "/gone"), "{soft_deleted:?}");
     let user = ["ASHLAR_CLIENT__USER__UID", "ASHLAR_CLIENT__USER__GID"].map(|name| (name, "1000"));
@@ -82,7 +82,7 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     let after = stat(&cluster)?;
     ensure!(after == before, "the attributes differ: {before} and {after}");
     let undeleted = cluster.root().join("again");
-    cluster.ashlar(&["fs", "get", "/gone", undeleted.to_str().expect("a plain name")])?;
+    cluster.ashlar(&["fs", "get", "/gone", undeleted.to_str().expect("path is UTF-8")])?;
     ensure!(std::fs::read(undeleted)? == content, "the bytes differ");
     cluster.finish(&[]).await
 }
@@ -93,7 +93,7 @@ async fn expired_trash_frees_its_blocks() -> Result<()> {
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__TRASH_EXPIRY", "1s")).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 1 << 20])?;
-    cluster.ashlar(&["fs", "put", file.to_str().expect("a plain name"), "/f"])?;
+    cluster.ashlar(&["fs", "put", file.to_str().expect("path is UTF-8"), "/f"])?;
     cluster.ashlar(&["fs", "rm", "/f"])?;
     until("the trash is empty, and the blocks are gone", async || {
         let status: Value = serde_json::from_str(&cluster.ashlar(&["admin", "status", "--json"])?)?;
@@ -110,7 +110,7 @@ async fn reclaim_counts_recently_removed_files() -> Result<()> {
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 3 << 20])?;
-    let local = file.to_str().expect("a plain name");
+    let local = file.to_str().expect("path is UTF-8");
     cluster.ashlar(&["fs", "put", local, "/emptied"])?;
     cluster.ashlar(&["fs", "rm", "/emptied"])?;
     // This caches the space usage for a moment, which `reclaim` must not reuse.

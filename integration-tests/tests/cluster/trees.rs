@@ -15,15 +15,15 @@ async fn tree_round_trips() -> Result<()> {
     std::fs::create_dir(&original)?;
     SampleTree::make(&original, 150)?;
 
-    cluster.ashlar(&["fs", "put", "-r", original.to_str().expect("plain"), "/tree"])?;
-    cluster.ashlar(&["fs", "get", "-r", "/tree", downloaded.to_str().expect("plain")])?;
+    cluster.ashlar(&["fs", "put", "-r", original.to_str().expect("path is UTF-8"), "/tree"])?;
+    cluster.ashlar(&["fs", "get", "-r", "/tree", downloaded.to_str().expect("path is UTF-8")])?;
     assert!(snapshot(&original)? == snapshot(&downloaded)?, "the trees differ");
 
     // Copy, move and remove the tree within the cluster.
     cluster.ashlar(&["fs", "cp", "-r", "/tree", "/copy"])?;
     cluster.ashlar(&["fs", "mv", "/copy", "/moved"])?;
     let second_copy = local.path().join("again");
-    cluster.ashlar(&["fs", "get", "-r", "/moved", second_copy.to_str().expect("plain")])?;
+    cluster.ashlar(&["fs", "get", "-r", "/moved", second_copy.to_str().expect("path is UTF-8")])?;
     assert!(snapshot(&original)? == snapshot(&second_copy)?, "the copies differ");
     cluster.ashlar(&["fs", "rm", "-r", "--yes", "/moved"])?;
     assert_eq!(cluster.ashlar_raw(&["fs", "stat", "/moved"]).status.code(), Some(1));
@@ -39,8 +39,8 @@ async fn interrupted_copy_can_be_resumed() -> Result<()> {
     let downloaded = local.path().join("back");
     std::fs::create_dir(&original)?;
     SampleTree::make(&original, 20)?;
-    let source = original.to_str().expect("plain");
-    let target = downloaded.to_str().expect("plain");
+    let source = original.to_str().expect("path is UTF-8");
+    let target = downloaded.to_str().expect("path is UTF-8");
     // An interrupted copy leaves a partial destination.
     cluster.ashlar(&["fs", "mkdir", "/tree"])?;
     std::fs::create_dir(&downloaded)?;
@@ -65,12 +65,12 @@ async fn sparse_object_stays_sparse() -> Result<()> {
     file.write_all_at(&[2; 5000], 30 << 20)?;
     file.set_len(50 << 20)?;
     cluster.ashlar(&["object", "mb", "lake"])?;
-    cluster.ashlar(&["object", "put", sparse.to_str().expect("plain"), "lake/sparse"])?;
+    cluster.ashlar(&["object", "put", sparse.to_str().expect("path is UTF-8"), "lake/sparse"])?;
     let replicas = cluster.replicas("dn1")?;
     let files: BTreeSet<_> = replicas.iter().map(|replica| containers::locate(replica).0).collect();
     let stored = files.iter().map(|file| Ok(std::fs::metadata(file)?.blocks() * 512)).sum::<Result<u64>>()?;
     assert!(!replicas.is_empty() && stored < 1 << 20, "{stored} bytes");
-    cluster.ashlar(&["object", "get", "lake/sparse", downloaded.to_str().expect("plain")])?;
+    cluster.ashlar(&["object", "get", "lake/sparse", downloaded.to_str().expect("path is UTF-8")])?;
     assert!(std::fs::read(&downloaded)? == std::fs::read(&sparse)?, "the content differs");
     let allocated = std::fs::metadata(&downloaded)?.blocks() * 512;
     assert!(allocated < 1 << 20, "{allocated} bytes");

@@ -20,9 +20,9 @@ impl QuickstartWithS3 {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--s3", "127.0.0.1:0", "--dir"]).arg(dir);
         let mut running = Self(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
-        let stdout = running.0.stdout.take().context("stdout is piped")?;
+        let stdout = running.0.stdout.take().context("stdout is not piped")?;
         let ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
-        ensure!(ready, "quickstart ended without its ready line");
+        ensure!(ready, "quickstart exited before it was ready");
         Ok(running)
     }
 }
@@ -48,7 +48,7 @@ fn ashlar(dir: &Path, arguments: &[&str]) -> Result<String> {
 
 /// Gets an object from the gateway with a URL that is presigned with `key`.
 async fn presigned_get(dir: &Path, endpoint: &str, key: &Value, object: &str) -> Result<HttpTestResponse> {
-    let text = |name: &str| key[name].as_str().context("a text");
+    let text = |name: &str| key[name].as_str().context("expected a string");
     let environment = [
         ("AWS_ENDPOINT_URL", endpoint),
         ("AWS_ACCESS_KEY_ID", text("access_key")?),
@@ -57,8 +57,9 @@ async fn presigned_get(dir: &Path, endpoint: &str, key: &Value, object: &str) ->
     let output = ashlar_raw(dir, &["object", "presign", object], &environment)?;
     ensure!(output.status.success(), "{output:?}");
     let url = String::from_utf8(output.stdout)?;
-    let address: SocketAddr = endpoint.strip_prefix("http://").context("plain HTTP")?.parse()?;
-    get(address, url.trim().strip_prefix(endpoint).context("a URL of the gateway")?, &[]).await
+    let address: SocketAddr =
+        endpoint.strip_prefix("http://").context("the endpoint is not an http:// URL")?.parse()?;
+    get(address, url.trim().strip_prefix(endpoint).context("the URL does not point to the gateway")?, &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,17 +72,17 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
         .filter_map(|line| line.trim_start_matches("export ").split_once('='))
         .map(|(name, value)| (name.to_owned(), value.trim_matches(['"', '\'']).to_owned()))
         .collect();
-    let endpoint = s3.get("AWS_ENDPOINT_URL").context("the file has the endpoint")?;
+    let endpoint = s3.get("AWS_ENDPOINT_URL").context("s3.env has no endpoint")?;
     let object = base.path().join("object");
     fs::write(&object, "for the staff\n")?;
     ashlar(&dir, &["object", "mb", "shared"])?;
-    ashlar(&dir, &["object", "put", object.to_str().context("a plain path")?, "shared/object"])?;
+    ashlar(&dir, &["object", "put", object.to_str().context("path is not UTF-8")?, "shared/object"])?;
     let stat: Value = serde_json::from_str(&ashlar(&dir, &["admin", "user", "ls", "--json"])?)?;
     ensure!(stat == serde_json::json!([]), "{stat}");
 
     ashlar(&dir, &["admin", "user", "add", "ann", "--uid", "71001", "--groups", "71007"])?;
     let secrets = dir.join("secrets.key");
-    let secrets = secrets.to_str().context("a plain path")?;
+    let secrets = secrets.to_str().context("path is not UTF-8")?;
     let create = ["admin", "key", "create", "--user", "ann", "--json", "--secrets-key", secrets];
     let key: Value = serde_json::from_str(&ashlar(&dir, &create)?)?;
     ensure!(key["uid"] == 71001 && key["user"] == "ann", "{key}");
@@ -96,7 +97,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     let refused = get_object().await?;
     ensure!(refused.status == 403 && refused.text().contains("AccessDenied"), "{refused:?}");
     ashlar(&dir, &["admin", "user", "set", "ann", "--groups", "71007,71009"])?;
-    until("the new group counts", async || Ok(get_object().await?.status == 200)).await?;
+    until("the new group grants access", async || Ok(get_object().await?.status == 200)).await?;
 
     ashlar(&dir, &["admin", "user", "disable", "ann"])?;
     until("the key is rejected", async || {
@@ -129,7 +130,11 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
         let output = ashlar_raw(&dir, &[&["admin"], arguments].concat(), &[])?;
         ensure!(output.status.code() == Some(code), "{arguments:?}: {output:?}");
     }
-    ensure!(!ashlar_raw(&dir, &["fs", "chown", "bob", path], &[])?.status.success(), "bob does not exist");
+    ensure!(
+        !ashlar_raw(&dir, &["fs", "chown", "bob", path], &[])?.status.success(),
+        "an unknown user must be rejected"
+    );
     ashlar(&dir, &["admin", "user", "rm", "ann", "--with-keys"])?;
-    until("its key is gone", async || Ok(get_object().await?.text().contains("InvalidAccessKeyId"))).await
+    until("the removed user's key is rejected", async || Ok(get_object().await?.text().contains("InvalidAccessKeyId")))
+        .await
 }

@@ -27,7 +27,7 @@ async fn killed_put_leaves_no_file_or_replicas() -> Result<()> {
         }
         Ok(count)
     };
-    until("no replica of it is left", async || {
+    until("all replicas of the put are deleted", async || {
         Ok(count_replicas("dn1")? + count_replicas("dn2")? + count_replicas("dn3")? == 0)
     })
     .await?;

@@ -12,7 +12,7 @@ fn status(cluster: &TestCluster) -> Result<Value> {
 }
 
 fn has_line(text: &str, line: &str) -> bool {
-    text.lines().any(|found| found == line)
+    text.lines().any(|actual| actual == line)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -21,7 +21,7 @@ async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/d"])?;
     let content = cluster.root().join("content");
     std::fs::write(&content, vec![7; 1 << 20])?;
-    cluster.ashlar(&["fs", "put", content.to_str().context("a plain path")?, "/f"])?;
+    cluster.ashlar(&["fs", "put", content.to_str().context("path is not UTF-8")?, "/f"])?;
     ensure!(cluster.ashlar_raw(&["fs", "cat", "/f"]).stdout == vec![7; 1 << 20]);
     let mut opens = 0;
     for name in cluster.names() {
@@ -116,7 +116,7 @@ async fn submit(web: SocketAddr, id: &str, secret: &str) -> Result<HttpTestRespo
 
 pub(crate) fn key(cluster: &TestCluster, user: &str) -> Result<Value> {
     let secrets = cluster.root().join("secrets.key");
-    let secrets = secrets.to_str().context("a plain name")?;
+    let secrets = secrets.to_str().context("path is not UTF-8")?;
     let arguments = ["admin", "key", "create", "--user", user, "--secrets-key", secrets, "--json"];
     Ok(serde_json::from_str(&cluster.ashlar(&arguments)?)?)
 }
@@ -173,7 +173,7 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
         text(&root, "secret_key")?
     );
     let [command] = &manual::commands("web.md", "JSON", &[("127.0.0.1:8030", &web.to_string())])?[..] else {
-        anyhow::bail!("one command is expected");
+        anyhow::bail!("expected one command");
     };
     // The API may be a few seconds stale.
     until("the JSON agrees with the command line", async || {

@@ -15,18 +15,18 @@ async fn datanodes() -> Result<()> {
     let options = ClusterOptions { namenodes: 1, datanodes: 5, ..ClusterOptions::default() }.fast_repair();
     let mut cluster = TestCluster::start(options).await?;
     until_no_findings(&cluster).await?;
-    killed(&mut cluster).await.context("killed")?;
-    hanging(&cluster).await.context("hanging")?;
+    killed_datanode(&mut cluster).await.context("killed")?;
+    hung_datanode(&cluster).await.context("hanging")?;
     permanently_lost(&mut cluster).await.context("permanently lost")?;
     clock_ahead(&mut cluster).await.context("clock ahead")?;
     other_version(&mut cluster).await.context("other version")?;
-    copied(&mut cluster).await.context("copied")?;
+    copied_datanode(&mut cluster).await.context("copied")?;
     // This runs last, because its finding persists for ten minutes.
-    flapping(&mut cluster).await.context("flapping")?;
+    flapping_datanode(&mut cluster).await.context("flapping")?;
     cluster.finish(&["is this a copy of its disk"]).await
 }
 
-async fn killed(cluster: &mut TestCluster) -> Result<()> {
+async fn killed_datanode(cluster: &mut TestCluster) -> Result<()> {
     cluster.kill("dn1")?;
     let finding = until_finding(cluster, "lost-datanode").await?;
     ensure!(
@@ -39,7 +39,7 @@ async fn killed(cluster: &mut TestCluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn hanging(cluster: &TestCluster) -> Result<()> {
+async fn hung_datanode(cluster: &TestCluster) -> Result<()> {
     cluster.pause("dn1")?;
     let finding = until_finding(cluster, "lost-datanode").await?;
     ensure!(
@@ -54,7 +54,7 @@ async fn hanging(cluster: &TestCluster) -> Result<()> {
 async fn permanently_lost(cluster: &mut TestCluster) -> Result<()> {
     cluster.kill("dn5")?;
     let finding = until_finding(cluster, "lost-datanode").await?;
-    let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
+    let node = finding.commands[0].rsplit(' ').next().context("expected a number")?.to_owned();
     for command in finding.runbook_commands("Lost datanode", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
@@ -89,7 +89,7 @@ async fn other_version(cluster: &mut TestCluster) -> Result<()> {
     let mut program = fs::read(binary())?;
     let version = format!("ashlar-{}", env!("CARGO_PKG_VERSION"));
     let offsets: Vec<usize> = memchr::memmem::find_iter(&program, &version).collect();
-    ensure!(!offsets.is_empty(), "the program does not hold {version}");
+    ensure!(!offsets.is_empty(), "the binary does not contain {version}");
     for offset in offsets {
         program[offset + "ashlar-".len()] = b'9';
     }
@@ -106,7 +106,7 @@ async fn other_version(cluster: &mut TestCluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn copied(cluster: &mut TestCluster) -> Result<()> {
+async fn copied_datanode(cluster: &mut TestCluster) -> Result<()> {
     let root = cluster.root();
     let copy = cluster.root().join("copy");
     ensure!(Command::new("cp").arg("-a").arg(root.join("dn2")).arg(&copy).status()?.success(), "cp failed");
@@ -129,7 +129,7 @@ async fn copied(cluster: &mut TestCluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn flapping(cluster: &mut TestCluster) -> Result<()> {
+async fn flapping_datanode(cluster: &mut TestCluster) -> Result<()> {
     for _ in 0..3 {
         cluster.kill("dn1")?;
         cluster.spawn("dn1")?;

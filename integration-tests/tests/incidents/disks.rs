@@ -18,15 +18,15 @@ async fn disks() -> Result<()> {
     let mut cluster = TestCluster::start(options).await?;
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(1).bytes(0, 6 << 20))?;
-    let local = local.to_str().context("a plain name")?;
+    let local = local.to_str().context("path is not UTF-8")?;
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", local, "/file"])?;
     until_no_findings(&cluster).await?;
     damaged_replica(&cluster).await.context("damaged replica")?;
     missing_replica(&cluster).await.context("missing replica")?;
     empty_directory(&mut cluster).await.context("empty directory")?;
     if has_disks {
-        full(&cluster).await.context("full")?;
-        read_only(&mut cluster).await.context("read-only")?;
+        full_disk(&cluster).await.context("full")?;
+        read_only_disk(&mut cluster).await.context("read-only")?;
     }
     ensure!(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout == fs::read(local)?, "the bytes differ");
     cluster.finish(&["the volume has failed", "the datanode failed", "starts without this volume"]).await
@@ -53,8 +53,8 @@ async fn damaged_replica(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
-    let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
-    until("a good replica is in its place", async || Ok(cluster.passes_fsck())).await?;
+    let node = finding.commands[0].rsplit(' ').next().context("expected a number")?.to_owned();
+    until("the damaged replica is replaced", async || Ok(cluster.passes_fsck())).await?;
     for command in finding.runbook_commands("Damaged replicas", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
@@ -68,7 +68,8 @@ async fn missing_replica(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
-    until("it is recorded", async || Ok(!cluster.client().await?.admin().incidents().await?.is_empty())).await?;
+    until("the incident is recorded", async || Ok(!cluster.client().await?.admin().incidents().await?.is_empty()))
+        .await?;
     until("the replica is repaired", async || Ok(cluster.is_redundant()? && cluster.passes_fsck())).await?;
     cluster.shell("ashlar admin scrub && ashlar admin acknowledge")?;
     until_no_findings(cluster).await
@@ -80,11 +81,11 @@ async fn empty_directory(cluster: &mut TestCluster) -> Result<()> {
     fs::rename(&disk, cluster.root().join("elsewhere"))?;
     fs::create_dir(&disk)?;
     let finding = until_finding(cluster, "dead-disk").await?;
-    let disk = disk.to_str().context("a plain name")?;
+    let disk = disk.to_str().context("path is not UTF-8")?;
     ensure!(finding.summary.contains(&format!("volume {disk} of")), "{}", finding.summary);
     let config = cluster.root().join("node-dn4.toml");
-    let values = [("FILE", config.to_str().context("a plain name")?), ("DIR", disk)];
-    cluster.wait_for_crash("dn4").await.context("a datanode without a volume ends")?;
+    let values = [("FILE", config.to_str().context("path is not UTF-8")?), ("DIR", disk)];
+    cluster.wait_for_crash("dn4").await.context("a datanode without volumes must exit")?;
     for command in finding.runbook_commands("Dead disk", &values)? {
         cluster.shell(&command)?;
     }
@@ -92,7 +93,7 @@ async fn empty_directory(cluster: &mut TestCluster) -> Result<()> {
     // It had no other volume, so it registers as a new datanode.
     let finding = until_finding(cluster, "lost-datanode").await?;
     ensure!(finding.summary.contains("runs in its place with new ones"), "{}", finding.summary);
-    let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
+    let node = finding.commands[0].rsplit(' ').next().context("expected a number")?.to_owned();
     for command in finding.runbook_commands("Lost datanode", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
@@ -100,7 +101,7 @@ async fn empty_directory(cluster: &mut TestCluster) -> Result<()> {
 }
 
 /// Other programs have filled the disk.
-async fn full(cluster: &TestCluster) -> Result<()> {
+async fn full_disk(cluster: &TestCluster) -> Result<()> {
     cluster.disk("dn2")?.fill(1 << 20)?;
     let finding = until_finding(cluster, "full-volume").await?;
     ensure!(finding.summary.contains("(dn2) has") && finding.summary.contains("left"), "{}", finding.summary);
@@ -109,7 +110,7 @@ async fn full(cluster: &TestCluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn read_only(cluster: &mut TestCluster) -> Result<()> {
+async fn read_only_disk(cluster: &mut TestCluster) -> Result<()> {
     until("no file is open for writing", async || Ok(cluster.disk("dn2")?.make_read_only().is_ok())).await?;
     let finding = until_finding(cluster, "dead-disk").await?;
     ensure!(finding.summary.to_lowercase().contains("read-only"), "{}", finding.summary);

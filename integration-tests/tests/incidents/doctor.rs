@@ -31,7 +31,7 @@ pub(crate) async fn until_finding(cluster: &TestCluster, cause: &str) -> Result<
 pub(crate) fn first_finding(output: &Output, cause: &str) -> Result<Option<DoctorFinding>> {
     let findings: Value =
         serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    let findings = findings.as_array().context("an array")?;
+    let findings = findings.as_array().context("expected an array")?;
     ensure!(output.status.code() == Some(if findings.is_empty() { 0 } else { 3 }), "{output:?}");
     let Some(first) = findings.first().filter(|first| first["cause"] == cause) else { return Ok(None) };
     let text = |key: &str| first[key].as_str().map(str::to_owned).with_context(|| format!("{key}: {first}"));

@@ -33,7 +33,7 @@ async fn files() -> Result<()> {
 
 fn put(cluster: &TestCluster, path: &str) -> Result<String> {
     let local = cluster.root().join("local");
-    cluster.ashlar(&["fs", "put", "--block-size", "1MiB", local.to_str().context("a plain name")?, path])
+    cluster.ashlar(&["fs", "put", "--block-size", "1MiB", local.to_str().context("path is not UTF-8")?, path])
 }
 
 async fn lost_writer(cluster: &TestCluster) -> Result<()> {
@@ -41,13 +41,13 @@ async fn lost_writer(cluster: &TestCluster) -> Result<()> {
     let mut writer = cluster.command();
     writer.args(["fs", "append", "-", "/held"]).stdin(Stdio::piped()).stdout(Stdio::null());
     let mut writer = writer.spawn()?;
-    writer.stdin.as_mut().context("the stream is piped")?.write_all(&[1; 1 << 20])?;
+    writer.stdin.as_mut().context("stdin is not piped")?.write_all(&[1; 1 << 20])?;
     until("the file is being written", async || {
         let stat: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/held"])?)?;
         Ok(stat[0]["writing"] == true)
     })
     .await?;
-    let pid = Pid::from_raw(i32::try_from(writer.id())?).context("a process has an id")?;
+    let pid = Pid::from_raw(i32::try_from(writer.id())?).context("invalid pid")?;
     kill_process(pid, Signal::STOP)?;
     let finding = until_finding(cluster, "stuck-file").await;
     writer.kill()?;
@@ -65,7 +65,7 @@ async fn lost_writer(cluster: &TestCluster) -> Result<()> {
 fn full_quota(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/team"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/team"])?;
-    let refused = put(cluster, "/team/file").expect_err("it is too large").to_string();
+    let refused = put(cluster, "/team/file").expect_err("the file exceeds the quota").to_string();
     ensure!(refused.contains("/team: quota exceeded"), "{refused}");
     for command in manual::commands("runbook.md", "Full quota", &[("SIZE", "1GiB"), ("PATH", "/team")])? {
         cluster.shell(&command)?;
@@ -78,7 +78,7 @@ async fn stuck_decommission(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", "dn3"])?;
     let finding = until_finding(cluster, "stuck-decommission").await?;
     ensure!(finding.summary.contains("(dn3) cannot leave"), "{}", finding.summary);
-    let node = finding.commands[1].rsplit(' ').next().context("a number")?.to_owned();
+    let node = finding.commands[1].rsplit(' ').next().context("expected a number")?.to_owned();
     for command in finding.runbook_commands("Stuck decommission", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
@@ -88,7 +88,7 @@ async fn stuck_decommission(cluster: &TestCluster) -> Result<()> {
 fn add_datanode(cluster: &mut TestCluster, name: &str, rack: &str) -> Result<()> {
     let root = cluster.root();
     let seed = cluster.address("nn1")?;
-    let root = root.to_str().context("a plain name")?;
+    let root = root.to_str().context("path is not UTF-8")?;
     cluster.ashlar(&["init", root, "--join", &seed, "--datanode", name, "--rack", rack])?;
     cluster.spawn(name)
 }

@@ -25,7 +25,7 @@ async fn status_reports_blocked_port_of_idle_cluster() -> Result<()> {
     let (_, port) = address.rsplit_once(':').context("a port")?;
     nft("add table inet incident; add chain inet incident input { type filter hook input priority 0; }")?;
     nft(&format!("add rule inet incident input tcp dport {port} drop"))?;
-    until("status names the blocked port", async || {
+    until("status reports the blocked port", async || {
         let status = String::from_utf8(cluster.ashlar_raw(&["admin", "status"]).stdout)?;
         Ok(status.contains(&format!("{address} does not answer")))
     })

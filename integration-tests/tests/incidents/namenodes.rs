@@ -53,7 +53,7 @@ async fn wrong_port(cluster: &TestCluster) -> Result<()> {
         ensure!(refused.status.code() == Some(1) && stderr.contains(kind), "{stderr}");
         let finding =
             first_finding(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--cluster", address]), "no-answer")?;
-        let summary = finding.context("it is the first finding")?.summary;
+        let summary = finding.context("the first finding is not no-answer")?.summary;
         ensure!(summary.contains(address) && summary.contains(kind), "{summary}");
     }
     ensure!(started.elapsed() < Duration::from_secs(30), "the errors must be immediate: {:?}", started.elapsed());
@@ -62,7 +62,7 @@ async fn wrong_port(cluster: &TestCluster) -> Result<()> {
     let unused = port.address;
     let file = cluster.root().join("wrong.toml");
     fs::write(&file, format!("namenodes = [\"{unused}\"]\n[client]\nop_timeout = \"4s\"\n"))?;
-    let file = file.to_str().context("a plain name")?;
+    let file = file.to_str().context("path is not UTF-8")?;
     let refused = cluster.ashlar_raw(&["fs", "ls", "/", "--config", file]);
     let stderr = String::from_utf8_lossy(&refused.stderr);
     ensure!(
@@ -70,7 +70,7 @@ async fn wrong_port(cluster: &TestCluster) -> Result<()> {
             && stderr.contains(&format!("are the addresses in {file} right?"))
     );
     let finding = first_finding(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--config", file]), "no-answer")?;
-    let remedy = finding.context("it is the first finding")?.remedy;
+    let remedy = finding.context("the first finding is not no-answer")?.remedy;
     ensure!(remedy.starts_with(&format!("compare the addresses in {file} with")), "{remedy}");
     Ok(())
 }
@@ -107,7 +107,7 @@ async fn full_disk(cluster: &mut TestCluster) -> Result<()> {
     let filler = cluster.root().join("nn3/rest");
     let mut file = fs::File::create(&filler)?;
     let mut number = 0;
-    until("it stops", async || {
+    until("nn3 runs out of space", async || {
         while file.write_all(&[7; 4096]).is_ok() {}
         number += 1;
         cluster.ashlar(&["fs", "mkdir", "-p", &format!("/full/{number}")])?;
@@ -134,7 +134,7 @@ async fn wrong_clock(cluster: &mut TestCluster) -> Result<()> {
     cluster.stop("nn2").await?;
     let library = clock_library(&cluster.root())?;
     cluster.spawn_with("nn2", binary(), &[("LD_PRELOAD", library)])?;
-    until("the namenode leads", async || Ok(cluster.shell("ashlar admin raft transfer 2").is_ok())).await?;
+    until("the namenode is leader", async || Ok(cluster.shell("ashlar admin raft transfer 2").is_ok())).await?;
     cluster.shell("ashlar fs mkdir /future")?;
     let finding = until_finding(cluster, "clock-skew").await?;
     ensure!(finding.summary.contains("ahead of the others"), "{}", finding.summary);
@@ -160,18 +160,17 @@ async fn lost_directory(cluster: &mut TestCluster) -> Result<()> {
     cluster.wait_for_crash("nn2").await?;
     let finding = until_finding(cluster, "lost-namenode").await?;
     ensure!(finding.summary.contains("was deleted, moved or unmounted while it was in use"), "{}", finding.summary);
-    let home = cluster.root().join("nn4");
-    let home = home.to_str().context("a plain name")?;
+    let node_dir = cluster.root().join("nn4");
+    let node_dir = node_dir.to_str().context("path is not UTF-8")?;
     let seed = finding.commands[0].rsplit(' ').next().context("an address")?.to_owned();
-    let values = [("NEWDIR", home), ("ADDRESS", &seed), ("NODE", "2")];
+    let values = [("NEWDIR", node_dir), ("ADDRESS", &seed), ("NODE", "2")];
     let commands = finding.runbook_commands("Lost namenode", &values)?;
     let [init, remove] = &commands[..] else { anyhow::bail!("{commands:?}") };
     let key = cluster.root().join("secrets.key");
     let output = cluster.shell(&format!("{init} --secrets-key {}", key.display()))?;
     ensure!(output.contains("web page, metrics and health: http://"), "{output}");
     cluster.spawn("nn4")?;
-    let add =
-        output.lines().find(|line| line.contains("raft add")).context("the output has the command that adds it")?;
+    let add = output.lines().find(|line| line.contains("raft add")).context("the output has no raft add command")?;
     let added = cluster.shell(add.trim())?;
     ensure!(added.contains("namenode 4 votes"), "{added}");
     cluster.shell(remove)?;
@@ -212,7 +211,7 @@ async fn majority_lost(cluster: &mut TestCluster) -> Result<()> {
     let finding = until_finding(cluster, "no-majority").await?;
     let backup = cluster.root().join("backup");
     let config = cluster.root().join("node-nn1.toml");
-    let [backup, config] = [&backup, &config].map(|path| path.to_str().expect("a plain name"));
+    let [backup, config] = [&backup, &config].map(|path| path.to_str().expect("path is UTF-8"));
     let mut output = String::new();
     for command in finding.runbook_commands("No majority", &[("BACKUP", backup), ("FILE", config)])? {
         output = cluster.shell(&command)?;
@@ -226,19 +225,19 @@ async fn majority_lost(cluster: &mut TestCluster) -> Result<()> {
     }
     removed_address(cluster).await?;
     ensure!(cluster.shell("ashlar fs ls /")?.contains("kept/"));
-    grow(cluster).await
+    add_and_remove_namenode(cluster).await
 }
 
 /// Adds and removes a namenode as `namenodes.md` describes.
-async fn grow(cluster: &mut TestCluster) -> Result<()> {
-    let home = cluster.root().join("nn5");
+async fn add_and_remove_namenode(cluster: &mut TestCluster) -> Result<()> {
+    let node_dir = cluster.root().join("nn5");
     let key = cluster.root().join("secrets.key");
-    let [home, key] = [&home, &key].map(|path| path.to_str().expect("a plain name"));
+    let [node_dir, key] = [&node_dir, &key].map(|path| path.to_str().expect("path is UTF-8"));
     let seed = cluster.address("nn1")?;
     let port = ReservedPort::new()?;
     let address = port.address.to_string();
     let values = [
-        ("/srv/ashlar", home),
+        ("/srv/ashlar", node_dir),
         ("127.0.0.1:8020", &seed),
         ("127.0.0.1:8025", &address),
         ("secrets.key", key),

@@ -7,7 +7,12 @@ use integration_tests::{ClusterOptions, TestCluster, binary, host_address, manua
 
 use crate::doctor::{DoctorFinding, until_finding, until_no_findings};
 
-async fn follow(cluster: &TestCluster, finding: &DoctorFinding, heading: &str, values: &[(&str, &str)]) -> Result<()> {
+async fn apply_remedy(
+    cluster: &TestCluster,
+    finding: &DoctorFinding,
+    heading: &str,
+    values: &[(&str, &str)],
+) -> Result<()> {
     for command in finding.runbook_commands(heading, values)? {
         cluster.shell(&command)?;
     }
@@ -22,15 +27,15 @@ async fn operators() -> Result<()> {
     too_few_datanodes(&cluster).await.context("too few datanodes")?;
     lost_writes(&cluster).await.context("lost writes")?;
     broken_gateway(&mut cluster).await.context("broken gateway")?;
-    restored(&mut cluster).await.context("restored")?;
+    restored_cluster(&mut cluster).await.context("restored")?;
     cluster.finish(&["the gateway does not work"]).await
 }
 
 async fn too_few_datanodes(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "maintenance", "dn2", "--for", "1h"])?;
     let finding = until_finding(cluster, "too-few-datanodes").await?;
-    let node = finding.commands[0].rsplit(' ').next().context("a number")?;
-    follow(cluster, &finding, "Too few datanodes", &[("NODE", node)]).await
+    let node = finding.commands[0].rsplit(' ').next().context("expected a number")?;
+    apply_remedy(cluster, &finding, "Too few datanodes", &[("NODE", node)]).await
 }
 
 async fn lost_writes(cluster: &TestCluster) -> Result<()> {
@@ -39,7 +44,7 @@ async fn lost_writes(cluster: &TestCluster) -> Result<()> {
     client.admin().report_lost_writes("the mount on h:/mnt", 2, &[file.inode]).await?;
     let finding = until_finding(cluster, "lost-writes").await?;
     ensure!(finding.summary.contains("/file"), "{}", finding.summary);
-    follow(cluster, &finding, "Lost writes", &[]).await
+    apply_remedy(cluster, &finding, "Lost writes", &[]).await
 }
 
 async fn broken_gateway(cluster: &mut TestCluster) -> Result<()> {
@@ -48,14 +53,14 @@ async fn broken_gateway(cluster: &mut TestCluster) -> Result<()> {
     cluster.shell(&format!("umask 77; printf %064d 7 >{}", wrong.display()))?;
     cluster.spawn_with("s3", binary(), &[("ASHLAR_S3__SECRETS_KEY", wrong.display().to_string())])?;
     until_finding(cluster, "broken-gateway").await?;
-    ensure!(cluster.ashlar(&["admin", "status"]).is_err(), "the cluster is degraded");
+    ensure!(cluster.ashlar(&["admin", "status"]).is_err(), "the cluster must be degraded");
     cluster.stop("s3").await?;
     cluster.spawn("s3")?;
     until_no_findings(cluster).await?;
     cluster.stop("s3").await
 }
 
-async fn restored(cluster: &mut TestCluster) -> Result<()> {
+async fn restored_cluster(cluster: &mut TestCluster) -> Result<()> {
     let backup = cluster.root().join("backup");
     let config = cluster.config("nn1");
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
@@ -68,7 +73,7 @@ async fn restored(cluster: &mut TestCluster) -> Result<()> {
     }
     let is_compared = async || Ok(until_finding(cluster, "restored").await?.summary.contains("from a backup of"));
     until("the volumes are compared with the restored state", is_compared).await?;
-    follow(cluster, &until_finding(cluster, "restored").await?, "Restored", &[]).await
+    apply_remedy(cluster, &until_finding(cluster, "restored").await?, "Restored", &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,7 +86,7 @@ async fn expelled_datanode_is_admitted_again() -> Result<()> {
     let root = cluster.root().display().to_string();
     let seed = cluster.address("nn1")?;
     let expelled = cluster.ashlar(&["admin", "expel", "dn3"])?;
-    ensure!(cluster.ashlar(&["admin", "expel", "dn3"])? == expelled, "it can be repeated");
+    ensure!(cluster.ashlar(&["admin", "expel", "dn3"])? == expelled, "expel must be idempotent");
     until_finding(&cluster, "refused-datanode").await?;
 
     cluster.stop("dn3").await?;
@@ -91,13 +96,13 @@ async fn expelled_datanode_is_admitted_again() -> Result<()> {
     let volume = format!("{root}/dn3");
     let values = [("NAME", "dn3"), ("DIR", &root), ("ADDRESS", &seed), ("HOST:PORT", &listen), ("VOLUME", &volume)];
     let [invite, init, recommission] = &manual::commands("runbook.md", "Refused datanode", &values)?[..] else {
-        bail!("three commands are expected");
+        bail!("expected three commands");
     };
     cluster.shell(&format!("{invite} | {init}"))?;
     cluster.spawn("dn3")?;
     cluster.shell(recommission)?;
     cluster.until_healthy().await?;
-    until("its replica counts again", async || Ok(cluster.passes_fsck())).await?;
+    until("the replica on dn3 is live again", async || Ok(cluster.passes_fsck())).await?;
     cluster.shell("[ $(ashlar fs cat /file | wc -l) = 100000 ]")?;
     cluster.finish(&[]).await
 }

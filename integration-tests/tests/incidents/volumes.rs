@@ -10,8 +10,8 @@ use crate::doctor::{until_finding, until_no_findings};
 
 const LENGTH: usize = 24 << 20;
 
-fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a plain name")
+fn path_str(path: &Path) -> Result<&str> {
+    path.to_str().context("path is not UTF-8")
 }
 
 /// Stores enough blocks that every volume gets some.
@@ -19,7 +19,7 @@ fn put(cluster: &TestCluster, replication: &str) -> Result<()> {
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(1).bytes(0, LENGTH))?;
     cluster
-        .ashlar(&["fs", "put", "--block-size", "512KiB", "--replication", replication, text(&local)?, "/file"])
+        .ashlar(&["fs", "put", "--block-size", "512KiB", "--replication", replication, path_str(&local)?, "/file"])
         .map(drop)
 }
 
@@ -40,13 +40,14 @@ async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
     ensure!(!cluster.replicas("disk2")?.is_empty());
     let unknown =
         cluster.ashlar(&["admin", "decommission", "dn1", "--volume", "/nowhere"]).expect_err("no such volume");
-    ensure!(format!("{unknown:#}").contains(text(&second)?), "{unknown:#}");
+    ensure!(format!("{unknown:#}").contains(path_str(&second)?), "{unknown:#}");
 
-    let drain = manual::commands("first-cluster.md", "Remove one disk", &[("/srv/disk2", text(&second)?)])?.concat();
+    let drain =
+        manual::commands("first-cluster.md", "Remove one disk", &[("/srv/disk2", path_str(&second)?)])?.concat();
     ensure!(cluster.shell(&drain)?.contains("is drained"));
     let finding = until_finding(&cluster, "drained-volume").await?;
-    let node = finding.commands[0].split(' ').nth(3).context("a number")?.to_owned();
-    for command in finding.runbook_commands("Drained volume", &[("NODE", &node), ("DIR", text(&second)?)])? {
+    let node = finding.commands[0].split(' ').nth(3).context("expected a number")?.to_owned();
+    for command in finding.runbook_commands("Drained volume", &[("NODE", &node), ("DIR", path_str(&second)?)])? {
         cluster.shell(&command)?;
     }
     until_no_findings(&cluster).await?;
@@ -57,24 +58,24 @@ async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
     until_no_findings(&cluster).await?;
     cluster.kill("dn2")?;
     cluster.kill("dn3")?;
-    ensure!(is_readable(&cluster), "the remaining disk has all blocks");
+    ensure!(is_readable(&cluster), "the remaining disk lacks blocks");
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn disk_of_a_dead_host_brings_back_the_only_replicas() -> Result<()> {
+async fn disk_of_dead_host_can_be_moved() -> Result<()> {
     let options = ClusterOptions { namenodes: 1, datanodes: 2, ..ClusterOptions::default() }.fast_repair();
     let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     put(&cluster, "1")?;
     cluster.kill("dn2")?;
-    until("it is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
-    ensure!(!cluster.passes_fsck(), "blocks are missing");
+    until("dn2 is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
+    ensure!(!cluster.passes_fsck(), "fsck must report missing blocks");
     let own = cluster.root().join("dn1");
     let moved = cluster.root().join("disk3");
     let config = cluster.config("dn1");
     fs::rename(cluster.root().join("dn2"), &moved)?;
 
-    let values = [("/srv/ashlar/node-dn1.toml", text(&config)?), ("/srv/disk3", text(&moved)?)];
+    let values = [("/srv/ashlar/node-dn1.toml", path_str(&config)?), ("/srv/disk3", path_str(&moved)?)];
     for command in manual::commands("first-cluster.md", "Move the disks of a dead host", &values)? {
         cluster.shell(&command)?;
     }

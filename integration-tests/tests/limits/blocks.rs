@@ -5,7 +5,7 @@ use client::{ByteSize, Code, ContentOptions, Copies, CreateOptions};
 use futures::future::try_join_all;
 use integration_tests::Pattern;
 
-use crate::support::{options, path, read, refused, repeat, start};
+use crate::support::{check_refused, options, path, read, repeat, start};
 
 const MAX_PENDING: usize = 1024;
 const BLOCK: usize = 4096;
@@ -16,12 +16,12 @@ async fn atomic_write_has_at_most_1024_blocks() -> Result<()> {
     let layout = CreateOptions { block_size: Some(ByteSize::new(BLOCK as u64)), ..CreateOptions::default() };
     let file = client.put(path("/file"), Vec::new().into(), layout).await?.inode;
     let content = Pattern(1).bytes(0, MAX_PENDING * BLOCK + 1);
-    let terms = ContentOptions::default();
-    refused(client.write_at(file, 0, content.clone(), terms).await, Code::TooLarge, "needs 1025")?;
-    refused(client.append_whole(file, content.clone(), terms).await, Code::TooLarge, "needs 1025")?;
+    let write_options = ContentOptions::default();
+    check_refused(client.write_at(file, 0, content.clone(), write_options).await, Code::TooLarge, "needs 1025")?;
+    check_refused(client.append_whole(file, content.clone(), write_options).await, Code::TooLarge, "needs 1025")?;
     ensure!(cluster.replicas("dn1")?.is_empty(), "data was uploaded before the refusal");
 
-    client.write_at(file, 0, content.slice(1..), terms).await?;
+    client.write_at(file, 0, content.slice(1..), write_options).await?;
     ensure!(read(&client, "/file").await? == content[1..]);
     cluster.finish(&[]).await
 }
@@ -49,6 +49,6 @@ async fn uncommitted_blocks_are_limited() -> Result<()> {
     for _ in 0..MAX_PENDING {
         blocks.push(store().await?);
     }
-    refused(store().await, Code::TooLarge, "more than 1024")?;
+    check_refused(store().await, Code::TooLarge, "more than 1024")?;
     cluster.finish(&[]).await
 }

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use client::objects::{PutOptions, Source};
 use client::{AttrChange, Code, ContentOptions, CreateOptions};
 
-use crate::support::{create_empty, create_fragmented, options, path, read, refused, start};
+use crate::support::{check_refused, create_empty, create_fragmented, options, path, read, start};
 
 const MAX_EXTENTS: usize = 10_000;
 const MAX_OBJECT_EXTENTS: usize = 65_536;
@@ -42,24 +42,28 @@ async fn atomic_operations_refuse_too_many_extents() -> Result<()> {
     let (cluster, client) = start(options()).await?;
     let mut content = create_fragmented(&client, "/source", MAX_EXTENTS + 1).await?;
     create_empty(&client, "/target").await?;
-    let terms = ContentOptions::default();
+    let write_options = ContentOptions::default();
     let sources = [path("/source").into()];
     let replication = AttrChange { replication: Some(2), ..AttrChange::default() };
 
-    refused(client.set_attr(path("/source"), replication).await, Code::TooLarge, "more than 10000")?;
-    refused(client.concat(path("/target"), &sources, terms).await, Code::TooLarge, "more than 10000 extents")?;
-    let overwritten = client.write_at(path("/source"), 0, vec![7; content.len()].into(), terms).await;
-    refused(overwritten, Code::TooLarge, "more than 10000 extents")?;
+    check_refused(client.set_attr(path("/source"), replication).await, Code::TooLarge, "more than 10000")?;
+    check_refused(
+        client.concat(path("/target"), &sources, write_options).await,
+        Code::TooLarge,
+        "more than 10000 extents",
+    )?;
+    let overwritten = client.write_at(path("/source"), 0, vec![7; content.len()].into(), write_options).await;
+    check_refused(overwritten, Code::TooLarge, "more than 10000 extents")?;
     ensure!(read(&client, "/source").await? == content);
     ensure!(read(&client, "/target").await?.is_empty());
 
     content.pop();
-    client.truncate(path("/source"), content.len() as u64, terms).await?;
-    client.concat(path("/target"), &sources, terms).await?;
+    client.truncate(path("/source"), content.len() as u64, write_options).await?;
+    client.concat(path("/target"), &sources, write_options).await?;
     ensure!(read(&client, "/target").await? == content);
     ensure!(client.set_attr(path("/target"), replication).await?.replication == 2);
     client.set_attr(path("/target"), AttrChange { replication: Some(1), ..replication }).await?;
-    client.write_at(path("/target"), 0, vec![7; content.len()].into(), terms).await?;
+    client.write_at(path("/target"), 0, vec![7; content.len()].into(), write_options).await?;
     ensure!(read(&client, "/target").await? == vec![7; content.len()]);
     cluster.finish(&[]).await
 }
@@ -70,11 +74,11 @@ async fn object_copy_refuses_too_many_extents() -> Result<()> {
     let objects = client.objects();
     objects.create_bucket("lake", &path("/lake"), 0o755).await?;
     create_fragmented(&client, "/lake/source", MAX_OBJECT_EXTENTS + 1).await?;
-    let found = objects.head("lake", b"source").await?;
+    let object = objects.head("lake", b"source").await?;
     let source =
-        Source { bucket: "lake".into(), key: b"source".into(), inode: found.attributes.inode, etag: found.etag };
+        Source { bucket: "lake".into(), key: b"source".into(), inode: object.attributes.inode, etag: object.etag };
     let copied = objects.copy(&source, "lake", b"copy", PutOptions::default()).await;
-    refused(copied, Code::TooLarge, "more than 65536 extents")?;
-    refused(objects.head("lake", b"copy").await, Code::NotFound, "copy")?;
+    check_refused(copied, Code::TooLarge, "more than 65536 extents")?;
+    check_refused(objects.head("lake", b"copy").await, Code::NotFound, "copy")?;
     cluster.finish(&[]).await
 }

@@ -7,11 +7,11 @@ use anyhow::{Result, ensure};
 use client::Code;
 use integration_tests::{TestMount, no_mounts_here, skipped};
 
-use crate::support::{create_directory, create_empty, path, read, refused, repeat};
+use crate::support::{check_refused, create_directory, create_empty, path, read, repeat};
 use crate::webhdfs::{get, start_with_gateway};
 
 const MAX_LINKS: usize = 65_000;
-/// One more than WebHDFS lists at once, and more than a mount caches of a directory.
+/// The number of entries, which exceeds the WebHDFS listing limit and a mount's directory cache.
 const ENTRIES: usize = 100_001;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -22,7 +22,7 @@ async fn hard_links_and_entries() -> Result<()> {
     let name = |number: usize| format!("/large/{number}");
     let file = create_empty(&client, &name(0)).await?;
     repeat(MAX_LINKS - 1, async |number| client.link(file, path(&name(number + 1))).await).await?;
-    refused(client.link(file, path(&name(MAX_LINKS))).await, Code::TooManyLinks, "65000")?;
+    check_refused(client.link(file, path(&name(MAX_LINKS))).await, Code::TooManyLinks, "65000")?;
 
     repeat(ENTRIES - MAX_LINKS, async |number| create_empty(&client, &name(MAX_LINKS + number)).await).await?;
     let refusal = get(gateway, "/large?op=LISTSTATUS").await?["RemoteException"].to_string();

@@ -4,7 +4,9 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::{ByteSize, Code, ContentOptions, CreateOptions};
 
-use crate::support::{create_directory, create_empty, create_fragmented, options, path, read, refused, repeat, start};
+use crate::support::{
+    check_refused, create_directory, create_empty, create_fragmented, options, path, read, repeat, start,
+};
 use crate::webhdfs::{get, start_with_gateway};
 
 const MIB: usize = 1 << 20;
@@ -55,9 +57,9 @@ async fn copy_of_a_busy_file_with_too_many_extents_fails_whole() -> Result<()> {
     create_fragmented(&client, "/first", 1).await?;
     tokio::select! {
         stopped = repeat(usize::MAX, rewrite) => anyhow::bail!("the writer has stopped: {:?}", stopped.err()),
-        copied = client.copy(path("/disk"), path("/copy"), CreateOptions::default()) => refused(copied, Code::SourceChanged, "/disk")?,
+        copied = client.copy(path("/disk"), path("/copy"), CreateOptions::default()) => check_refused(copied, Code::SourceChanged, "/disk")?,
     }
-    refused(client.stat(path("/copy")).await, Code::NotFound, "copy")?;
+    check_refused(client.stat(path("/copy")).await, Code::NotFound, "copy")?;
 
     client.copy(path("/disk"), path("/copy"), CreateOptions::default()).await?;
     ensure!(read(&client, "/copy").await? == content);

@@ -6,7 +6,7 @@ use client::{Client, CreateOptions, Entry, HandleOptions, InodeId, Name, TrashIt
 
 use crate::support::{create_directory, create_empty, options, path, repeat, start};
 
-/// More than a page of any listing.
+/// The number of items, which exceeds the page size of every listing.
 pub(crate) const COUNT: usize = 1001;
 pub(crate) const LONGEST_TARGET: [u8; 4095] = [b'x'; 4095];
 
@@ -15,8 +15,8 @@ pub(crate) fn long_name(number: usize) -> String {
     format!("{number:0250}")
 }
 
-pub(crate) async fn entries(client: &Client, at: &str) -> Result<Vec<Entry>> {
-    let mut listing = client.list(path(at)).await?;
+pub(crate) async fn entries(client: &Client, directory: &str) -> Result<Vec<Entry>> {
+    let mut listing = client.list(path(directory)).await?;
     let mut entries = Vec::new();
     while let Some(page) = listing.next_page().await? {
         entries.extend(page);
@@ -194,7 +194,7 @@ async fn handles_are_closed_in_batches() -> Result<()> {
     let (_, session) = opened[0];
     let open_files = async || {
         let sessions = client.admin().sessions().await?;
-        anyhow::Ok(sessions.iter().find(|found| found.id == session).map(|found| found.open_files as usize))
+        anyhow::Ok(sessions.iter().find(|entry| entry.id == session).map(|entry| entry.open_files as usize))
     };
     ensure!(open_files().await? == Some(COUNT));
     client.close_handles(session, &files.iter().map(|inode| (*inode, 1)).collect::<Vec<_>>()).await?;

@@ -58,14 +58,14 @@ impl CommitRelay {
             Ok(())
         };
         tokio::select! {
-            ended = requests => ended,
-            ended = tokio::io::copy(&mut from_namenode, &mut to_mount) => Ok(ended.map(drop)?),
+            result = requests => result,
+            result = tokio::io::copy(&mut from_namenode, &mut to_mount) => Ok(result.map(drop)?),
         }
     }
 }
 
-/// Kills a mount behind the commit that contains `page`, and checks what remains.
-async fn kill_behind(cluster: &TestCluster, client: &Client, page: usize) -> Result<()> {
+/// Kills a mount right after the commit that contains `page`, and checks the resulting file.
+async fn kill_after_commit(cluster: &TestCluster, client: &Client, page: usize) -> Result<()> {
     let file = format!("/{page}");
     let old = Pattern(1).bytes(0, OLD_LENGTH);
     let new = [&old[..WRITE_OFFSET], &Pattern(2).bytes(0, NEW_LENGTH - WRITE_OFFSET)].concat();
@@ -91,9 +91,9 @@ async fn kill_behind(cluster: &TestCluster, client: &Client, page: usize) -> Res
     relay.abort();
     ensure!(writer.await?.is_err(), "the write was acknowledged");
 
-    let found = read(client, &file).await?;
-    ensure!((OLD_LENGTH..NEW_LENGTH).contains(&found.len()) && found.len() % PAGE == 0, "length {}", found.len());
-    for (number, content) in found.chunks(PAGE).enumerate() {
+    let actual = read(client, &file).await?;
+    ensure!((OLD_LENGTH..NEW_LENGTH).contains(&actual.len()) && actual.len() % PAGE == 0, "length {}", actual.len());
+    for (number, content) in actual.chunks(PAGE).enumerate() {
         let range = number * PAGE..(number + 1) * PAGE;
         let is_new = content == &new[range.clone()];
         let is_old = old.get(range) == Some(content);
@@ -108,9 +108,9 @@ async fn killed_mount_leaves_whole_pages() -> Result<()> {
         return Ok(());
     }
     let (cluster, client) = start(options()).await?;
-    // Inside the old content, and beyond it.
+    // One page is inside the old content, and one is beyond it.
     for page in [2, 100] {
-        kill_behind(&cluster, &client, page).await.with_context(|| format!("killed behind page {page}"))?;
+        kill_after_commit(&cluster, &client, page).await.with_context(|| format!("killed after page {page}"))?;
     }
     cluster.finish(&[]).await
 }
@@ -125,13 +125,13 @@ async fn released_namenode_accepts_them() -> Result<()> {
     let length = create_fragmented(&client, "/file", 10_100).await?.len();
     let mount = TestMount::start(&cluster, &[])?;
     let file = File::options().write(true).open(mount.path().join("file"))?;
-    // It replaces more extents than one commit may.
+    // This write replaces more extents than one commit allows.
     let mut content = Pattern(1).bytes(0, length).to_vec();
     file.write_all_at(&content, 0)?;
     file.sync_all()?;
     ensure!(read(&client, "/file").await? == content, "the large write differs");
 
-    // They are more edits than one commit takes.
+    // These writes exceed the limit of edits per commit.
     for offset in (0..length).step_by(8) {
         content[offset] = 7;
         file.write_all_at(&[7], offset as u64)?;

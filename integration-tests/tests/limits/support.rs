@@ -32,7 +32,7 @@ pub(crate) async fn repeat<T>(count: usize, run: impl AsyncFn(usize) -> Result<T
 }
 
 /// Checks that an operation failed with a code, and with a message that contains `text`.
-pub(crate) fn refused<T: Debug>(result: Result<T, client::Error>, code: Code, text: &str) -> Result<()> {
+pub(crate) fn check_refused<T: Debug>(result: Result<T, client::Error>, code: Code, text: &str) -> Result<()> {
     match result {
         Ok(value) => bail!("expected {code:?} with `{text}`, but got {value:?}"),
         Err(error) => ensure!(error.code() == code && error.to_string().contains(text), "{:?}: {error}", error.code()),
@@ -40,23 +40,23 @@ pub(crate) fn refused<T: Debug>(result: Result<T, client::Error>, code: Code, te
     Ok(())
 }
 
-pub(crate) async fn create_directory(client: &Client, at: &str) -> Result<InodeId, client::Error> {
-    Ok(client.mkdir(path(at), MkdirOptions { parents: true, ..MkdirOptions::default() }).await?.inode)
+pub(crate) async fn create_directory(client: &Client, name: &str) -> Result<InodeId, client::Error> {
+    Ok(client.mkdir(path(name), MkdirOptions { parents: true, ..MkdirOptions::default() }).await?.inode)
 }
 
-pub(crate) async fn create_empty(client: &Client, at: &str) -> Result<InodeId, client::Error> {
-    Ok(client.put(path(at), Vec::new().into(), CreateOptions::default()).await?.inode)
+pub(crate) async fn create_empty(client: &Client, name: &str) -> Result<InodeId, client::Error> {
+    Ok(client.put(path(name), Vec::new().into(), CreateOptions::default()).await?.inode)
 }
 
-pub(crate) async fn read(client: &Client, at: &str) -> Result<Vec<u8>> {
-    let reader = client.open(path(at)).await?;
+pub(crate) async fn read(client: &Client, name: &str) -> Result<Vec<u8>> {
+    let reader = client.open(path(name)).await?;
     let length = usize::try_from(reader.attributes().length.get())?;
     Ok(reader.bytes_at(0, length).await?.into())
 }
 
 /// Creates a file with an extent of one byte at each even offset, and returns its content.
-pub(crate) async fn create_fragmented(client: &Client, at: &str, extents: usize) -> Result<Vec<u8>> {
-    let inode = create_empty(client, at).await?;
+pub(crate) async fn create_fragmented(client: &Client, name: &str, extents: usize) -> Result<Vec<u8>> {
+    let inode = create_empty(client, name).await?;
     let copies = client.stat(inode).await?.copies();
     let data: Vec<u8> = (1..=251).cycle().take(extents).collect();
     for (number, chunk) in data.chunks(EDITS_PER_COMMIT).enumerate() {

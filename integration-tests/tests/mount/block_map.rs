@@ -9,7 +9,7 @@ use client::{ContentOptions, CreateOptions, Path};
 use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 use rustix::fs::OFlags;
 
-use crate::requests::caused;
+use crate::requests::count_requests;
 
 const MIB: u64 = 1 << 20;
 const PAGE: usize = 4096;
@@ -54,7 +54,7 @@ async fn read_after_own_overwrite_fetches_one_mib_of_the_block_map() -> Result<(
         let mut opens = Vec::new();
         for (offset, expected) in [(0, value), (7 * MIB, 1), (MIB, value)] {
             let file = Arc::clone(&file);
-            opens.extend(caused(&cluster, &["Open"], move || check(&file, offset, expected)).await?.0);
+            opens.extend(count_requests(&cluster, &["Open"], move || check(&file, offset, expected)).await?.0);
         }
         Ok(opens == [1, 0, 1])
     })

@@ -30,12 +30,12 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
         let [first, second] = [mounts[0].path(), mounts[1].path()];
         fs::create_dir(first.join("d"))?;
         fs::write(first.join("d/file"), b"first content")?;
-        until_cached(&mounts[1], &second.join("d/file")).context("a watched file is cached")?;
+        until_cached(&mounts[1], &second.join("d/file")).context("caching of a watched file")?;
         check_attributes(first, second).context("attributes")?;
         check_content(first, second).context("content")?;
         check_names(first, second).context("names")?;
-        check_listings(first, second).context("lists")?;
-        check_negative_dentries(&mounts[1], first).context("absent names")?;
+        check_listings(first, second).context("listings")?;
+        check_negative_dentries(&mounts[1], first).context("negative dentries")?;
         anyhow::Ok(mounts)
     })
     .await??;
@@ -49,7 +49,7 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
             Ok(fs::read(second.join("d/later")).ok() == Some(b"after the leader was lost".into()))
         })?;
         fs::set_permissions(first.join("d/later"), fs::Permissions::from_mode(0o604))?;
-        eventually("its mode is seen", || Ok(mode(&second.join("d/later"))? == 0o604))?;
+        eventually("the new mode is visible", || Ok(mode(&second.join("d/later"))? == 0o604))?;
         until_cached(&mounts[1], &second.join("d/later")).context("caching resumes after the failover")?;
         fs::remove_file(first.join("d/later"))?;
         eventually("a removed file is gone", || Ok(!second.join("d/later").exists()))?;
@@ -76,8 +76,8 @@ fn until_cached(mount: &TestMount, path: &Path) -> Result<()> {
         std::thread::spawn(move || drop(sender.send(fs::metadata(target))));
         let lookup = lookup.recv_timeout(BLOCKED_TIMEOUT);
         mount.resume()?;
-        if let Ok(found) = lookup {
-            ensure!(found.is_ok() == exists, "{} has an inconsistent cache entry", path.display());
+        if let Ok(result) = lookup {
+            ensure!(result.is_ok() == exists, "{} has an inconsistent cache entry", path.display());
             return Ok(());
         }
     }
@@ -89,7 +89,7 @@ fn eventually(description: &str, mut is_true: impl FnMut() -> Result<bool>) -> R
     while !is_true()? {
         ensure!(
             start.elapsed() < INVALIDATION_TIMEOUT,
-            "within {INVALIDATION_TIMEOUT:?} the mount did not see that {description}"
+            "timed out after {INVALIDATION_TIMEOUT:?} waiting until {description}"
         );
         std::thread::yield_now();
     }
@@ -110,17 +110,17 @@ fn check_attributes(first: &Path, second: &Path) -> Result<()> {
     // Change the same inode through a name in another directory.
     fs::create_dir(first.join("e"))?;
     fs::hard_link(first.join("d/file"), first.join("e/link"))?;
-    eventually("there is another name", || Ok(fs::metadata(second.join("d/file"))?.nlink() == 2))?;
+    eventually("the link count rises", || Ok(fs::metadata(second.join("d/file"))?.nlink() == 2))?;
     fs::set_permissions(first.join("e/link"), fs::Permissions::from_mode(0o620))?;
-    eventually("a mode is changed by another name", || Ok(mode(&second.join("d/file"))? == 0o620))?;
+    eventually("a chmod through a hard link is visible", || Ok(mode(&second.join("d/file"))? == 0o620))?;
     fs::remove_file(first.join("e/link"))?;
-    eventually("the other name is gone", || Ok(fs::metadata(second.join("d/file"))?.nlink() == 1))?;
+    eventually("the link count drops", || Ok(fs::metadata(second.join("d/file"))?.nlink() == 1))?;
     // The absence of an extended attribute is cached too.
     for (file, name) in [("d/file", "user.one"), ("d/file", "user.two"), ("d", "user.one")] {
-        let has = || getxattr(second.join(file), name, &mut [0; 8]).is_ok();
-        ensure!(!has(), "{file} has no {name}");
+        let has_xattr = || getxattr(second.join(file), name, &mut [0; 8]).is_ok();
+        ensure!(!has_xattr(), "{file} already has {name}");
         setxattr(first.join(file), name, b"value", XattrFlags::empty())?;
-        eventually("an extended attribute is set", || Ok(has()))?;
+        eventually("an extended attribute is set", || Ok(has_xattr()))?;
     }
     setxattr(second.join("e"), "user.own", b"value", XattrFlags::empty())?;
     ensure!(getxattr(second.join("e"), "user.own", &mut [0; 8])? == 5, "a mount sees its own attribute immediately");
@@ -143,15 +143,17 @@ fn check_content(first: &Path, second: &Path) -> Result<()> {
     file.sync_all()?;
     eventually("bytes are overwritten, in an open file", || Ok(read()? == b"other content"))?;
     file.set_len(5)?;
-    eventually("it is shorter", || Ok(read()? == b"other" && fs::metadata(second.join("d/file"))?.size() == 5))?;
+    eventually("a truncation is visible", || {
+        Ok(read()? == b"other" && fs::metadata(second.join("d/file"))?.size() == 5)
+    })?;
     let mut file = OpenOptions::new().append(true).open(first.join("d/file"))?;
     file.write_all(b", and more")?;
     file.sync_all()?;
-    eventually("it is longer", || Ok(read()? == b"other, and more"))?;
+    eventually("an append is visible", || Ok(read()? == b"other, and more"))?;
     // Grow the file beyond the inline limit.
     let long: Vec<u8> = (0..200_000_u32).map(|index| (index % 251) as u8).collect();
     fs::write(first.join("d/file"), &long)?;
-    eventually("it is replaced", || Ok(fs::read(second.join("d/file"))? == long))?;
+    eventually("the new content is visible", || Ok(fs::read(second.join("d/file"))? == long))?;
     let file = OpenOptions::new().write(true).open(first.join("d/file"))?;
     file.write_all_at(b"changed", 150_000)?;
     file.sync_all()?;
@@ -167,26 +169,24 @@ fn check_names(first: &Path, second: &Path) -> Result<()> {
     fs::rename(first.join("d/file"), first.join("e/moved"))?;
     eventually("a file is moved", || Ok(exists("e/moved") && !exists("d/file")))?;
     fs::set_permissions(first.join("e/moved"), fs::Permissions::from_mode(0o600))?;
-    eventually("it is changed in its new place", || Ok(mode(&second.join("e/moved"))? == 0o600))?;
+    eventually("a chmod after a rename is visible", || Ok(mode(&second.join("e/moved"))? == 0o600))?;
     // The second mount renames the file, which sends it no notification. The first then changes the file.
     fs::rename(second.join("e/moved"), second.join("d/back"))?;
     ensure!(mode(&second.join("d/back"))? == 0o600);
     eventually("the first mount has the new name", || Ok(first.join("d/back").exists()))?;
     fs::set_permissions(first.join("d/back"), fs::Permissions::from_mode(0o666))?;
-    eventually("it is changed where the other put it", || Ok(mode(&second.join("d/back"))? == 0o666))?;
+    eventually("a chmod after a local rename is visible", || Ok(mode(&second.join("d/back"))? == 0o666))?;
     fs::write(first.join("d/new"), b"new")?;
     eventually("a file exists", || Ok(exists("d/new")))?;
     fs::rename(first.join("d/new"), first.join("d/back"))?;
-    eventually("a file takes the place of another", || {
-        Ok(fs::read(second.join("d/back"))? == b"new" && !exists("d/new"))
-    })?;
+    eventually("a replacing rename is visible", || Ok(fs::read(second.join("d/back"))? == b"new" && !exists("d/new")))?;
     symlink("here", first.join("d/link"))?;
     eventually("a symbolic link exists", || {
         Ok(fs::read_link(second.join("d/link")).is_ok_and(|to| to == Path::new("here")))
     })?;
     fs::remove_file(first.join("d/link"))?;
     symlink("there", first.join("d/link"))?;
-    eventually("it leads elsewhere", || {
+    eventually("the new link target is visible", || {
         Ok(fs::read_link(second.join("d/link")).is_ok_and(|to| to == Path::new("there")))
     })?;
     // Rename a directory while the other mount has a file in it open.
@@ -196,9 +196,7 @@ fn check_names(first: &Path, second: &Path) -> Result<()> {
     fs::remove_file(first.join("renamed/back"))?;
     eventually("an open file is removed", || Ok(!exists("renamed/back") && open.metadata()?.nlink() == 0))?;
     fs::create_dir(first.join("d"))?;
-    eventually("there is another directory of the old name", || {
-        Ok(exists("d") && fs::read_dir(second.join("d"))?.count() == 0)
-    })
+    eventually("a recreated directory is visible", || Ok(exists("d") && fs::read_dir(second.join("d"))?.count() == 0))
 }
 
 /// Checks that a negative dentry is invalidated by every way of creating the name, through either mount.
@@ -206,7 +204,7 @@ fn check_negative_dentries(mount: &TestMount, first: &Path) -> Result<()> {
     let in_first = first.join("absent");
     let in_second = mount.path().join("absent");
     fs::create_dir(&in_first)?;
-    eventually("there is a directory", || Ok(in_second.exists()))?;
+    eventually("the directory is visible", || Ok(in_second.exists()))?;
     let names = ["file", "directory", "link", "hard", "moved", "own"];
     until_cached(mount, &in_second.join("file"))?;
     // The directory is now watched, so these lookups are cached too.
@@ -222,7 +220,9 @@ fn check_negative_dentries(mount: &TestMount, first: &Path) -> Result<()> {
     fs::hard_link(in_first.join("file"), in_first.join("hard"))?;
     eventually("another name exists", || Ok(in_second.join("hard").exists()))?;
     fs::rename(in_first.join("file"), in_first.join("moved"))?;
-    eventually("a file has the name", || Ok(in_second.join("moved").exists() && !in_second.join("file").exists()))?;
+    eventually("a renamed file is visible", || {
+        Ok(in_second.join("moved").exists() && !in_second.join("file").exists())
+    })?;
     fs::write(in_second.join("own"), b"own")?;
     ensure!(fs::read(in_second.join("own"))? == b"own", "a mount sees its own file immediately");
     fs::remove_file(in_second.join("own"))?;
@@ -244,14 +244,14 @@ fn check_negative_dentries(mount: &TestMount, first: &Path) -> Result<()> {
     symlink("2", in_second.join("symbolic"))?;
     fs::create_dir(in_second.join("directory"))?;
     for name in ["renamed", "linked", "symbolic", "directory"] {
-        ensure!(in_second.join(name).exists(), "{name} was made here");
+        ensure!(in_second.join(name).exists(), "{name} is missing on the mount that created it");
     }
     ensure!(!in_second.join("1").exists() && !in_second.join("foreign").exists());
     fs::write(in_first.join("foreign"), b"foreign")?;
     eventually("a file of another mount exists", || Ok(in_second.join("foreign").exists()))?;
     fs::remove_file(in_second.join("renamed"))?;
     fs::write(in_first.join("renamed"), b"foreign")?;
-    eventually("and under a name that was in use", || Ok(in_second.join("renamed").exists()))
+    eventually("a reused name is visible", || Ok(in_second.join("renamed").exists()))
 }
 
 /// Returns the sorted names in a directory.
@@ -268,7 +268,7 @@ fn check_listings(first: &Path, second: &Path) -> Result<()> {
     let in_first = first.join("lists");
     let in_second = second.join("lists");
     fs::create_dir(&in_first)?;
-    eventually("there is a directory", || Ok(in_second.exists()))?;
+    eventually("the directory is visible", || Ok(in_second.exists()))?;
     let mut expected = Vec::new();
     for round in 0..40 {
         for _ in 0..3 {
@@ -283,14 +283,14 @@ fn check_listings(first: &Path, second: &Path) -> Result<()> {
         if round % 3 == 2 {
             fs::remove_file(in_first.join(expected.remove(0)))?;
             File::open(&in_first)?.set_modified(before)?;
-            eventually("a removed file is listed no more", || Ok(list(&in_second)? == expected))?;
+            eventually("a removed file is no longer listed", || Ok(list(&in_second)? == expected))?;
         }
         // A mount's own changes are listed immediately.
         fs::rename(in_second.join(&expected[0]), in_second.join("zz"))?;
         ensure!(list(&in_second)?.contains(&"zz".to_owned()));
         fs::rename(in_second.join("zz"), in_second.join(&expected[0]))?;
         ensure!(list(&in_second)? == expected);
-        eventually("the other lists it too", || Ok(list(&in_first)? == expected))?;
+        eventually("both listings agree", || Ok(list(&in_first)? == expected))?;
     }
     Ok(())
 }

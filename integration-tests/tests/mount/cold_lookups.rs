@@ -1,4 +1,4 @@
-//! A program that looks up many names of one directory is answered from a listing.
+//! Many lookups in one directory are served from a single listing.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use client::{CreateOptions, Path};
 use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 
-use crate::requests::{caused, make_files};
+use crate::requests::{count_requests, make_files};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cold_lookups_make_few_requests() -> Result<()> {
@@ -19,19 +19,19 @@ async fn cold_lookups_make_few_requests() -> Result<()> {
     make_files(&cluster.client().await?, "/cold", 1000).await?;
     let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
     let directory = mount.path().join("cold");
-    // Until it is watched, the kernel also asks for the directory itself.
+    // Until the directory is watched, the kernel also looks up the directory itself.
     let is_cached = async || {
         let absent = directory.join("absent");
-        Ok(caused(&cluster, &["Stat"], move || Ok(absent.exists())).await?.0 == [0])
+        Ok(count_requests(&cluster, &["Stat"], move || Ok(absent.exists())).await?.0 == [0])
     };
     until("the directory is watched", is_cached).await?;
-    let look_up = move || {
+    let stat_all = move || {
         for number in 0..1000 {
             ensure!(fs::metadata(directory.join(number.to_string()))?.size() == number % 7, "file {number}");
         }
         Ok(())
     };
-    let (counts, ()) = caused(&cluster, &["Stat", "List"], look_up).await?;
+    let (counts, ()) = count_requests(&cluster, &["Stat", "List"], stat_all).await?;
     ensure!(counts.iter().sum::<u64>() <= 20, "{counts:?}");
     mount.finish().await?;
     cluster.finish(&[]).await
@@ -50,8 +50,8 @@ async fn changes_after_the_listing_are_seen() -> Result<()> {
     let file = |number: u64| mount.path().join(format!("cold/{number}"));
     let mut numbers = (0..100).cycle();
     until("the directory is listed", async || {
-        let path = file(numbers.next().expect("a cycle has no end"));
-        Ok(caused(&cluster, &["List"], move || Ok(fs::metadata(path)?)).await?.0 == [1])
+        let path = file(numbers.next().expect("the iterator is infinite"));
+        Ok(count_requests(&cluster, &["List"], move || Ok(fs::metadata(path)?)).await?.0 == [1])
     })
     .await?;
 
@@ -62,7 +62,7 @@ async fn changes_after_the_listing_are_seen() -> Result<()> {
     other.put(remote(200)?, vec![0; 60].into(), CreateOptions::default()).await?;
     // Notifications arrive in order, so the mount has received the others when it shows this change.
     other.truncate(remote(0)?, 70, client::ContentOptions::default()).await?;
-    let length = |number| fs::metadata(file(number)).ok().map(|found| found.size());
+    let length = |number| fs::metadata(file(number)).ok().map(|metadata| metadata.size());
     until("the last change is seen", async || Ok(length(0) == Some(70))).await?;
     let lengths = [190, 191, 192, 200].map(length);
     ensure!(lengths == [Some(100), None, Some(50), Some(60)], "{lengths:?}");

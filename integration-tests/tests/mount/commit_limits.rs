@@ -29,7 +29,8 @@ async fn write_replaces_more_extents_than_one_commit_may() -> Result<()> {
     let mut content = Pattern(1).bytes(0, LENGTH).to_vec();
     file.write_all_at(&content, 0)?;
     file.sync_all()?;
-    // More edits than one commit takes, and so dense that the first half of the overwrite is refused too.
+    // These writes exceed the edits of one commit, and are so dense that even half of the later overwrite exceeds the
+    // extent limit.
     for offset in (0..LENGTH / 2).step_by(80) {
         content[offset] = 7;
         file.write_all_at(&[7], offset as u64)?;

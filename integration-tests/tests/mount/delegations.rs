@@ -14,7 +14,7 @@ use integration_tests::{
 };
 use rustix::fs::{Mode, OFlags};
 
-use crate::requests::caused;
+use crate::requests::count_requests;
 
 const DEFERRING: &[&str] = &["-o", "durability=fsync"];
 
@@ -67,18 +67,18 @@ async fn second_mount_sees_every_deferred_change() -> Result<()> {
     }
     let cluster = small_cluster().await?;
     let reader = TestMount::start(&cluster, &[])?;
-    for point in 1..=STEPS.len() {
+    for step_count in 1..=STEPS.len() {
         // Use a new mount, because a session whose delegation was just recalled would not get another.
         let writer = TestMount::start(&cluster, DEFERRING)?;
         let writer_root = writer.path().to_owned();
-        let reader_dir = reader.path().join(point.to_string());
-        let work = move || Ok((run_steps(&writer_root, point)?, snapshot(&reader_dir)?));
-        let (commits, (root, found)) = caused(&cluster, &["CommitDeferred"], work).await?;
-        ensure!(commits[0] > 0 && found == expected(point)?, "after {point} steps: {:?}", found.keys());
+        let reader_dir = reader.path().join(step_count.to_string());
+        let work = move || Ok((run_steps(&writer_root, step_count)?, snapshot(&reader_dir)?));
+        let (commits, (root, actual)) = count_requests(&cluster, &["CommitDeferred"], work).await?;
+        ensure!(commits[0] > 0 && actual == expected(step_count)?, "after {step_count} steps: {:?}", actual.keys());
         // The writer watches the inodes that it created.
-        STEPS[point..].iter().try_for_each(|step| step(&reader.path().join(point.to_string())))?;
+        STEPS[step_count..].iter().try_for_each(|step| step(&reader.path().join(step_count.to_string())))?;
         let end = expected(STEPS.len())?;
-        until("the first mount sees the rest", async || Ok(snapshot(&root).is_ok_and(|found| found == end))).await?;
+        until("the first mount sees the rest", async || Ok(snapshot(&root).is_ok_and(|actual| actual == end))).await?;
         writer.finish().await?;
     }
     reader.finish().await?;
@@ -146,7 +146,7 @@ async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
             fs::remove_dir(root.join("probe"))?;
             Ok(File::open(root)?.sync_all()?)
         };
-        Ok(caused(&cluster, &["CommitDeferred"], churn).await?.0[0] > 0)
+        Ok(count_requests(&cluster, &["CommitDeferred"], churn).await?.0[0] > 0)
     })
     .await?;
     fs::rename(root.join("file"), root.join("renamed"))?;
@@ -162,17 +162,17 @@ async fn leader_crash_loses_no_deferred_change() -> Result<()> {
     }
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let mount = TestMount::start(&cluster, DEFERRING)?;
-    for point in 1..=STEPS.len() {
+    for step_count in 1..=STEPS.len() {
         let leader = cluster.leader().await?;
-        let root = run_steps(mount.path(), point)?;
+        let root = run_steps(mount.path(), step_count)?;
         cluster.kill(&leader)?;
         cluster.spawn(&leader)?;
-        STEPS[point..].iter().try_for_each(|step| step(&root))?;
+        STEPS[step_count..].iter().try_for_each(|step| step(&root))?;
         File::open(&root)?.sync_all()?;
     }
     let other = TestMount::start(&cluster, &[])?;
-    for point in 1..=STEPS.len() {
-        ensure!(observed(&other, point)? == expected(STEPS.len())?, "killed after {point} steps");
+    for step_count in 1..=STEPS.len() {
+        ensure!(observed(&other, step_count)? == expected(STEPS.len())?, "killed after {step_count} steps");
     }
     tokio::try_join!(mount.finish(), other.finish())?;
     cluster.finish(&[]).await
@@ -218,12 +218,12 @@ async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
     cluster.spawn("nn1")?;
     cluster.ashlar(&["fs", "mkdir", "/1/a/name"])?;
     mount.resume()?;
-    let error = directory.sync_all().err().context("fsync reports the loss")?;
+    let error = directory.sync_all().err().context("fsync must report the loss")?;
     drop(directory);
     ensure!(error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()), "{error}");
-    until("the mount shows what the cluster has", async || Ok(root.join("name").is_dir())).await?;
+    until("the mount converges to the cluster's state", async || Ok(root.join("name").is_dir())).await?;
     File::open(run_steps(mount.path(), STEPS.len())?)?.sync_all()?;
-    ensure!(mount.stop().await?.code() == Some(1), "the exit code reports the loss");
+    ensure!(mount.stop().await?.code() == Some(1), "the exit code must report the loss");
     cluster.finish(&[]).await
 }
 
@@ -327,7 +327,7 @@ async fn tree_is_created_and_removed_in_few_commits() -> Result<()> {
         (0..1500).try_for_each(|number| fs::write(root.join(format!("a/{number}")), "content"))?;
         Ok(File::open(root)?.sync_all()?)
     };
-    let (counts, ()) = caused(&cluster, &["WriteExtents", "CommitDeferred", "Stat"], write).await?;
+    let (counts, ()) = count_requests(&cluster, &["WriteExtents", "CommitDeferred", "Stat"], write).await?;
     ensure!(matches!(counts[..], [1500, 1..750, 0..150]), "{counts:?}");
     run_steps(&mount.path().join("1"), 7)?;
     mount.finish().await?;
@@ -336,7 +336,7 @@ async fn tree_is_created_and_removed_in_few_commits() -> Result<()> {
     let mount = TestMount::start(&cluster, DEFERRING)?;
     let root = mount.path().join("1");
     let (counts, ()) =
-        caused(&cluster, &["Delete", "CommitDeferred", "Stat"], || Ok(fs::remove_dir_all(root)?)).await?;
+        count_requests(&cluster, &["Delete", "CommitDeferred", "Stat"], || Ok(fs::remove_dir_all(root)?)).await?;
     ensure!(matches!(counts[..], [1507, 1..750, 0..750]), "{counts:?}");
     ensure!(cluster.ashlar(&["fs", "ls", "/"])?.is_empty());
     mount.finish().await?;

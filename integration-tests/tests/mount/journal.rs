@@ -10,7 +10,7 @@ use integration_tests::{
     skipped, until, until_some,
 };
 
-use crate::requests::caused;
+use crate::requests::count_requests;
 
 const DEFERRING: &[&str] = &["-o", "durability=fsync"];
 const DATANODES: [&str; 3] = ["dn1", "dn2", "dn3"];
@@ -21,7 +21,7 @@ fn options() -> ClusterOptions {
 }
 
 /// Creates /d/NAME and writes into its journal.
-async fn journaled(cluster: &TestCluster, mount: &TestMount, name: &str) -> Result<SyncedFile> {
+async fn create_journaled(cluster: &TestCluster, mount: &TestMount, name: &str) -> Result<SyncedFile> {
     fs::create_dir_all(mount.path().join("d"))?;
     let mut file = SyncedFile::create(&mount.path().join("d").join(name))?;
     file.write_into_journal(cluster).await?;
@@ -34,7 +34,7 @@ fn cat(cluster: &TestCluster, path: &str) -> Result<Vec<u8>> {
     Ok(output.stdout)
 }
 
-async fn no_journal_is_left(cluster: &TestCluster) -> Result<()> {
+async fn until_no_journals(cluster: &TestCluster) -> Result<()> {
     until("no journal is left", async || Ok(journal_counts(cluster).await? == (0, 0))).await
 }
 
@@ -45,15 +45,16 @@ async fn synced_writes_need_few_commits() -> Result<()> {
     }
     let cluster = TestCluster::start(options()).await?;
     let mount = TestMount::start(&cluster, DEFERRING)?;
-    let mut file = journaled(&cluster, &mount, "log").await?;
+    let mut file = create_journaled(&cluster, &mount, "log").await?;
     let work = move || Ok(file.write_synced(2000).map(|()| file)?);
-    let (commits, file) = caused(&cluster, &["WriteExtents", "CommitDeferred", "CheckpointJournal"], work).await?;
+    let (commits, file) =
+        count_requests(&cluster, &["WriteExtents", "CommitDeferred", "CheckpointJournal"], work).await?;
     // A slow machine makes one more checkpoint for each second.
     ensure!(commits.iter().sum::<u64>() <= 200 && commits[2] >= 2, "{commits:?} commits for 2000 syncs");
     file.check(&fs::read(mount.path().join("d/log"))?)?;
     let content = file.content.clone();
     drop(file);
-    no_journal_is_left(&cluster).await?;
+    until_no_journals(&cluster).await?;
     ensure!(cat(&cluster, "/d/log")? == content);
     mount.finish().await?;
     cluster.finish(&[]).await
@@ -67,7 +68,7 @@ async fn every_client_sees_synced_writes() -> Result<()> {
     let cluster = TestCluster::start(options()).await?;
     let mount = TestMount::start(&cluster, DEFERRING)?;
     let other = TestMount::start(&cluster, &[])?;
-    let mut file = journaled(&cluster, &mount, "mount").await?;
+    let mut file = create_journaled(&cluster, &mount, "mount").await?;
     file.check(&fs::read(other.path().join("d/mount"))?)?;
     // Two mounts append in turn.
     file.write_into_journal(&cluster).await?;
@@ -79,19 +80,19 @@ async fn every_client_sees_synced_writes() -> Result<()> {
     drop(file);
 
     let mut released = Command::new(Release::under_test()?.binary()?);
-    let file = journaled(&cluster, &mount, "released").await?;
+    let file = create_journaled(&cluster, &mount, "released").await?;
     released.env("ASHLAR_CLUSTER", cluster.client_config()?.namenodes.join(","));
     file.check(&released.args(["fs", "cat", "/d/released"]).output()?.stdout)?;
     drop(file);
 
     let directory = client::Path::parse(b"/d")?;
     cluster.client().await?.objects().create_bucket("bucket", &directory, 0o755).await?;
-    let file = journaled(&cluster, &mount, "object").await?;
+    let file = create_journaled(&cluster, &mount, "object").await?;
     file.check(&cluster.ashlar_raw(&["object", "get", "bucket/object", "-"]).stdout)?;
     drop(file);
 
     cluster.ashlar(&["fs", "snapshot", "allow", "/d"])?;
-    let mut file = journaled(&cluster, &mount, "snapshot").await?;
+    let mut file = create_journaled(&cluster, &mount, "snapshot").await?;
     cluster.ashlar(&["fs", "snapshot", "create", "/d", "s"])?;
     let content = file.content.clone();
     file.write_synced(4)?;
@@ -108,7 +109,7 @@ async fn synced_writes_survive_a_killed_mount_datanode_and_leader() -> Result<()
     }
     let mut cluster = TestCluster::start(ClusterOptions { namenodes: 3, ..options() }.fast_repair()).await?;
     let mut mount = TestMount::start(&cluster, DEFERRING)?;
-    let mut file = journaled(&cluster, &mount, "log").await?;
+    let mut file = create_journaled(&cluster, &mount, "log").await?;
     for victim in ["dn1".to_owned(), cluster.leader().await?] {
         cluster.kill(&victim)?;
         file.write_synced(20)?;
@@ -123,7 +124,7 @@ async fn synced_writes_survive_a_killed_mount_datanode_and_leader() -> Result<()
     cluster.kill("dn2")?;
     file.check(&cat(&cluster, "/d/log")?)?;
     cluster.spawn("dn2")?;
-    no_journal_is_left(&cluster).await?;
+    until_no_journals(&cluster).await?;
     until("all blocks are repaired", async || Ok(cluster.ashlar_raw(&["admin", "fsck", "/"]).status.success())).await?;
     cluster.finish(&[]).await
 }
@@ -138,31 +139,31 @@ async fn synced_writes_survive_a_power_cut_of_all_machines() -> Result<()> {
     let mut cluster =
         TestCluster::start(nodes.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
     let mut mount = TestMount::start(&cluster, DEFERRING)?;
-    // The last one fills a journal of 1 MiB.
-    for more in [0, 520, 1100] {
-        let mut file = journaled(&cluster, &mount, &more.to_string()).await?;
-        file.write_synced(more)?;
+    // The last count fills a journal of 1 MiB.
+    for extra_writes in [0, 520, 1100] {
+        let mut file = create_journaled(&cluster, &mount, &extra_writes.to_string()).await?;
+        file.write_synced(extra_writes)?;
         mount.kill()?;
         cluster.cut_power_and_restart(&nodes)?;
         let content = file.content.clone();
         drop(file);
         cluster.until_healthy().await?;
         mount.restart(&cluster, DEFERRING)?;
-        ensure!(cat(&cluster, &format!("/d/{more}"))? == content, "after {more} more writes");
+        ensure!(cat(&cluster, &format!("/d/{extra_writes}"))? == content, "after {extra_writes} more writes");
     }
     mount.finish().await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writer_that_sleeps_through_a_recall_keeps_the_writes_of_others() -> Result<()> {
-    if crate::skipped("writer_that_sleeps_through_a_recall_keeps_the_writes_of_others") {
+async fn suspended_writer_preserves_other_clients_writes() -> Result<()> {
+    if crate::skipped("suspended_writer_preserves_other_clients_writes") {
         return Ok(());
     }
     let cluster = TestCluster::start(options()).await?;
     let mount = TestMount::start(&cluster, DEFERRING)?;
     let client = cluster.client().await?;
-    let mut file = journaled(&cluster, &mount, "log").await?;
+    let mut file = create_journaled(&cluster, &mount, "log").await?;
     let synced = file.content.len();
     let path = client::Path::parse(b"/d/log")?;
     file.append(b"unsynced")?;
@@ -171,10 +172,10 @@ async fn writer_that_sleeps_through_a_recall_keeps_the_writes_of_others() -> Res
     client.append_whole(&path, "other".into(), Default::default()).await?;
     mount.resume()?;
     file.file.sync_data()?;
-    let found = cat(&cluster, "/d/log")?;
-    ensure!(found[..synced].iter().all(|byte| *byte == 7), "synced writes were stored twice");
+    let actual = cat(&cluster, "/d/log")?;
+    ensure!(actual[..synced].iter().all(|byte| *byte == 7), "synced writes were stored twice");
     // The background task may have stored the append before the pause.
-    ensure!(matches!(&found[synced..], b"otherunsynced" | b"unsyncedother"), "{:?}", &found[synced..]);
+    ensure!(matches!(&actual[synced..], b"otherunsynced" | b"unsyncedother"), "{:?}", &actual[synced..]);
     drop(file);
     mount.finish().await?;
     cluster.finish(&[]).await
@@ -192,10 +193,10 @@ async fn synced_writes_survive_a_full_quota_and_safe_mode() -> Result<()> {
     ];
     for (name, begin, end) in obstacles {
         let mount = TestMount::start(&cluster, DEFERRING)?;
-        let file = journaled(&cluster, &mount, name).await?;
+        let file = create_journaled(&cluster, &mount, name).await?;
         cluster.shell(begin)?;
         file.check(&cat(&cluster, &format!("/d/{name}"))?).context(name)?;
-        file.file.sync_data().context("nothing was lost")?;
+        file.file.sync_data().context("syncing the journaled file")?;
         cluster.shell(end)?;
         drop(file);
         mount.finish().await?;
@@ -210,11 +211,11 @@ async fn lost_journal_blocks_its_file_until_the_loss_is_accepted() -> Result<()>
     }
     let mut cluster = TestCluster::start(options().fast_repair()).await?;
     let mut mount = TestMount::start(&cluster, &[])?;
-    let file = journaled(&cluster, &mount, "log").await?;
+    let file = create_journaled(&cluster, &mount, "log").await?;
     mount.kill()?;
     drop(file);
     DATANODES.into_iter().try_for_each(|name| cluster.kill(name))?;
-    // Ends the session of its predecessor.
+    // The new mount ends the session of the killed one.
     mount.restart(&cluster, &[])?;
     let command = until_some("doctor reports the journal", async || {
         let report = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor", "--json"]).stdout)?;
@@ -226,7 +227,7 @@ async fn lost_journal_blocks_its_file_until_the_loss_is_accepted() -> Result<()>
     ensure!(journal_counts(&cluster).await? == (0, 0));
     DATANODES.into_iter().try_for_each(|name| cluster.spawn(name))?;
     cluster.until_healthy().await?;
-    ensure!(cat(&cluster, "/d/log")?.len() >= 64 << 10, "the committed content is intact");
+    ensure!(cat(&cluster, "/d/log")?.len() >= 64 << 10, "committed content was lost");
     mount.finish().await?;
     cluster.finish(&[]).await
 }

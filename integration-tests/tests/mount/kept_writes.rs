@@ -20,7 +20,7 @@ fn errno<T>(result: io::Result<T>) -> Option<i32> {
     result.err().and_then(|error| error.raw_os_error())
 }
 
-/// Restarts the datanode with so much of its disk reserved.
+/// Restarts the datanode with `size` of its disk reserved.
 async fn reserve(cluster: &mut TestCluster, size: &str) -> Result<()> {
     cluster.stop("dn1").await?;
     cluster.spawn_with("dn1", binary(), &[("ASHLAR_DATANODE__RESERVE", size.to_owned())])
@@ -60,7 +60,7 @@ async fn accepted_writes_outlast_a_full_cluster() -> Result<()> {
     until("the cluster is full", async || Ok(is_full().await? == Some(true))).await?;
     // Without a datanode the mount accepts writes and cannot store them.
     cluster.pause("dn1")?;
-    until("the datanode is missed", async || Ok(is_full().await? == Some(false))).await?;
+    until("the datanode is suspect", async || Ok(is_full().await? == Some(false))).await?;
     let content = vec![b'k'; MIB];
     let mut files = Vec::new();
     for (name, is_append) in [("written", false), ("appended", true), ("emptied", true), ("removed", false)] {
@@ -95,8 +95,8 @@ async fn accepted_writes_outlast_a_full_cluster() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lease_of_another_writer_costs_no_accepted_byte() -> Result<()> {
-    if crate::skipped("lease_of_another_writer_costs_no_accepted_byte") {
+async fn accepted_writes_survive_foreign_lease() -> Result<()> {
+    if crate::skipped("accepted_writes_survive_foreign_lease") {
         return Ok(());
     }
     let cluster = start().await?;
@@ -111,7 +111,7 @@ async fn lease_of_another_writer_costs_no_accepted_byte() -> Result<()> {
     }
     ensure!(errno(File::options().append(true).open(&late)?.write_all(b"refused")) == Some(EBUSY));
 
-    // The mount knows no lease of a file that it opened before, until it fetches the attributes again.
+    // The mount learns of a lease on an already open file only when it refreshes the attributes.
     let content = vec![b'k'; MIB];
     let accepted = (0..8).take_while(|index| file.write_all_at(&content, index * MIB as u64).is_ok()).count();
     ensure!(accepted > 0 && errno(file.sync_all()) == Some(EBUSY));
@@ -127,7 +127,7 @@ async fn lease_of_another_writer_costs_no_accepted_byte() -> Result<()> {
     until("the kept data is stored", async || Ok(file.sync_all().is_ok())).await?;
     ensure!(cluster.ashlar(&["fs", "cat", "/early"])?.as_bytes() == content.repeat(accepted));
     ensure!(cluster.ashlar(&["fs", "cat", "/late"])?.is_empty());
-    until("the report ends", async || Ok(!doctor().contains("keeps"))).await?;
+    until("the finding is cleared", async || Ok(!doctor().contains("keeps"))).await?;
     drop(file);
     mount.finish().await?;
     cluster.finish(&[]).await
@@ -152,6 +152,6 @@ async fn final_refusal_fails_the_file_and_the_mount() -> Result<()> {
     ensure!(errno(file.sync_all()) == Some(EACCES) && errno(file.write_at(b"x", 0)) == Some(EACCES));
     drop(file);
     until("the next writer succeeds", async || Ok(fs::write(mount.path().join("file"), "new").is_ok())).await?;
-    ensure!(mount.stop().await?.code() == Some(1), "the exit code reports the loss");
+    ensure!(mount.stop().await?.code() == Some(1), "the exit code must report the loss");
     cluster.finish(&[]).await
 }

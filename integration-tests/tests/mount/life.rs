@@ -25,7 +25,7 @@ async fn quickstart_mounts_and_unmounts() -> Result<()> {
     let base = tempfile::tempdir()?;
     // `quickstart` creates the mount point.
     let dir = base.path().join("q");
-    let point = base.path().join("some/where");
+    let mount_point = base.path().join("some/where");
     for run in 0..2 {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--namenodes", "1", "--datanodes", "1", "--dir"]).arg(&dir);
@@ -34,22 +34,22 @@ async fn quickstart_mounts_and_unmounts() -> Result<()> {
             command = Command::new(binary());
             command.args(["quickstart", "--dir"]).arg(&dir);
         }
-        let mut quickstart = ChildGuard(command.arg("--mount").arg(&point).stdout(Stdio::piped()).spawn()?);
-        let stdout = quickstart.0.stdout.take().context("the stream is piped")?;
+        let mut quickstart = ChildGuard(command.arg("--mount").arg(&mount_point).stdout(Stdio::piped()).spawn()?);
+        let stdout = quickstart.0.stdout.take().context("stdout is not piped")?;
         let lines: Vec<String> =
             BufReader::new(stdout).lines().map_while(Result::ok).take_while(|line| line != "ashlar is ready").collect();
-        let expected = format!("its files are in {}", point.display());
+        let expected = format!("its files are in {}", mount_point.display());
         ensure!(lines.contains(&expected), "{lines:?}");
-        ensure!(fs::read_dir(&point)?.count() == run, "the files of the earlier run exist");
-        fs::write(point.join(run.to_string()), b"through the mount")?;
+        ensure!(fs::read_dir(&mount_point)?.count() == run, "the files of the earlier run must persist");
+        fs::write(mount_point.join(run.to_string()), b"through the mount")?;
         // Overwrite the file without a sync just before the shutdown.
-        let mut open = OpenOptions::new().write(true).open(point.join("0"))?;
+        let mut open = OpenOptions::new().write(true).open(mount_point.join("0"))?;
         open.write_all(b"THROUGH")?;
         drop(open);
         quickstart.signal(Signal::INT)?;
         until("quickstart stops", async || Ok(quickstart.0.try_wait()?.is_some())).await?;
         ensure!(quickstart.0.wait()?.success());
-        ensure!(fs::read_dir(&point)?.count() == 0, "nothing is mounted there any more");
+        ensure!(fs::read_dir(&mount_point)?.count() == 0, "the directory is still mounted");
     }
     Ok(())
 }
@@ -62,25 +62,22 @@ async fn mount_point_path_is_normalized() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let base = tempfile::tempdir()?;
-    let point = base.path().join("point");
-    fs::create_dir_all(point.join("below"))?;
+    let mount_point = base.path().join("point");
+    fs::create_dir_all(mount_point.join("below"))?;
     symlink("point", base.path().join("link"))?;
-    let _guard = UnmountGuard(&point);
-    let absolute = format!("{}/", point.display());
+    let _guard = UnmountGuard(&mount_point);
+    let absolute = format!("{}/", mount_point.display());
     for spelling in [&absolute, "point/", "./point/.", "point//", "link", "point/below/..", "link/", "point/"] {
         let mounted = cluster.command().args(["mount", spelling]).current_dir(base.path()).output()?;
         ensure!(mounted.status.success(), "{spelling}: {mounted:?}");
-        fs::write(point.join("file"), spelling)?;
+        fs::write(mount_point.join("file"), spelling)?;
         ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == *spelling);
         if spelling == "link/" {
             // Leave a disconnected mount behind for the next iteration.
-            kill_process(
-                Pid::from_raw(i32::try_from(daemon_of(spelling)?)?).context("a process has an id")?,
-                Signal::KILL,
-            )?;
-            until("the mount is disconnected", async || Ok(fs::metadata(&point).is_err())).await?;
+            kill_process(Pid::from_raw(i32::try_from(daemon_pid(spelling)?)?).context("invalid pid")?, Signal::KILL)?;
+            until("the mount is disconnected", async || Ok(fs::metadata(&mount_point).is_err())).await?;
         } else {
-            let umounted = Command::new("umount").arg(&point).output()?;
+            let umounted = Command::new("umount").arg(&mount_point).output()?;
             ensure!(umounted.status.success(), "{umounted:?}");
         }
     }
@@ -97,37 +94,40 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
     let address = cluster.address("nn1")?;
     let base = tempfile::tempdir()?;
     let helper = base.path().join("mount.ashlar");
-    let point = base.path().join("point");
+    let mount_point = base.path().join("point");
     symlink(binary(), &helper)?;
-    fs::create_dir(&point)?;
-    let _guard = UnmountGuard(&point);
+    fs::create_dir(&mount_point)?;
+    let _guard = UnmountGuard(&mount_point);
     let run = |options: &str| {
         let mut command = Command::new(&helper);
-        command.arg0(&helper).arg(&address).arg(&point).args(["-o", options]).current_dir(base.path());
+        command.arg0(&helper).arg(&address).arg(&mount_point).args(["-o", options]).current_dir(base.path());
         // This returns while the mount runs only if the daemon has closed its inherited pipes.
         command.output()
     };
-    let fake = Command::new(&helper).arg(&address).arg(&point).args(["-f", "-o", "rw"]).output()?;
-    ensure!(fake.status.success() && fs::read_dir(&point)?.count() == 0, "{fake:?}");
+    let fake = Command::new(&helper).arg(&address).arg(&mount_point).args(["-f", "-o", "rw"]).output()?;
+    ensure!(fake.status.success() && fs::read_dir(&mount_point)?.count() == 0, "{fake:?}");
     let rejected = run("rw,allow_others")?;
     ensure!(String::from_utf8_lossy(&rejected.stderr).contains("did you mean allow_other?"), "{rejected:?}");
     let rejected = run("config=absent.toml")?;
     ensure!(String::from_utf8_lossy(&rejected.stderr).contains("absent.toml"), "{rejected:?}");
     let mounted = run("rw,nosuid,nodev,noatime,_netdev,allow_other,log_file=mount.log")?;
     ensure!(mounted.status.success() && base.path().join("mount.log").exists(), "{mounted:?}");
-    fs::write(point.join("file"), b"text")?;
+    fs::write(mount_point.join("file"), b"text")?;
     let table = fs::read_to_string("/proc/self/mounts")?;
-    let line = table.lines().find(|line| line.contains(point.to_str().unwrap_or_default())).context("it is listed")?;
+    let line = table
+        .lines()
+        .find(|line| line.contains(mount_point.to_str().unwrap_or_default()))
+        .context("the mount is not in /proc/self/mounts")?;
     ensure!(line.contains("fuse.ashlar") && line.contains("nosuid") && line.contains("nodev"), "{line}");
     let remounted = run("remount,ro,nosuid")?;
     ensure!(remounted.status.success(), "{remounted:?}");
-    let refused = fs::write(point.join("file"), b"more").expect_err("it is read-only");
+    let refused = fs::write(mount_point.join("file"), b"more").expect_err("the mount is read-only");
     ensure!(refused.raw_os_error() == Some(30), "EROFS: {refused}");
-    ensure!(fs::read(point.join("file"))? == b"text");
-    let daemon = daemon_of(point.to_str().context("a plain name")?)?;
-    let umounted = Command::new("umount").arg(&point).output()?;
+    ensure!(fs::read(mount_point.join("file"))? == b"text");
+    let daemon = daemon_pid(mount_point.to_str().context("path is not UTF-8")?)?;
+    let umounted = Command::new("umount").arg(&mount_point).output()?;
     ensure!(umounted.status.success(), "{umounted:?}");
-    until("the daemon ends", async || Ok(!Path::new(&format!("/proc/{daemon}")).exists())).await?;
+    until("the daemon exits", async || Ok(!Path::new(&format!("/proc/{daemon}")).exists())).await?;
     ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == "text");
     cluster.finish(&[]).await
 }
@@ -146,11 +146,11 @@ async fn background_mount_writes_to_the_system_log() -> Result<()> {
     }
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
-    let point = tempfile::tempdir()?;
+    let mount_point = tempfile::tempdir()?;
     let devices = tempfile::tempdir()?;
     let log = tokio::net::UnixDatagram::bind(devices.path().join("log"))?;
     let mut command = cluster.command_of(Path::new("unshare"));
-    command.args(["--mount", "sh", "-ec", WITH_OWN_DEVICES, "sh"]).args([binary(), point.path(), devices.path()]);
+    command.args(["--mount", "sh", "-ec", WITH_OWN_DEVICES, "sh"]).args([binary(), mount_point.path(), devices.path()]);
     let output = command.env("RUST_LOG", "client=info").output()?;
     ensure!(output.status.success(), "{output:?}");
     let mut message = [0; 1024];
@@ -167,33 +167,33 @@ async fn interrupted_mount_leaves_no_process() -> Result<()> {
     }
     // This listener never responds, so the mount keeps waiting.
     let silent = TcpListener::bind("127.0.0.1:0")?;
-    let point = tempfile::tempdir()?;
-    let name = point.path().to_str().context("a plain name")?;
+    let mount_point = tempfile::tempdir()?;
+    let name = mount_point.path().to_str().context("path is not UTF-8")?;
     for signal in [Signal::INT, Signal::KILL] {
         let mut command = Command::new(binary());
         command.args(["mount", name, "--cluster", &silent.local_addr()?.to_string()]).stderr(Stdio::null());
         let mut waiting = ChildGuard(command.spawn()?);
-        until("the daemon has started", async || Ok(daemon_of(name).is_ok())).await?;
+        until("the daemon has started", async || Ok(daemon_pid(name).is_ok())).await?;
         waiting.signal(signal)?;
         ensure!(!waiting.0.wait()?.success());
-        until("the daemon has exited", async || Ok(daemon_of(name).is_err())).await?;
+        until("the daemon has exited", async || Ok(daemon_pid(name).is_err())).await?;
     }
     Ok(())
 }
 
 /// Returns the pid of the background daemon that has `point` on its command line.
-fn daemon_of(point: &str) -> Result<u32> {
+fn daemon_pid(mount_point: &str) -> Result<u32> {
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse::<u32>().ok()) else { continue };
         // The process may have exited.
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
         let has_argument = |word: &str| line.split(|byte| *byte == 0).any(|argument| argument == word.as_bytes());
-        if has_argument("--detached") && has_argument(point) {
+        if has_argument("--detached") && has_argument(mount_point) {
             return Ok(pid);
         }
     }
-    anyhow::bail!("no process serves {point}")
+    anyhow::bail!("no process serves {mount_point}")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -206,10 +206,10 @@ async fn unmount_flushes_open_files() -> Result<()> {
     let mount = TestMount::start(&cluster, &[])?;
     let mut file = File::create(mount.path().join("open"))?;
     file.write_all(&[5; 300_000])?;
-    let point = mount.path().to_owned();
+    let mount_point = mount.path().to_owned();
     let (unmounted, written) = tokio::join!(mount.finish(), async {
         // The mount is detached once all data is in the cluster. The open file remains usable.
-        until("the name is gone", async || Ok(!point.join("open").exists())).await?;
+        until("the name is gone", async || Ok(!mount_point.join("open").exists())).await?;
         ensure!(cluster.ashlar(&["fs", "cat", "/open"])?.len() == 300_000);
         file.write_all(b"more")?;
         drop(file);
@@ -235,7 +235,7 @@ fn worker(root: &Path, stop: Arc<AtomicBool>, progress: mpsc::Sender<u64>) -> Re
         file.sync_all()?;
         drop(file);
         fs::rename(&path, directory.join("renamed"))?;
-        ensure!(fs::read(directory.join("renamed"))? == bytes, "turn {round}");
+        ensure!(fs::read(directory.join("renamed"))? == bytes, "the content differs in round {round}");
         writeln!(log, "{round}")?;
         round += 1;
         // The receiver may have been dropped.
@@ -243,7 +243,10 @@ fn worker(root: &Path, stop: Arc<AtomicBool>, progress: mpsc::Sender<u64>) -> Re
     }
     drop(log);
     let lines = fs::read_to_string(directory.join("log"))?;
-    ensure!(lines.lines().filter_map(|line| line.parse::<u64>().ok()).eq(0..round), "every line occurs once");
+    ensure!(
+        lines.lines().filter_map(|line| line.parse::<u64>().ok()).eq(0..round),
+        "the log has missing or duplicate lines"
+    );
     Ok(round)
 }
 
@@ -263,7 +266,7 @@ async fn node_failures_are_transparent_to_programs() -> Result<()> {
     let check_progress = |event: &str| -> Result<()> {
         progress.try_iter().for_each(drop);
         for _ in 0..5 {
-            progress.recv_timeout(DEADLINE).with_context(|| format!("the workload continues after {event}"))?;
+            progress.recv_timeout(DEADLINE).with_context(|| format!("the workload stalled after {event}"))?;
         }
         Ok(())
     };
@@ -281,7 +284,7 @@ async fn node_failures_are_transparent_to_programs() -> Result<()> {
     check_progress("a leader that hangs")?;
     cluster.resume(&leader)?;
     stop.store(true, Ordering::Relaxed);
-    worker.join().expect("the thread does not panic").context("the program")?;
+    worker.join().expect("the worker thread panicked").context("the workload failed")?;
     mount.finish().await?;
     cluster.finish(&[]).await
 }
@@ -312,7 +315,7 @@ async fn synced_data_survives_daemon_and_cluster_crash() -> Result<()> {
     File::open(&path)?.read_to_end(&mut bytes)?;
     ensure!(bytes.len() == 100_000, "{}", bytes.len());
     let middle = &bytes[20_000..70_000];
-    ensure!(middle == [1; 50_000] || middle == [2; 50_000], "the write is atomic");
+    ensure!(middle == [1; 50_000] || middle == [2; 50_000], "the write is torn");
     ensure!(bytes[..20_000] == [1; 20_000] && bytes[70_000..] == [1; 30_000]);
     mount.finish().await?;
     cluster.finish(&[]).await
@@ -332,7 +335,7 @@ struct ChildGuard(Child);
 
 impl ChildGuard {
     fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("a process has an id")?;
+        let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("invalid pid")?;
         Ok(kill_process(pid, signal)?)
     }
 }

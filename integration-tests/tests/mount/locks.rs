@@ -22,21 +22,21 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
     let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "3s")).await?;
     let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?];
-    let [one, other] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
-    fs::write(one.join("file"), b"0000000000")?;
-    let locked = open(&one.join("file"))?;
-    let free = open(&one.join("free"))?;
+    let [first_root, second_root] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
+    fs::write(first_root.join("file"), b"0000000000")?;
+    let locked = open(&first_root.join("file"))?;
+    let unlocked = open(&first_root.join("free"))?;
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"1", 0)?;
     // Data written under a lock is visible to the next holder.
     flock(&locked, FlockOperation::Unlock)?;
-    ensure!(fs::read(other.join("file"))? == b"1000000000");
+    ensure!(fs::read(second_root.join("file"))? == b"1000000000");
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"22", 0)?;
-    free.write_all_at(b"goes on", 0)?;
+    unlocked.write_all_at(b"goes on", 0)?;
     // Simulate a suspended machine.
     mounts[0].pause()?;
-    let new_holder = open(&other.join("file"))?;
+    let new_holder = open(&second_root.join("file"))?;
     until("another machine has the lock", async || {
         Ok(flock(&new_holder, FlockOperation::NonBlockingLockExclusive).is_ok())
     })
@@ -48,10 +48,10 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
     ensure!(refused.raw_os_error() == EIO, "{refused}");
     ensure!(locked.sync_all().is_err_and(|error| error.raw_os_error() == EIO));
     ensure!(locked.read_at(&mut [0; 1], 5).is_err_and(|error| error.raw_os_error() == EIO));
-    free.write_all_at(b"!", 7)?;
-    free.sync_all()?;
-    ensure!(fs::read(other.join("free"))? == b"goes on!");
-    ensure!(fs::read(other.join("file"))? == b"3330000000", "nothing of the old holder came later");
+    unlocked.write_all_at(b"!", 7)?;
+    unlocked.sync_all()?;
+    ensure!(fs::read(second_root.join("free"))? == b"goes on!");
+    ensure!(fs::read(second_root.join("file"))? == b"3330000000", "a write of the fenced holder was applied");
     // After unlocking, the program can use the file again.
     flock(&locked, FlockOperation::Unlock)?;
     drop(new_holder);
@@ -59,10 +59,10 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
     locked.write_all_at(b"55", 0)?;
     drop(locked);
     // Without the lock, the other mount may serve its cache until it is notified of the change.
-    let next_holder = open(&other.join("file"))?;
+    let next_holder = open(&second_root.join("file"))?;
     flock(&next_holder, FlockOperation::LockExclusive)?;
     ensure!(std::io::read_to_string(next_holder)? == "5530000000");
-    drop(free);
+    drop(unlocked);
     for mut mount in mounts {
         mount.stop().await?;
     }
@@ -135,7 +135,7 @@ async fn new_mount_releases_the_locks_of_its_dead_predecessor_only() -> Result<(
 
     killed.kill()?;
     killed.restart(&cluster, &[])?;
-    // Its process still serves the open file.
+    // The previous daemon still serves the open file.
     let mut previous = detached.replace(&cluster)?;
     let is_free =
         |name| anyhow::Ok(flock(open(&killed.path().join(name))?, FlockOperation::NonBlockingLockExclusive).is_ok());

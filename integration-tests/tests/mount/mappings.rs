@@ -26,11 +26,11 @@ unmap = lambda: libc.munmap(page, c_size_t(6))
 exec(sys.argv[2])";
 
 /// Returns the output of [`MAPPER`]. Its further arguments are the command `ashlar`.
-fn run_mapper(cluster: &TestCluster, directory: &Path, then: &str) -> Result<String> {
+fn run_mapper(cluster: &TestCluster, directory: &Path, statement: &str) -> Result<String> {
     fs::create_dir(directory)?;
     let ashlar = cluster.command();
     let mut python = Command::new("python3");
-    python.args(["-c", MAPPER]).arg(directory).arg(then).arg(ashlar.get_program()).args(ashlar.get_args());
+    python.args(["-c", MAPPER]).arg(directory).arg(statement).arg(ashlar.get_program()).args(ashlar.get_args());
     let output = python.envs(ashlar.get_envs().filter_map(|(name, value)| Some((name, value?)))).output()?;
     ensure!(output.status.success(), "{output:?}");
     Ok(String::from_utf8(output.stdout)?)

@@ -10,16 +10,16 @@ use anyhow::{Context as _, Result, ensure};
 use integration_tests::http::get;
 use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount, snapshot, until};
 
-use crate::requests::caused;
+use crate::requests::count_requests;
 
 const DEFERRING: &[&str] = &["-o", "durability=fsync"];
 const FILES: u64 = 400;
 /// The mount commits its queue at this interval, however short the queue is.
 const GATHER_MILLIS: u64 = 50;
 
-/// The work that a namenode has done for a workload, apart from what grows with its duration.
+/// The namenode requests that a workload causes, excluding periodic ones.
 #[derive(Debug)]
-struct Cost {
+struct WorkloadCost {
     commits: u64,
     lookups: u64,
 }
@@ -48,22 +48,22 @@ impl OldTree {
     async fn commands(&self) -> Result<u64> {
         let metrics = get(self.cluster.web_address("nn1")?, "/metrics", &[]).await?.text();
         let line = metrics.lines().find_map(|line| line.strip_prefix("ashlar_namenode_commands_total "));
-        Ok(line.context("the namenode counts its commands")?.parse()?)
+        Ok(line.context("metric not found")?.parse()?)
     }
 
-    async fn cost(&self, work: impl FnOnce(&Path) -> Result<()> + Send + 'static) -> Result<Cost> {
+    async fn cost(&self, work: impl FnOnce(&Path) -> Result<()> + Send + 'static) -> Result<WorkloadCost> {
         let root = self.root();
         let before = self.commands().await?;
         let start = Instant::now();
         let synced = move || work(&root).and_then(|()| Ok(File::open(root)?.sync_all()?));
         let operations = ["CommitDeferred", "CloseHandles", "NoteReads", "Stat"];
-        let (counts, ()) = caused(&self.cluster, &operations, synced).await?;
+        let (counts, ()) = count_requests(&self.cluster, &operations, synced).await?;
         let commands = self.commands().await? - before;
         // Timers also report closed files and access times, each time behind a commit of the queue.
         let batches = counts[0];
         let reports = counts[1] + counts[2];
         let periodic = reports + batches.min(reports + u64::try_from(start.elapsed().as_millis())? / GATHER_MILLIS);
-        Ok(Cost { commits: commands.saturating_sub(periodic), lookups: counts[3] })
+        Ok(WorkloadCost { commits: commands.saturating_sub(periodic), lookups: counts[3] })
     }
 
     /// Unmounts, and passes the tree to `check` as another mount sees it.
@@ -90,7 +90,7 @@ fn write_files(root: &Path, seed: u64) -> Result<()> {
     Ok(())
 }
 
-fn has_files(root: &Path, seed: u64) -> Result<()> {
+fn check_files(root: &Path, seed: u64) -> Result<()> {
     let expected = tempfile::tempdir()?;
     write_files(expected.path(), seed)?;
     ensure!(snapshot(root)? == snapshot(expected.path())?, "the content differs");
@@ -113,8 +113,8 @@ async fn recursive_chmod_and_chown_are_deferred() -> Result<()> {
     ensure!(cost.commits < FILES / 4, "{cost:?}");
     tree.finish(|root| {
         for path in snapshot(root)?.keys() {
-            let found = fs::metadata(root.join(path))?;
-            ensure!((found.mode() & 0o7777, found.uid(), found.gid()) == (0o770, 5, 6), "{path:?}: {found:?}");
+            let actual = fs::metadata(root.join(path))?;
+            ensure!((actual.mode() & 0o7777, actual.uid(), actual.gid()) == (0o770, 5, 6), "{path:?}: {actual:?}");
         }
         Ok(())
     })
@@ -129,7 +129,7 @@ async fn rewriting_is_deferred() -> Result<()> {
     let tree = OldTree::new(|root| write_files(root, 1)).await?;
     let cost = tree.cost(|root| write_files(root, 2)).await?;
     ensure!(cost.commits < FILES / 4, "{cost:?}");
-    tree.finish(|root| has_files(root, 2)).await
+    tree.finish(|root| check_files(root, 2)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,7 +152,7 @@ async fn replacing_files_that_are_read_first_is_deferred() -> Result<()> {
     };
     let cost = tree.cost(update).await?;
     ensure!(cost.commits < FILES / 4, "{cost:?}");
-    tree.finish(|root| has_files(root, 2)).await
+    tree.finish(|root| check_files(root, 2)).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -189,8 +189,8 @@ async fn hard_links_and_open_files_keep_their_semantics() -> Result<()> {
     shell(&tree.root(), work)?;
     let client = tree.cluster.client().await?;
     for path in ["/tree/b/linked", "/tree/a/plain"] {
-        let found = client.stat(client::Path::parse(path.as_bytes())?).await?;
-        ensure!((found.mode, found.length.get()) == (0o600, 6), "{path}: {found:?}");
+        let actual = client.stat(client::Path::parse(path.as_bytes())?).await?;
+        ensure!((actual.mode, actual.length.get()) == (0o600, 6), "{path}: {actual:?}");
     }
     // The mount notices what another client does to a file that it has changed.
     tree.cluster.ashlar(&["fs", "chmod", "640", "/tree/a/plain"])?;

@@ -34,7 +34,7 @@ async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
     file.write_all_at(&[2; 100], 200_000)?;
     // `fsync` fails after the timeout instead of reporting the data as durable.
     for (label, synced) in [("the file", file.sync_all()), ("the log", log.sync_all()), ("again", file.sync_all())] {
-        let error = synced.expect_err("it cannot be stored");
+        let error = synced.expect_err("fsync must fail during the outage");
         ensure!(error.raw_os_error() == EIO, "{label}: {error}");
     }
     log.write_all(b"third\n")?;
@@ -101,7 +101,8 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
         let mut reader = Command::new(program[0]);
         let mut reader = reader.arg(root.join(program[1])).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let stat = format!("/proc/{}/wchan", reader.id());
-        until("it waits for the mount", async || Ok(fs::read_to_string(&stat)?.contains("request_wait"))).await?;
+        until("the process blocks on the mount", async || Ok(fs::read_to_string(&stat)?.contains("request_wait")))
+            .await?;
         let started = Instant::now();
         reader.kill()?;
         reader.wait()?;
@@ -112,7 +113,7 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
     ensure!(fs::symlink_metadata(&root)?.is_dir() && rustix::fs::statvfs(&root)?.f_blocks == total_blocks);
     let listed = Command::new("ls").arg("-ld").arg(&root).output()?;
     ensure!(listed.status.success() && listed.stderr.is_empty(), "{listed:?}");
-    ensure!(started.elapsed() < PROMPT_LIMIT, "answered after {:?}", started.elapsed());
+    ensure!(started.elapsed() < PROMPT_LIMIT, "stat took {:?}", started.elapsed());
     // After the first timeout, requests fail at once.
     let refused = fs::read(root.join("file")).expect_err("the cluster is down");
     ensure!(refused.raw_os_error() == EIO, "{refused}");
@@ -126,7 +127,10 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
         cluster.spawn(&name)?;
     }
     until("the file can be read", async || Ok(fs::read(root.join("file")).is_ok_and(|text| text == b"text"))).await?;
-    ensure!(fs::metadata(root.join("new")).is_err_and(|error| error.kind() == ErrorKind::NotFound), "it was refused");
+    ensure!(
+        fs::metadata(root.join("new")).is_err_and(|error| error.kind() == ErrorKind::NotFound),
+        "a failed mkdir must have no effect"
+    );
     mount.finish().await?;
     cluster.finish(&[]).await
 }
@@ -148,11 +152,11 @@ async fn working_directory_survives_namenode_restart() -> Result<()> {
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     until("the mount is served again", async || Ok(fs::write(inside.join("file"), b"").is_ok())).await?;
-    program.stdin.take().context("the stream is piped")?.write_all(b"go\n")?;
+    program.stdin.take().context("stdin is not piped")?.write_all(b"go\n")?;
     let output = program.wait_with_output()?;
     let expected = format!("{}\n../b\n", inside.display());
     ensure!(String::from_utf8_lossy(&output.stdout) == expected, "{output:?}");
-    ensure!(fs::metadata(&inside)?.nlink() == 2, "and it is a directory as before");
+    ensure!(fs::metadata(&inside)?.nlink() == 2, "the directory's link count changed");
     mount.finish().await?;
     cluster.finish(&[]).await
 }
@@ -186,25 +190,26 @@ async fn handled_signal_interrupts_queries_but_not_changes() -> Result<()> {
         let mut caller = Command::new("python3");
         caller.args(["-c", CALLER, call]).arg(&path).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut caller = caller.spawn()?;
-        let mut output = BufReader::new(caller.stdout.take().context("the stream is piped")?).lines();
-        ensure!(output.next().context("it ended")?? == "ready");
+        let mut output = BufReader::new(caller.stdout.take().context("stdout is not piped")?).lines();
+        ensure!(output.next().context("the script exited early")?? == "ready");
         Ok((caller, output))
     };
     let mut callers = [start("lock")?, start("truncate")?, start("open")?];
     cluster.kill("nn1")?;
     for (caller, _) in &mut callers {
-        caller.stdin.as_mut().context("the stream is piped")?.write_all(b"go\n")?;
+        caller.stdin.as_mut().context("stdin is not piped")?.write_all(b"go\n")?;
         let wchan = format!("/proc/{}/wchan", caller.id());
-        until("it waits for the mount", async || Ok(fs::read_to_string(&wchan)?.contains("request_wait"))).await?;
+        until("the process blocks on the mount", async || Ok(fs::read_to_string(&wchan)?.contains("request_wait")))
+            .await?;
         let pid = Pid::from_child(caller);
         kill_process(pid, Signal::TERM)?;
     }
     let [(mut locker, mut locked), (mut truncator, mut truncated), (mut opener, mut opened)] = callers;
     // By now the other calls would have been interrupted too.
-    ensure!(opened.next().context("it ended")?? == "Interrupted system call");
+    ensure!(opened.next().context("the script exited early")?? == "Interrupted system call");
     cluster.spawn("nn1")?;
-    ensure!(locked.next().context("it ended")?? == "0");
-    let result = truncated.next().context("it ended")??;
+    ensure!(locked.next().context("the script exited early")?? == "0");
+    let result = truncated.next().context("the script exited early")??;
     ensure!(result == "0" && fs::read(&path)? == b"t", "ftruncate returned {result}");
     let attempt = Command::new("flock").arg("--nonblock").arg(&path).arg("true").status()?;
     ensure!(!attempt.success(), "the lock that was granted is not held");

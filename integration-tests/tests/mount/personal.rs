@@ -20,7 +20,7 @@ async fn mount_acts_as_owner_of_client_key() -> Result<()> {
     let file = cluster.root().join("ann.toml");
     let base_config = fs::read_to_string(cluster.root().join("client.toml"))?;
     fs::write(&file, format!("{base_config}\n[client.user]\nuid = 4242\ngid = 4243\n"))?;
-    let mounted = TestMount::start(&cluster, &["--config", file.to_str().expect("a plain name")])?;
+    let mounted = TestMount::start(&cluster, &["--config", file.to_str().expect("path is UTF-8")])?;
 
     let local = fs::metadata("/proc/self")?;
     let home = mounted.path().join("home");
@@ -38,7 +38,10 @@ async fn mount_acts_as_owner_of_client_key() -> Result<()> {
         owner(&letter)? == (local.uid(), local.gid()) && owner(&home.join("drawer"))? == (local.uid(), local.gid())
     );
     ensure!(fs::read_to_string(&letter)? == "dear cluster");
-    ensure!(fs::write(mounted.path().join("others/letter"), "").is_err(), "the permissions of the cluster user apply");
+    ensure!(
+        fs::write(mounted.path().join("others/letter"), "").is_err(),
+        "the permissions of the cluster user must apply"
+    );
     mounted.finish().await?;
 
     let stat = cluster.ashlar(&["fs", "stat", "--json", "/home/letter"])?;

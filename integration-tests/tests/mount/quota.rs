@@ -42,15 +42,15 @@ async fn check_full_quota(option: &str) -> Result<()> {
     // Unflushed data counts against the quota of a rename's destination.
     let file = File::create(root.join("file"))?;
     file.write_all_at(&[2; 3 * MIB], 0)?;
-    let refused = fs::rename(root.join("file"), small.join("file")).expect_err("there is no room");
+    let refused = fs::rename(root.join("file"), small.join("file")).expect_err("the rename exceeds the quota");
     ensure!(refused.raw_os_error() == EDQUOT, "{refused}");
     fs::create_dir(root.join("tree"))?;
-    let below = File::create(root.join("tree/file"))?;
-    below.write_all_at(&[3; 10], 0)?;
-    let refused = fs::rename(root.join("tree"), small.join("tree")).expect_err("there is no room");
+    let nested = File::create(root.join("tree/file"))?;
+    nested.write_all_at(&[3; 10], 0)?;
+    let refused = fs::rename(root.join("tree"), small.join("tree")).expect_err("the rename exceeds the quota");
     ensure!(refused.raw_os_error() == EDQUOT, "{refused}");
     file.sync_all()?;
-    drop((file, below));
+    drop((file, nested));
     ensure!(fs::read(root.join("file"))? == vec![2; 3 * MIB] && fs::read(root.join("tree/file"))? == [3; 10]);
     // Allocating more than the capacity fails without effect. A local file system would fill up before it fails.
     let capacity = rustix::fs::statvfs(&root)?;

@@ -19,15 +19,15 @@ async fn requests(cluster: &TestCluster) -> Result<Requests> {
     let mut requests = Requests::new();
     for line in metrics.lines() {
         let Some(line) = line.strip_prefix("ashlar_namenode_operations_total{operation=\"") else { continue };
-        let (operation, rest) = line.split_once('"').context("a label ends")?;
-        let (_, count) = rest.rsplit_once(' ').context("a line ends with its value")?;
+        let (operation, rest) = line.split_once('"').context("unterminated label")?;
+        let (_, count) = rest.rsplit_once(' ').context("malformed metric line")?;
         *requests.entry(operation.to_owned()).or_default() += count.parse::<u64>()?;
     }
     Ok(requests)
 }
 
 /// Runs `work`, and returns the number of requests that it caused for each of `operations`, along with its result.
-pub(crate) async fn caused<T: Send + 'static>(
+pub(crate) async fn count_requests<T: Send + 'static>(
     cluster: &TestCluster,
     operations: &[&str],
     work: impl FnOnce() -> Result<T> + Send + 'static,
@@ -76,8 +76,8 @@ async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
     fs::metadata(&directory)?;
     for lists in [6, 0] {
         let directory = directory.clone();
-        let (counts, found) = caused(&cluster, &["List", "Stat"], move || lengths(&directory)).await?;
-        ensure!(found == expected);
+        let (counts, actual) = count_requests(&cluster, &["List", "Stat"], move || lengths(&directory)).await?;
+        ensure!(actual == expected);
         // The kernel may look up the parent directories again.
         ensure!(counts[0] == lists && counts[1] < 10, "{lists} pages: {counts:?}");
     }
@@ -98,20 +98,20 @@ async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
 
 /// Runs `work`, and returns the requests that it caused, along with its result. Background requests are excluded, as
 /// are opens and closes, which the mount reports asynchronously and may delay.
-async fn requests_of<T: Send + 'static>(
+async fn record_requests<T: Send + 'static>(
     cluster: &TestCluster,
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<(Requests, T)> {
     let before = requests(cluster).await?;
     let result = tokio::task::spawn_blocking(work).await??;
-    let mut caused = requests(cluster).await?;
+    let mut sent = requests(cluster).await?;
     for (operation, count) in before {
-        caused.entry(operation).and_modify(|after| *after -= count);
+        sent.entry(operation).and_modify(|after| *after -= count);
     }
-    caused.retain(|operation, count| {
+    sent.retain(|operation, count| {
         *count > 0 && !["KeepAlive", "NoteReads", "OpenHandle", "CloseHandles"].contains(&operation.as_str())
     });
-    Ok((caused, result))
+    Ok((sent, result))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,23 +130,23 @@ async fn cached_file_is_reopened_without_requests() -> Result<()> {
     for content in ["short".to_owned(), "long".repeat(100_000)] {
         fs::write(&writer_path, &content)?;
         // The directory is watched, and the other mount has closed the file.
-        until("reading it needs no request", async || {
+        until("the file is served from the cache", async || {
             let path = reader_path.clone();
-            let (caused, read) = requests_of(&cluster, move || Ok(fs::read(path).unwrap_or_default())).await?;
-            Ok(caused.is_empty() && read == content.as_bytes())
+            let (sent, read) = record_requests(&cluster, move || Ok(fs::read(path).unwrap_or_default())).await?;
+            Ok(sent.is_empty() && read == content.as_bytes())
         })
         .await?;
         let path = reader_path.clone();
         let read = move || (0..100).map(|_| Ok(fs::read(&path)?.len())).collect::<Result<Vec<_>>>();
-        let (caused, lengths) = requests_of(&cluster, read).await?;
-        ensure!(caused.is_empty() && lengths == [content.len(); 100], "{caused:?}");
+        let (sent, lengths) = record_requests(&cluster, read).await?;
+        ensure!(sent.is_empty() && lengths == [content.len(); 100], "{sent:?}");
     }
     // A file that was opened without a request stays readable after its removal.
     let path = reader_path.clone();
-    let (caused, mut open) = requests_of(&cluster, move || Ok(File::open(path)?)).await?;
-    ensure!(caused.is_empty(), "{caused:?}");
+    let (sent, mut open) = record_requests(&cluster, move || Ok(File::open(path)?)).await?;
+    ensure!(sent.is_empty(), "{sent:?}");
     fs::remove_file(&writer_path)?;
-    until("it is removed", async || Ok(!reader_path.exists() && open.metadata()?.nlink() == 0)).await?;
+    until("the removal is visible", async || Ok(!reader_path.exists() && open.metadata()?.nlink() == 0)).await?;
     let mut content = String::new();
     open.read_to_string(&mut content)?;
     ensure!(content == "long".repeat(100_000));

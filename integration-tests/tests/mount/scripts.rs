@@ -66,7 +66,7 @@ fn compare(actual: &str, expected: &str) -> Result<()> {
     for (line, (actual, locally)) in actual.lines().zip(expected.lines()).enumerate() {
         ensure!(
             actual == locally,
-            "line {}: {actual:?} on the mount, {locally:?} locally; all of it:\n{expected}",
+            "line {}: {actual:?} on the mount, {locally:?} locally; expected output:\n{expected}",
             line + 1
         );
     }
@@ -80,7 +80,7 @@ fn transcript(directory: &Path, command: &[&str]) -> Result<String> {
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success() && errors.is_empty(),
-        "the script failed (are the packages acl, util-linux and python3 there?): {errors}"
+        "the script failed (are the packages acl, util-linux and python3 installed?): {errors}"
     );
-    String::from_utf8(output.stdout).context("text")
+    String::from_utf8(output.stdout).context("the output is not UTF-8")
 }

@@ -51,13 +51,13 @@ fn appends_lose_no_line(first: &Path, second: &Path) -> Result<()> {
     };
     let writers = [append(first, "one"), append(second, "other")];
     for writer in writers {
-        writer.join().expect("a writer does not panic")?;
+        writer.join().expect("a writer thread panicked")?;
     }
     let text = fs::read_to_string(first.join("log"))?;
-    ensure!(text == fs::read_to_string(second.join("log"))?, "both read the same");
+    ensure!(text == fs::read_to_string(second.join("log"))?, "the mounts read different content");
     for label in ["one", "other"] {
         let lines = text.lines().filter_map(|line| line.strip_prefix(label)?.trim().parse::<usize>().ok());
-        ensure!(lines.eq(0..LINES), "{label} finds its lines, in their order: {text}");
+        ensure!(lines.eq(0..LINES), "the lines of {label} are missing or reordered: {text}");
     }
     Ok(())
 }
@@ -76,7 +76,7 @@ fn long_append_is_atomic(first: &Path, second: &Path) -> Result<()> {
         })
     };
     for writer in [append(first, b'1'), append(second, b'2')] {
-        writer.join().expect("a writer does not panic")?;
+        writer.join().expect("a writer thread panicked")?;
     }
     let content = fs::read(first.join("long"))?;
     ensure!(content.len() == 8 * LONG);
@@ -108,7 +108,7 @@ fn unlinked_file_stays_usable(first: &Path, second: &Path) -> Result<()> {
     fs::write(first.join("gone"), b"still here")?;
     let mut open = File::options().read(true).write(true).open(first.join("gone"))?;
     fs::remove_file(second.join("gone"))?;
-    ensure!(!first.join("gone").exists(), "its name is gone");
+    ensure!(!first.join("gone").exists(), "the removed name is still visible");
     let mut text = String::new();
     open.read_to_string(&mut text)?;
     ensure!(text == "still here" && open.metadata()?.nlink() == 0);
@@ -131,7 +131,7 @@ fn locks_hold_across_mounts(first: &Path, second: &Path) -> Result<()> {
     let waiting = std::thread::spawn(move || flock(&waiter, FlockOperation::LockExclusive).map(|()| waiter));
     // Closing the file releases the lock.
     drop(holder);
-    let waiter = waiting.join().expect("the thread does not panic")?;
+    let waiter = waiting.join().expect("the waiting thread panicked")?;
     let again = open(first)?;
     ensure!(flock(&again, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK));
     drop(waiter);
@@ -151,9 +151,9 @@ async fn new_daemon_replaces_killed_one() -> Result<()> {
     file.sync_all()?;
     mount.kill()?;
     let read = fs::read(&path);
-    ensure!(read.is_err(), "the mount is disconnected");
+    ensure!(read.is_err(), "a read succeeded on a disconnected mount");
     mount.restart(&cluster, &[])?;
-    ensure!(fs::read(&path)? == [7; 100_000], "the synced data survives");
+    ensure!(fs::read(&path)? == [7; 100_000], "synced data was lost");
     until("the file can be written again", async || Ok(fs::write(&path, b"again").is_ok())).await?;
     ensure!(fs::read(&path)? == b"again");
     mount.finish().await?;
@@ -179,7 +179,7 @@ async fn file_that_another_mount_replaces_is_always_readable() -> Result<()> {
         File::open(reader.path().join("state")).context("open")?.read_to_end(&mut content).context("read")?;
         ensure!(content == [b'x'; 100], "{content:?}");
     }
-    replacing.join().expect("no panic")?;
+    replacing.join().expect("the writer thread panicked")?;
     writer.finish().await?;
     reader.finish().await?;
     cluster.finish(&[]).await

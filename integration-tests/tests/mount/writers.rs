@@ -40,7 +40,7 @@ async fn existing_file_becomes_a_version_only_after_its_last_writer() -> Result<
     ensure!(replace(&client, "log").await == Err(Code::LeaseHeld));
     writer.sync_all()?;
     drop(writer);
-    ensure!(replace(&client, "log").await == Ok(()), "a reader does not protect the file");
+    ensure!(replace(&client, "log").await == Ok(()), "a reader must not block the replacement");
     ensure!(std::io::read_to_string(reader)? == "old accepted");
     mount.finish().await?;
     cluster.finish(&[]).await

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use integration_tests::manual;
 
-use crate::checks::{any_finding, cure, first_finding, items, settled};
+use crate::checks::{any_finding, apply_remedy, first_finding, items, settled};
 use crate::margin;
-use crate::operations::is_usable;
+use crate::operations::check_usable;
 use crate::world::OperatorState;
 
 pub(crate) struct Backup {
     file: PathBuf,
-    /// The stored files at that time. A path is never used for other content.
+    /// The paths of the files that existed at the time of the backup. Paths are never reused.
     paths: BTreeSet<String>,
 }
 
@@ -25,18 +25,19 @@ pub(crate) fn take(world: &mut OperatorState) -> Result<()> {
     Ok(())
 }
 
-/// One of the lasting files is replaced, and a backup is taken before the new one is coded. The first file stays, so all backups have it.
+/// Replaces a permanent file, and takes a backup before the new one is coded. The first file is never replaced, so it
+/// is in all backups.
 pub(crate) async fn back_up(world: &mut OperatorState) -> Result<()> {
     let paths: Vec<String> = world.stored.keys().skip(1).cloned().collect();
-    let old = world.rng.pick(&paths).context("there are several files")?.clone();
+    let old = world.rng.pick(&paths).context("no file to replace")?.clone();
     world.remove(&old)?;
     world.cluster.ashlar(&["admin", "job", "pause", "coding"])?;
-    world.put_lasting()?;
+    world.put_permanent()?;
     world.cluster.ashlar(&["admin", "job", "resume", "coding"])?;
     take(world)
 }
 
-/// All namenodes are lost, and one is restored: from a new backup in every other round, and then from an older one.
+/// Kills all namenodes and restores one: in half of the rounds from a new backup first, and always from an older one.
 pub(crate) async fn restore(world: &mut OperatorState) -> Result<()> {
     let older = world.rng.roll(world.backups.len() as u64) as usize;
     let is_fresh = world.rng.roll(2) == 0;
@@ -60,8 +61,8 @@ async fn restore_from(world: &mut OperatorState, index: usize) -> Result<()> {
     let commands = first_finding(world, "safe-mode", "ashlar restore").await?;
     settled("check 5: the unchanged files of the backup are readable in safe mode", async || world.try_read_all())
         .await?;
-    margin::holds(world, world.replication - 1, &[]).await?;
-    cure(world, "safe-mode", &commands).await?;
+    margin::verify(world, world.replication - 1, &[]).await?;
+    apply_remedy(world, "safe-mode", &commands).await?;
 
     // Files that were removed after the backup are back, without their blocks.
     let lines = world.admin(&["fsck", "--blocks"])?;
@@ -71,7 +72,7 @@ async fn restore_from(world: &mut OperatorState, index: usize) -> Result<()> {
     removed.into_iter().try_for_each(|path| world.remove(path))?;
     world.cluster.ashlar(&["admin", "reclaim", "--yes"])?;
     any_finding(world, "restored", "from a backup of").await?;
-    cure(world, "restored", &manual::commands("runbook.md", "Restored", &[])?).await?;
-    is_usable(world).await?;
+    apply_remedy(world, "restored", &manual::commands("runbook.md", "Restored", &[])?).await?;
+    check_usable(world).await?;
     world.cluster.until_healthy().await.context("check 3: a restored cluster becomes healthy")
 }

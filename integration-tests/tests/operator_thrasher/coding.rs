@@ -9,17 +9,17 @@ use integration_tests::Pattern;
 use integration_tests::thrasher::{Stripes, stripes_in};
 use serde_json::Value;
 
-use crate::checks::{first_finding, settled, statements_hold};
+use crate::checks::{check_health_reports, first_finding, settled};
 use crate::world::OperatorState;
 
-/// Enough blocks for a stripe, wherever their replicas are.
+/// A file length with enough blocks for a stripe, regardless of their placement.
 const LENGTH: usize = 4 << 20;
 
 /// Pauses coding, and waits until stripes neither free nor take space.
 pub(crate) async fn pause(world: &OperatorState) -> Result<()> {
     world.cluster.ashlar(&["admin", "job", "pause", "coding"])?;
     world.cluster.ashlar(&["admin", "reclaim", "--keep-trash", "--yes"])?;
-    settled("the stripes are at rest", async || {
+    settled("the stripes are stable", async || {
         let summary = &world.admin(&["status"])?["erasure_coding"];
         ensure!(["dead_bytes", "surplus_bytes", "retiring"].iter().all(|key| summary[key] == 0), "{summary}");
         Ok(())
@@ -32,7 +32,7 @@ pub(crate) fn resume(world: &OperatorState) -> Result<()> {
 }
 
 fn stripes_of(world: &OperatorState, path: &str) -> Result<Stripes> {
-    stripes_in(world.admin(&["fsck", "--blocks", path])?.as_array().context("an array")?)
+    stripes_in(world.admin(&["fsck", "--blocks", path])?.as_array().context("expected an array")?)
 }
 
 /// Stores a file, and pauses coding when a block of it has one replica. Returns the path, and the host and name of that replica.
@@ -54,7 +54,7 @@ async fn put_coded(world: &mut OperatorState) -> Result<(String, &'static str, S
     let report = world.admin(&["report"])?;
     let datanode = report["datanodes"].as_array().into_iter().flatten().find(|datanode| datanode["node"] == node);
     let host = datanode.map_or(&Value::Null, |datanode| &datanode["host"]);
-    let (host, _) = world.datanodes.iter().find(|(name, _)| host == name).context("a datanode of this cluster")?;
+    let (host, _) = world.datanodes.iter().find(|(name, _)| host == name).context("unknown datanode")?;
     Ok((path, host, block))
 }
 
@@ -80,8 +80,10 @@ pub(crate) async fn damage_column(world: &mut OperatorState) -> Result<()> {
     }
     let (path, datanode, block) = put_coded(world).await?;
     let replicas = world.cluster.replicas(datanode)?;
-    let replica =
-        replicas.iter().find(|replica| replica.to_string_lossy().contains(&block)).context("it is on disk")?;
+    let replica = replicas
+        .iter()
+        .find(|replica| replica.to_string_lossy().contains(&block))
+        .context("the replica is not on disk")?;
     let last = fs::metadata(replica)?.len() - 1;
     let file = File::options().read(true).write(true).open(replica)?;
     let mut byte = [0];
@@ -95,11 +97,11 @@ pub(crate) async fn damage_column(world: &mut OperatorState) -> Result<()> {
 }
 
 /// Checks that `fsck` finds nothing. If the running hosts are in too few racks for a stripe, only the margin in hosts must be back.
-fn is_repaired(world: &OperatorState) -> Result<()> {
+fn check_repaired(world: &OperatorState) -> Result<()> {
     let parity = world.replication - 1;
     let mut hosts: BTreeMap<u8, u64> = BTreeMap::new();
     for (datanode, rack) in &world.racks {
-        *hosts.entry(*rack).or_default() += u64::from(!world.out.contains(datanode));
+        *hosts.entry(*rack).or_default() += u64::from(!world.offline.contains(datanode));
     }
     let columns: u64 = hosts.values().map(|running| parity.min(*running)).sum();
     if hosts.len() == 1 || columns >= 2 + parity {
@@ -118,7 +120,7 @@ pub(crate) async fn lose_column(world: &mut OperatorState) -> Result<()> {
     let (path, datanode, _) = put_coded(world).await?;
     world.cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     world.cluster.kill(datanode)?;
-    world.out.insert(datanode);
+    world.offline.insert(datanode);
     first_finding(world, "lost-datanode", &format!("({datanode})")).await?;
     settled("check 1: status and fsck report degraded stripes, and no missing block", async || {
         let status = world.admin(&["status"])?;
@@ -130,10 +132,10 @@ pub(crate) async fn lose_column(world: &mut OperatorState) -> Result<()> {
     })
     .await?;
     world.try_read_all().context("check 5: a lost column is decoded")?;
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     world.cluster.ashlar(&["admin", "job", "resume", "repair"])?;
-    settled("check 3: repair restores the redundancy", async || is_repaired(world)).await?;
-    world.out.clear();
+    settled("check 3: repair restores the redundancy", async || check_repaired(world)).await?;
+    world.offline.clear();
     world.cluster.spawn(datanode)?;
     resume(world)?;
     world.remove(&path)

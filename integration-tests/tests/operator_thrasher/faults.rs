@@ -7,53 +7,53 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{FrozenDisk, Release, binary};
 
-use crate::checks::{any_finding, cure, first_finding, statements_hold};
+use crate::checks::{any_finding, apply_remedy, check_health_reports, first_finding};
 use crate::world::OperatorState;
 use crate::{coding, margin};
 
-/// A datanode is killed, stopped in order, or frozen.
+/// Kills, gracefully stops or suspends a datanode.
 pub(crate) async fn lose_datanode(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
-    let way = world.rng.roll(3);
-    match way {
+    let fault = world.rng.roll(3);
+    match fault {
         0 => world.cluster.kill(datanode)?,
         1 => world.cluster.stop(datanode).await?,
         _ => world.cluster.pause(datanode)?,
     }
-    world.out.insert(datanode);
+    world.offline.insert(datanode);
     first_finding(world, "lost-datanode", &format!("({datanode})")).await?;
-    statements_hold(world).await?;
-    world.out.clear();
-    if way == 2 { world.cluster.resume(datanode) } else { world.cluster.spawn(datanode) }
+    check_health_reports(world).await?;
+    world.offline.clear();
+    if fault == 2 { world.cluster.resume(datanode) } else { world.cluster.spawn(datanode) }
 }
 
 pub(crate) async fn lose_namenode(world: &mut OperatorState) -> Result<()> {
     let namenode = ["nn1", "nn2", "nn3"][world.rng.roll(3) as usize];
     let address = world.cluster.address(namenode)?;
     world.cluster.kill(namenode)?;
-    world.out.insert(namenode);
+    world.offline.insert(namenode);
     first_finding(world, "lost-namenode", &address).await?;
-    statements_hold(world).await?;
-    world.out.clear();
+    check_health_reports(world).await?;
+    world.offline.clear();
     world.cluster.spawn(namenode)
 }
 
-/// Other files take the space of a disk.
+/// Fills a disk with unrelated files.
 pub(crate) async fn fill_disk(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     // Replicas that are deleted meanwhile make room again.
     crate::checks::settled("the disk is full", async || {
         world.cluster.disk(datanode)?.fill(1 << 20)?;
-        ensure!(world.admin(&["status"])?["health"] != "healthy", "check 1: a disk is full");
+        ensure!(world.admin(&["status"])?["health"] != "healthy", "check 1: status is healthy with a full disk");
         Ok(())
     })
     .await?;
     first_finding(world, "full-volume", &format!("({datanode})")).await?;
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     world.cluster.disk(datanode)?.empty()
 }
 
-/// Other files take the inodes of all disks but one.
+/// Exhausts the inodes of all disks but one.
 pub(crate) async fn exhaust_inodes(world: &mut OperatorState) -> Result<()> {
     let victims = world.shuffled_datanodes().split_off(1);
     let directories: Vec<PathBuf> = victims.iter().map(|name| world.cluster.root().join(name).join("others")).collect();
@@ -61,7 +61,7 @@ pub(crate) async fn exhaust_inodes(world: &mut OperatorState) -> Result<()> {
         fs::create_dir(directory)?;
         (0..).map_while(|number: u32| File::create(directory.join(number.to_string())).ok()).for_each(drop);
     }
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     first_finding(world, "stuck-disk", "no free inodes").await?;
     Ok(directories.iter().try_for_each(fs::remove_dir_all)?)
 }
@@ -70,7 +70,7 @@ pub(crate) async fn freeze_disk(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     let _frozen = FrozenDisk::of(&world.cluster, datanode)?;
     first_finding(world, "stuck-disk", &format!("({datanode})")).await?;
-    statements_hold(world).await
+    check_health_reports(world).await
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,14 +112,14 @@ pub(crate) async fn two_faults(world: &mut OperatorState) -> Result<()> {
             }
         }
         world.cluster.kill(node)?;
-        world.out.insert(node);
+        world.offline.insert(node);
     }
-    for (cause, culprit) in findings {
-        any_finding(world, cause, &culprit).await.context(context.clone())?;
+    for (cause, subject) in findings {
+        any_finding(world, cause, &subject).await.context(context.clone())?;
     }
     let faulty: Vec<_> = faults.iter().map(|(_, node)| *node).filter(|node| *node != namenode).collect();
-    margin::holds(world, world.replication - 1 - faulty.len() as u64, &faulty).await.context(context)?;
-    for node in std::mem::take(&mut world.out) {
+    margin::verify(world, world.replication - 1 - faulty.len() as u64, &faulty).await.context(context)?;
+    for node in std::mem::take(&mut world.offline) {
         world.cluster.spawn(node)?;
     }
     let mut in_maintenance = faults.iter().filter(|(fault, _)| *fault == Fault::Maintenance);
@@ -136,8 +136,8 @@ pub(crate) async fn damage_replica(world: &mut OperatorState) -> Result<()> {
         world.cluster.ashlar(&["admin", "fsck", "--verify", &path])
     })
     .await?;
-    cure(world, "damaged-replicas", &commands).await?;
-    statements_hold(world).await?;
+    apply_remedy(world, "damaged-replicas", &commands).await?;
+    check_health_reports(world).await?;
     coding::resume(world)?;
     world.remove(&path)
 }
@@ -153,23 +153,24 @@ impl Drop for BlockedPort {
 
 /// A datanode sends heartbeats, but accepts no connections.
 pub(crate) async fn block_port(world: &mut OperatorState) -> Result<()> {
-    // The firewall of the machine is not ours.
+    // Change the firewall only in a private network namespace.
     if std::env::var_os("ASHLAR_ISOLATED").is_none() {
         return Ok(());
     }
     let datanode = world.any_datanode();
     let report = world.admin(&["report"])?;
     let entry = report["datanodes"].as_array().into_iter().flatten().find(|entry| entry["host"] == datanode);
-    let (_, port) = entry.and_then(|entry| entry["address"].as_str()?.rsplit_once(':')).context("it has an address")?;
+    let (_, port) =
+        entry.and_then(|entry| entry["address"].as_str()?.rsplit_once(':')).context("the datanode has no address")?;
     let rules = format!(
         "add table inet thrasher; add chain inet thrasher input {{ type filter hook input priority 0; }}; add rule inet thrasher input tcp dport {port} drop"
     );
     let _blocked = BlockedPort;
     ensure!(Command::new("nft").arg(rules).status()?.success(), "nft failed");
-    world.out.insert(datanode);
+    world.offline.insert(datanode);
     first_finding(world, "blocked-connection", &format!("({datanode})")).await?;
-    statements_hold(world).await?;
-    world.out.clear();
+    check_health_reports(world).await?;
+    world.offline.clear();
     Ok(())
 }
 
@@ -179,10 +180,10 @@ pub(crate) async fn old_program(world: &mut OperatorState) -> Result<()> {
     let program = Release::NEWEST.binary()?;
     world.cluster.stop(datanode).await?;
     world.cluster.spawn_with(datanode, &program, &[])?;
-    world.out.insert(datanode);
+    world.offline.insert(datanode);
     first_finding(world, "refused-datanode", &format!("({datanode})")).await?;
-    statements_hold(world).await?;
-    world.out.clear();
+    check_health_reports(world).await?;
+    world.offline.clear();
     world.cluster.kill(datanode)?;
     world.cluster.spawn(datanode)
 }
@@ -193,9 +194,9 @@ pub(crate) async fn wrong_secrets_key(world: &mut OperatorState) -> Result<()> {
     world.cluster.shell(&format!("umask 77; printf %064d 7 >{wrong}"))?;
     world.cluster.spawn_with("s3", binary(), &[("ASHLAR_S3__SECRETS_KEY", wrong)])?;
     first_finding(world, "broken-gateway", "secrets_key").await?;
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     world.cluster.stop("s3").await?;
     world.cluster.spawn("s3")?;
-    cure(world, "broken-gateway", &[]).await?;
+    apply_remedy(world, "broken-gateway", &[]).await?;
     world.cluster.stop("s3").await
 }

@@ -1,4 +1,5 @@
-//! Checks the statements of a cluster while faults and operators act on it: its health, its findings, its free space and its acknowledgements.
+//! Verifies what a cluster reports (health, findings, free space and acknowledgements) under faults and administrative
+//! operations.
 //!
 //! docs/robustness/operator-thrasher.md describes the checks and the variables that control a run.
 
@@ -27,7 +28,7 @@ macro_rules! episodes {
     ($($module:ident::$name:ident,)+) => {
         const EPISODES: &[&str] = &[$(stringify!($name),)+];
 
-        async fn play(episode: &str, world: &mut OperatorState) -> Result<()> {
+        async fn run_episode(episode: &str, world: &mut OperatorState) -> Result<()> {
             match episode {
                 $(stringify!($name) => Box::pin($module::$name(world)).await,)+
                 _ => bail!("there is no episode {episode}; there are {EPISODES:?}"),
@@ -73,7 +74,7 @@ episodes! {
     writers::resume_mount,
 }
 
-fn number(variable: &str) -> Result<Option<u64>> {
+fn env_number(variable: &str) -> Result<Option<u64>> {
     let Ok(text) = std::env::var(variable) else { return Ok(None) };
     Ok(Some(text.parse().with_context(|| format!("{variable}={text}"))?))
 }
@@ -83,32 +84,32 @@ async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
     if skipped("the operator thrasher", &[no_disks_here(), no_mounts_here()]) {
         return Ok(());
     }
-    let seed = number("ASHLAR_THRASHER_SEED")?.unwrap_or(SEED);
-    let duration = number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
+    let seed = env_number("ASHLAR_THRASHER_SEED")?.unwrap_or(SEED);
+    let duration = env_number("ASHLAR_THRASHER_SECONDS")?.map_or(DURATION, Duration::from_secs);
     let chosen = std::env::var("ASHLAR_THRASHER_EPISODES").ok();
     let episodes = chosen.as_ref().map_or_else(|| EPISODES.to_vec(), |names| names.split(',').collect());
     let rounds = duration.as_secs().div_ceil(ROUND.as_secs()).max(1);
     for round in 0..rounds {
-        play_round(seed + round, duration / rounds as u32, &episodes).await?;
+        run_round(seed + round, duration / rounds as u32, &episodes).await?;
     }
     Ok(())
 }
 
 #[expect(clippy::print_stdout, reason = "the seed and the episodes are needed to repeat a failure")]
-async fn play_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<()> {
+async fn run_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<()> {
     let mut world = OperatorState::start(seed).await?;
     println!("ASHLAR_THRASHER_SEED={seed}: {world}");
     let start = Instant::now();
-    let mut deck = Vec::new();
+    let mut remaining = Vec::new();
     while start.elapsed() < duration {
         // Each episode has its turn before one is repeated.
-        if deck.is_empty() {
-            deck = episodes.to_vec();
+        if remaining.is_empty() {
+            remaining = episodes.to_vec();
         }
-        let episode = deck.swap_remove(world.rng.roll(deck.len() as u64) as usize);
+        let episode = remaining.swap_remove(world.rng.roll(remaining.len() as u64) as usize);
         println!("{:>5} s  {episode}", start.elapsed().as_secs());
-        play(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
-        checks::recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
+        run_episode(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
+        checks::check_recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
     }
     println!("{:>5} s  restore", start.elapsed().as_secs());
     backups::restore(&mut world).await.with_context(|| format!("seed {seed}, in the restore"))?;

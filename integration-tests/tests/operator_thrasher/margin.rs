@@ -12,8 +12,8 @@ use crate::world::OperatorState;
 type Hosts = BTreeSet<&'static str>;
 
 /// The blocks of the stored files: what `fsck` reports about them, and where they are on the disks.
-struct Survey {
-    /// The least margins of the blocks.
+struct MarginSurvey {
+    /// The minimum margin of all blocks, in hosts.
     hosts: i64,
     racks: i64,
     blocks: Vec<BlockLayout>,
@@ -25,13 +25,13 @@ struct BlockLayout {
     stripe: Option<(usize, BTreeSet<Hosts>)>,
 }
 
-impl Survey {
+impl MarginSurvey {
     fn take(world: &OperatorState) -> Result<Self> {
         let mut on_disk: BTreeMap<String, Hosts> = BTreeMap::new();
         for (datanode, _) in &world.datanodes {
             for replica in world.cluster.replicas(datanode)? {
                 let name = replica.file_name().unwrap_or_default().to_string_lossy();
-                let (block, _generation) = name.rsplit_once('-').context("the name of a replica")?;
+                let (block, _generation) = name.rsplit_once('-').context("malformed replica name")?;
                 on_disk.entry(block.to_owned()).or_default().insert(datanode);
             }
         }
@@ -57,7 +57,7 @@ impl Survey {
     }
 
     /// Returns the number of blocks that the disks cannot provide without `lost`, and the number that have no replica then.
-    fn harm(&self, lost: &Hosts) -> (usize, usize) {
+    fn count_losses(&self, lost: &Hosts) -> (usize, usize) {
         let is_undecodable = |block: &&&BlockLayout| {
             let has_lost_too_much = |(parity, columns): &(usize, BTreeSet<Hosts>)| {
                 columns.iter().filter(|holders| holders.is_subset(lost)).count() > *parity
@@ -77,20 +77,21 @@ fn unions(groups: &[Hosts], count: i64) -> impl Iterator<Item = Hosts> {
     })
 }
 
-/// Waits until the margin is at least `least` hosts, kills the worst set of datanodes that it allows, reads all files, and starts them again.
+/// Waits until the margin is at least `min_hosts`, kills the worst set of datanodes that it allows, reads all files,
+/// and restarts the datanodes.
 ///
 /// The datanodes in `faulty` are left alone: the margin has counted them as lost.
-pub(crate) async fn holds(world: &mut OperatorState, least: u64, faulty: &[&'static str]) -> Result<()> {
-    settled(&format!("check 8: the margin is at least {least}"), async || {
-        let hosts = Survey::take(world)?.hosts;
-        ensure!(hosts >= least as i64, "it is {hosts}");
+pub(crate) async fn verify(world: &mut OperatorState, min_hosts: u64, faulty: &[&'static str]) -> Result<()> {
+    settled(&format!("check 8: the margin is at least {min_hosts}"), async || {
+        let hosts = MarginSurvey::take(world)?.hosts;
+        ensure!(hosts >= min_hosts as i64, "the margin is {hosts}");
         Ok(())
     })
     .await?;
     // Repair would hide a margin that is too high.
     world.cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     let survey = settled("check 8: status reports no more than fsck", async || {
-        let survey = Survey::take(world)?;
+        let survey = MarginSurvey::take(world)?;
         let status = world.admin(&["status"])?;
         let margin = &status["margin"];
         ensure!(
@@ -108,16 +109,17 @@ pub(crate) async fn holds(world: &mut OperatorState, least: u64, faulty: &[&'sta
     }
     let racks: Vec<Hosts> = racks.into_values().collect();
     let allowed = unions(&hosts, survey.hosts).chain(unions(&racks, survey.racks));
-    let worst = allowed.max_by_key(|set| survey.harm(&set.iter().chain(faulty).copied().collect())).unwrap_or_default();
+    let worst =
+        allowed.max_by_key(|set| survey.count_losses(&set.iter().chain(faulty).copied().collect())).unwrap_or_default();
     worst.iter().try_for_each(|datanode| world.cluster.kill(datanode))?;
-    let claim =
+    let description =
         format!("check 8: a margin of {} hosts or {} racks allows the loss of {worst:?}", survey.hosts, survey.racks);
-    settled(&claim, async || world.try_read_all()).await?;
+    settled(&description, async || world.try_read_all()).await?;
     worst.iter().try_for_each(|datanode| world.cluster.spawn(datanode))?;
     world.cluster.ashlar(&["admin", "job", "resume", "repair"]).map(drop)
 }
 
-/// The margin of a healthy cluster is used up.
+/// Kills as many datanodes of a healthy cluster as its margin allows.
 pub(crate) async fn spend_margin(world: &mut OperatorState) -> Result<()> {
-    holds(world, world.replication - 1, &[]).await
+    verify(world, world.replication - 1, &[]).await
 }

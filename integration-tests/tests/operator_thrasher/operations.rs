@@ -7,32 +7,32 @@ use client::objects::{ObjectLock, PutOptions, Versioning};
 use integration_tests::Pattern;
 use types::Path;
 
-use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
+use crate::checks::{apply_remedy, check_health_reports, check_jobs, first_finding, settled};
 use crate::coding;
 use crate::world::{OperatorState, SECOND_VOLUME};
 
-const HARMLESS: &str = "check 6: a command without --yes keeps files readable and writes possible";
+const USABILITY_CHECK: &str = "check 6: a command without --yes keeps files readable and writes possible";
 
-pub(crate) async fn is_usable(world: &OperatorState) -> Result<()> {
-    settled(HARMLESS, async || world.try_write().and_then(|()| world.try_read_all())).await
+pub(crate) async fn check_usable(world: &OperatorState) -> Result<()> {
+    settled(USABILITY_CHECK, async || world.try_write().and_then(|()| world.try_read_all())).await
 }
 
-/// Datanodes are put into maintenance, and stopped, for as long as the command does not object.
+/// Puts datanodes into maintenance until the command refuses, and stops them.
 pub(crate) async fn maintenance(world: &mut OperatorState) -> Result<()> {
     for datanode in world.shuffled_datanodes() {
         if world.cluster.ashlar(&["admin", "maintenance", datanode, "--for", "1h"]).is_ok() {
-            world.out.insert(datanode);
+            world.offline.insert(datanode);
         }
     }
-    anyhow::ensure!(!world.out.is_empty(), "a healthy cluster can spare one datanode");
-    let out = world.out.clone();
-    for datanode in &out {
+    anyhow::ensure!(!world.offline.is_empty(), "a healthy cluster refused all maintenance");
+    let offline = world.offline.clone();
+    for datanode in &offline {
         world.cluster.stop(datanode).await?;
     }
-    is_usable(world).await?;
-    statements_hold(world).await?;
-    world.out.clear();
-    for datanode in out {
+    check_usable(world).await?;
+    check_health_reports(world).await?;
+    world.offline.clear();
+    for datanode in offline {
         world.cluster.spawn(datanode)?;
         world.cluster.ashlar(&["admin", "recommission", datanode])?;
     }
@@ -45,7 +45,7 @@ pub(crate) async fn forced_maintenance(world: &mut OperatorState) -> Result<()> 
     for datanode in &victims {
         world.cluster.ashlar(&["admin", "maintenance", datanode, "--for", "1h", "--yes"])?;
     }
-    world.out.extend(&victims);
+    world.offline.extend(&victims);
     settled("check 2: doctor has a finding while status is not healthy", async || {
         let status = world.admin(&["status"])?;
         let findings = world.admin(&["doctor"])?;
@@ -53,23 +53,23 @@ pub(crate) async fn forced_maintenance(world: &mut OperatorState) -> Result<()> 
         Ok(())
     })
     .await?;
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     let commands = first_finding(world, "too-few-datanodes", &format!("({})", victims[0])).await?;
-    world.out.clear();
-    cure(world, "too-few-datanodes", &commands).await
+    world.offline.clear();
+    apply_remedy(world, "too-few-datanodes", &commands).await
 }
 
-/// Datanodes leave for as long as the command does not object, and return.
+/// Decommissions datanodes until the command refuses, and recommissions them.
 pub(crate) async fn decommission(world: &mut OperatorState) -> Result<()> {
     let mut leaving = world.shuffled_datanodes();
     leaving.retain(|datanode| world.cluster.ashlar(&["admin", "decommission", datanode, "--no-wait"]).is_ok());
-    is_usable(world).await?;
-    jobs_end_or_explain(world, &["no-host", "no-room", "allocated"]).await?;
-    statements_hold(world).await?;
+    check_usable(world).await?;
+    check_jobs(world, &["no-host", "no-room", "allocated"]).await?;
+    check_health_reports(world).await?;
     leaving.iter().try_for_each(|datanode| world.cluster.ashlar(&["admin", "recommission", datanode]).map(drop))
 }
 
-/// A file keeps one replica, while some have damage that no one has read yet.
+/// Lowers the replication of a file to one while some replicas have undetected corruption.
 pub(crate) async fn lower_replication(world: &mut OperatorState) -> Result<()> {
     coding::pause(world).await?;
     let (path, _) = world.put_damaged()?;
@@ -78,11 +78,11 @@ pub(crate) async fn lower_replication(world: &mut OperatorState) -> Result<()> {
         let lines = world.admin(&["fsck", "--blocks", &path])?;
         let has_surplus =
             |line: &serde_json::Value| line["block"]["replicas"].as_array().is_some_and(|replicas| replicas.len() > 1);
-        anyhow::ensure!(!lines.as_array().context("an array")?.iter().any(has_surplus), "{lines}");
+        anyhow::ensure!(!lines.as_array().context("expected an array")?.iter().any(has_surplus), "{lines}");
         Ok(())
     })
     .await?;
-    is_usable(world).await?;
+    check_usable(world).await?;
     world.remove(&path)?;
     world.cluster.ashlar_raw(&["admin", "acknowledge"]);
     coding::resume(world)
@@ -93,28 +93,28 @@ pub(crate) async fn balance(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     world.cluster.disk(datanode)?.fill(9 << 20)?;
     world.cluster.ashlar(&["admin", "balance", "--threshold", "1%", "--no-wait"])?;
-    jobs_end_or_explain(world, &[]).await?;
+    check_jobs(world, &[]).await?;
     world.cluster.until_healthy().await.context("check 6: a balance fills no disk")?;
-    is_usable(world).await?;
+    check_usable(world).await?;
     world.cluster.disk(datanode)?.empty()
 }
 
 pub(crate) async fn drain_volume(world: &mut OperatorState) -> Result<()> {
     let volume = world.cluster.root().join(if world.rng.roll(2) == 0 { "dn1" } else { SECOND_VOLUME });
     world.cluster.shell(&format!("ashlar admin decommission dn1 --volume {} --no-wait", volume.display()))?;
-    is_usable(world).await?;
+    check_usable(world).await?;
     let commands = first_finding(world, "drained-volume", "(dn1) is drained").await?;
-    statements_hold(world).await?;
-    cure(world, "drained-volume", &commands).await
+    check_health_reports(world).await?;
+    apply_remedy(world, "drained-volume", &commands).await
 }
 
-/// New files want more replicas than there are hosts.
+/// Sets a replication policy that exceeds the number of hosts.
 pub(crate) async fn excessive_policy(world: &mut OperatorState) -> Result<()> {
     let replication = world.datanodes.len() + 1;
     world.cluster.shell(&format!("ashlar admin policy set replication {replication}"))?;
-    is_usable(world).await?;
+    check_usable(world).await?;
     first_finding(world, "too-few-datanodes", &format!("{replication} replicas")).await?;
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     world.cluster.shell(&format!("ashlar admin policy set replication {}", world.replication))?;
     // This replaces the file that has too few replicas.
     world.try_write()
@@ -137,13 +137,13 @@ pub(crate) async fn restore_snapshot(world: &mut OperatorState) -> Result<()> {
     world.stored.insert(format!("{directory}/.snapshot/before/file"), content.clone());
     let datanode = world.any_datanode();
     world.cluster.stop(datanode).await?;
-    is_usable(world).await?;
+    check_usable(world).await?;
     world.cluster.spawn(datanode)?;
     world.cluster.until_healthy().await?;
     world.cluster.ashlar(&["fs", "snapshot", "restore", &directory, "before", "--yes"])?;
     world.cluster.shell(&format!("ashlar mirror {directory} --to {}:{mirror} --verify", config.display()))?;
     world.stored.extend([(file, content.clone()), (format!("{mirror}/file"), content)]);
-    is_usable(world).await?;
+    check_usable(world).await?;
     for path in [directory, mirror] {
         for name in world
             .cluster
@@ -184,7 +184,7 @@ pub(crate) async fn hold_version(world: &mut OperatorState) -> Result<()> {
     anyhow::ensure!(fs::remove_file(world.on_mount(1, &file)).is_err(), "a mount removed a held version");
     let datanode = world.any_datanode();
     world.cluster.stop(datanode).await?;
-    is_usable(world).await?;
+    check_usable(world).await?;
     world.cluster.spawn(datanode)?;
     world.stored.remove(&file);
     objects.set_legal_hold(object, Some(held), false).await?;

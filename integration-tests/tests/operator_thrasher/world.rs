@@ -16,14 +16,14 @@ const DATANODES: [&str; 5] = ["dn1", "dn2", "dn3", "dn4", "dn5"];
 const DISK_MIB: [u64; 4] = [40, 48, 64, 96];
 /// The rack of each datanode. With two replicas the code is 2+1, which needs three racks if there are several.
 const RACKS: [[u8; 5]; 3] = [[1; 5], [1, 2, 3, 1, 2], [1, 2, 3, 4, 5]];
-/// On the disk of dn1, below the directory of the cluster.
+/// The path of dn1's second volume, relative to the cluster directory.
 pub(crate) const SECOND_VOLUME: &str = "dn1/second";
-/// Files that exist from the start, and their length.
+/// The number of files that exist from the start.
 const FILES: u64 = 4;
 const LENGTH: usize = 2_500_000;
 
 pub(crate) struct OperatorState {
-    /// With `durability=close`, and with `durability=fsync`. Dropped before the cluster.
+    /// The mounts with `durability=close` and `durability=fsync`. They are dropped before the cluster.
     pub(crate) mounts: [TestMount; 2],
     pub(crate) cluster: TestCluster,
     pub(crate) rng: ThrasherRng,
@@ -37,7 +37,7 @@ pub(crate) struct OperatorState {
     /// The content of files that was acknowledged, by path.
     pub(crate) stored: BTreeMap<String, Vec<u8>>,
     /// Nodes that are stopped, or may stop at any time.
-    pub(crate) out: BTreeSet<&'static str>,
+    pub(crate) offline: BTreeSet<&'static str>,
     pub(crate) backups: Vec<Backup>,
     names: u64,
 }
@@ -79,11 +79,11 @@ impl OperatorState {
             replication,
             is_coded: false,
             stored: BTreeMap::new(),
-            out: BTreeSet::new(),
+            offline: BTreeSet::new(),
             backups: Vec::new(),
             names: 0,
         };
-        (0..FILES).try_for_each(|_| world.put_lasting())?;
+        (0..FILES).try_for_each(|_| world.put_permanent())?;
         // The oldest backup precedes all stripes.
         backups::take(&mut world)?;
         world.request_code()?;
@@ -97,7 +97,7 @@ impl OperatorState {
     }
 
     /// Stores a file that outlasts the episode.
-    pub(crate) fn put_lasting(&mut self) -> Result<()> {
+    pub(crate) fn put_permanent(&mut self) -> Result<()> {
         let path = self.new_path();
         let content = Pattern(self.rng.next()).bytes(0, LENGTH).to_vec();
         self.put(&path, &content)?;
@@ -117,7 +117,7 @@ impl OperatorState {
     }
 
     pub(crate) fn any_datanode(&mut self) -> &'static str {
-        self.rng.pick(&self.datanodes).expect("there are datanodes").0
+        self.rng.pick(&self.datanodes).expect("the cluster has datanodes").0
     }
 
     /// Returns all datanodes in a random order.
@@ -135,7 +135,7 @@ impl OperatorState {
     pub(crate) fn put(&self, path: &str, content: &[u8]) -> Result<()> {
         let local = self.cluster.root().join("upload");
         fs::write(&local, content)?;
-        self.cluster.ashlar(&["fs", "put", "-f", local.to_str().context("a plain name")?, path]).map(drop)
+        self.cluster.ashlar(&["fs", "put", "-f", local.to_str().context("path is not UTF-8")?, path]).map(drop)
     }
 
     /// Removes files and directories without the trash.
@@ -157,11 +157,11 @@ impl OperatorState {
     pub(crate) fn try_read_all(&self) -> Result<()> {
         for (path, content) in &self.stored {
             let output = self.cluster.ashlar_raw(&["fs", "cat", path]);
-            let found = output.stdout.len();
+            let actual = output.stdout.len();
             let error = String::from_utf8_lossy(&output.stderr);
             ensure!(
                 output.status.success() && output.stdout == *content,
-                "{path} differs: {found} of {} bytes; {error}",
+                "{path} differs: {actual} of {} bytes; {error}",
                 content.len()
             );
         }
@@ -179,8 +179,8 @@ impl OperatorState {
             let mut is_damaged = false;
             for replica in self.cluster.replicas(datanode)? {
                 let Ok(mut bytes) = fs::read(&replica) else { continue };
-                if let Some(at) = samples.iter().find_map(|sample| sample.find(&bytes)) {
-                    bytes[at] ^= 1;
+                if let Some(offset) = samples.iter().find_map(|sample| sample.find(&bytes)) {
+                    bytes[offset] ^= 1;
                     fs::write(&replica, bytes)?;
                     is_damaged = true;
                 }

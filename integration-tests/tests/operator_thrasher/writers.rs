@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use integration_tests::{GatewayProcess, Pattern, SyncedFile, TestMount, http, manual};
 
-use crate::checks::{cure, first_finding, items, jobs_end_or_explain, recovered, settled, statements_hold};
+use crate::checks::{apply_remedy, check_health_reports, check_jobs, check_recovered, first_finding, items, settled};
 use crate::coding;
 use crate::world::OperatorState;
 
@@ -34,7 +34,7 @@ fn redirect(world: &mut OperatorState, mount: usize, path: &str, length: usize) 
 pub(crate) async fn safe_mode(world: &mut OperatorState) -> Result<()> {
     let paths = [world.new_path(), world.new_path()];
     for (mount, path) in paths.iter().enumerate() {
-        ensure!(redirect(world, mount, path, 10)?, "a healthy cluster takes a line");
+        ensure!(redirect(world, mount, path, 10)?, "an append failed on a healthy cluster");
     }
     world.cluster.ashlar(&["admin", "safemode", "enter"])?;
     for (mount, path) in paths.iter().enumerate() {
@@ -42,9 +42,9 @@ pub(crate) async fn safe_mode(world: &mut OperatorState) -> Result<()> {
     }
     let commands = first_finding(world, "safe-mode", "safe mode is on").await?;
     world.cluster.ashlar(&["admin", "balance", "--no-wait"])?;
-    jobs_end_or_explain(world, &["safemode leave"]).await?;
-    statements_hold(world).await?;
-    cure(world, "safe-mode", &commands).await?;
+    check_jobs(world, &["safemode leave"]).await?;
+    check_health_reports(world).await?;
+    apply_remedy(world, "safe-mode", &commands).await?;
     settled("check 5: a redirection that succeeded is stored", async || world.try_read_all()).await?;
     paths.iter().try_for_each(|path| world.remove(path))
 }
@@ -90,13 +90,13 @@ pub(crate) async fn fill_cluster(world: &mut OperatorState) -> Result<()> {
         Ok(())
     })
     .await?;
-    // A block on each volume, and the headers, checksums and directories of the replicas.
+    // Allow for one block per volume, and for the headers, checksums and directories of the replicas.
     let tolerance = world.datanodes.len() as u64 + 1 + announced / 20;
     ensure!(
         written.abs_diff(announced) <= tolerance,
         "check 4: df showed {announced} MiB, and {written} MiB could be written"
     );
-    statements_hold(world).await?;
+    check_health_reports(world).await?;
     world.remove(&directory)?;
     coding::resume(world)
 }
@@ -136,14 +136,14 @@ pub(crate) async fn overwrite_file(world: &mut OperatorState) -> Result<()> {
         Ok(())
     })
     .await?;
-    recovered(world).await?;
+    check_recovered(world).await?;
     world.remove(&path)
 }
 
-/// A mount sleeps through the recall of its delegation.
+/// Suspends a mount while its delegation is recalled.
 pub(crate) async fn suspend_mount(world: &mut OperatorState) -> Result<()> {
     let tree = world.new_path();
-    let below = format!("{tree}/below");
+    let subdirectory = format!("{tree}/below");
     let local = world.on_mount(1, &tree);
     fs::create_dir_all(local.join("below"))?;
     let barrier = File::open(&local)?;
@@ -152,21 +152,21 @@ pub(crate) async fn suspend_mount(world: &mut OperatorState) -> Result<()> {
         fs::write(local.join(format!("below/{number}")), "text")?;
     }
     world.mounts[1].pause()?;
-    let listed = world.cluster.ashlar(&["fs", "ls", &below]);
+    let listed = world.cluster.ashlar(&["fs", "ls", &subdirectory]);
     world.mounts[1].resume()?;
     listed?;
     if barrier.sync_all().is_ok() {
-        world.stored.extend((0..20).map(|number| (format!("{below}/{number}"), b"text".to_vec())));
+        world.stored.extend((0..20).map(|number| (format!("{subdirectory}/{number}"), b"text".to_vec())));
         world.try_read_all().context("check 5: fsync of a directory succeeded")?;
     } else {
         let commands = first_finding(world, "lost-writes", &tree).await?;
-        cure(world, "lost-writes", &commands).await?;
+        apply_remedy(world, "lost-writes", &commands).await?;
     }
     drop(barrier);
     world.remove(&tree)
 }
 
-/// A mount sleeps while its synced writes are in a journal.
+/// Suspends a mount while its synced writes are in a journal.
 pub(crate) async fn suspend_journal(world: &mut OperatorState) -> Result<()> {
     let path = world.new_path();
     let mount = world.rng.roll(2) as usize;
@@ -175,9 +175,9 @@ pub(crate) async fn suspend_journal(world: &mut OperatorState) -> Result<()> {
     // A new process would close its copies of the descriptors, which waits for the sleeping mount.
     let client = world.cluster.client().await?;
     world.mounts[mount].pause()?;
-    let found = client.stat(client::Path::parse(path.as_bytes())?).await;
+    let attributes = client.stat(client::Path::parse(path.as_bytes())?).await;
     world.mounts[mount].resume()?;
-    ensure!(found?.length.get() == file.content.len() as u64, "check 5: fsync of a file succeeded");
+    ensure!(attributes?.length.get() == file.content.len() as u64, "check 5: fsync of a file succeeded");
     client.close().await?;
     file.write_synced(10)?;
     world.stored.insert(path.clone(), file.content.clone());
@@ -211,7 +211,7 @@ pub(crate) async fn abandon_upload(world: &mut OperatorState) -> Result<()> {
     let id = upload.id.to_string();
     let commands =
         manual::commands("runbook.md", "Uploads", &[("BUCKET", &bucket), ("BUCKET/KEY", &object), ("UPLOAD", &id)])?;
-    cure(world, "uploads", &commands).await?;
+    apply_remedy(world, "uploads", &commands).await?;
     coding::resume(world)
 }
 
@@ -239,9 +239,9 @@ pub(crate) async fn map_file(world: &mut OperatorState) -> Result<()> {
     mapper
         .stdout
         .take()
-        .context("the stream is piped")?
+        .context("stdout is not piped")?
         .read_exact(&mut [0])
-        .context("a healthy cluster takes a mapped file")?;
+        .context("the mapping script exited early")?;
     world.stored.insert(path.clone(), vec![b'm'; length]);
     world.try_read_all().with_context(|| format!("check 5: {step} of a mapped file succeeded"))?;
     ensure!(mapper.wait()?.success());
@@ -263,11 +263,11 @@ pub(crate) async fn relay_stream(world: &mut OperatorState) -> Result<()> {
     }
     let datanode = world.any_datanode();
     world.cluster.kill(datanode)?;
-    world.out.insert(datanode);
+    world.offline.insert(datanode);
     first_finding(world, "lost-datanode", &format!("({datanode})")).await?;
     let mut stream = second.stream(inode).await?;
     ensure!(stream.position() == 300_000, "check 5: a flush of a relayed stream succeeded");
-    ensure!(abandoned.close().await.is_err(), "the first stream is fenced");
+    ensure!(abandoned.close().await.is_err(), "the first stream must be fenced");
     stream.write(content.slice(300_000..)).await?;
     stream.close().await?;
     second.close(inode).await?;
@@ -276,7 +276,7 @@ pub(crate) async fn relay_stream(world: &mut OperatorState) -> Result<()> {
     for gateway in gateways {
         gateway.close().await?;
     }
-    world.out.clear();
+    world.offline.clear();
     world.cluster.spawn(datanode)?;
     world.remove(&path)
 }
@@ -297,17 +297,17 @@ pub(crate) async fn resume_mount(world: &mut OperatorState) -> Result<()> {
     let script = r#"exec 3>"$0" && echo text >&3 && sync "$0" && echo && read -r line"#;
     let mut writer =
         Command::new("sh").args(["-c", script]).arg(&local).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-    writer.stdout.take().context("it is piped")?.read_exact(&mut [0])?;
+    writer.stdout.take().context("stdout is not piped")?.read_exact(&mut [0])?;
     mount.kill()?;
     mount.restart(&world.cluster, &options)?;
-    // This closes its input, which ends it.
+    // Waiting closes the writer's stdin, which makes it exit.
     writer.wait()?;
     ensure!(fs::read(&local)? == b"text\n", "check 5: fsync of a file succeeded");
 
     let commands = first_finding(world, "lost-writes", &path).await?;
     let metrics = http::get(world.cluster.web_address(&world.cluster.leader().await?)?, "/metrics", &[]).await?.text();
     ensure!(metrics.contains("ashlar_namenode_clients_with_lost_writes 1\n"), "check 3: the metrics omit the loss");
-    cure(world, "lost-writes", &commands).await?;
+    apply_remedy(world, "lost-writes", &commands).await?;
     drop(keeper);
     mount.finish().await?;
     world.remove(&path)

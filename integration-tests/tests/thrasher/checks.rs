@@ -34,7 +34,7 @@ pub(crate) async fn check_healed(cluster: &TestCluster, world: &ThrasherState, i
     let mut found = BTreeMap::new();
     for name in names(&client).await? {
         let bytes = read_whole(&client, &name).await.with_context(|| format!("reading {name} at the end"))?;
-        found.insert(name, bytes.context("it was listed")?);
+        found.insert(name, bytes.context("a listed file does not exist")?);
     }
     let mismatches = world.ledger().check_all(&found);
     ensure!(mismatches.is_empty(), "{}", mismatches.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
@@ -121,25 +121,25 @@ fn add_parity(stripes: &Stripes, present: &BTreeSet<DiskReplica>, expected: &mut
 fn expected(cluster: &TestCluster) -> Result<Result<(BTreeSet<DiskReplica>, Stripes), String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let mut datanodes = BTreeMap::new();
-    for datanode in report["datanodes"].as_array().context("an array")? {
+    for datanode in report["datanodes"].as_array().context("expected an array")? {
         let host = datanode["host"].as_str().context("a host")?;
-        let number = (0..DATANODES).find(|number| disks::name(*number) == host).context("a known datanode")?;
-        datanodes.insert(datanode["node"].as_u64().context("a number")?, number);
+        let number = (0..DATANODES).find(|number| disks::name(*number) == host).context("unknown datanode")?;
+        datanodes.insert(datanode["node"].as_u64().context("expected a number")?, number);
     }
-    let checked = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json"]);
-    if !checked.status.success() {
-        return Ok(Err(format!("fsck: {}", String::from_utf8_lossy(&checked.stdout).trim())));
+    let fsck = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json"]);
+    if !fsck.status.success() {
+        return Ok(Err(format!("fsck: {}", String::from_utf8_lossy(&fsck.stdout).trim())));
     }
-    let findings: Vec<Value> = serde_json::from_slice(&checked.stdout)?;
+    let findings: Vec<Value> = serde_json::from_slice(&fsck.stdout)?;
     let mut expected = BTreeSet::new();
     for block in findings.iter().map(|finding| &finding["block"]).filter(|block| !block.is_null()) {
         let replication = block["wanted"].as_u64();
-        let replicas = block["replicas"].as_array().context("an array")?;
+        let replicas = block["replicas"].as_array().context("expected an array")?;
         if block["writing"] == true || replication != Some(replicas.len() as u64) {
             return Ok(Err(format!("{block}")));
         }
         for node in replicas {
-            let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("a known datanode")?;
+            let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("unknown datanode")?;
             let generation = block["generation"].as_u64().context("a generation")?;
             expected.insert(DiskReplica { block: name_on_disk(block)?, generation, datanode });
         }

@@ -16,8 +16,8 @@ use serde_json::Value;
 use crate::disks;
 use crate::world::ThrasherState;
 
-/// After a check, the next one waits this many times as long as it took.
-const REST: u32 = 2;
+/// The pause after a check, as a multiple of the check's duration.
+const BACKOFF_FACTOR: u32 = 2;
 
 pub(crate) struct Corruption {
     root: PathBuf,
@@ -25,28 +25,28 @@ pub(crate) struct Corruption {
     damage: DamageTracker,
     /// The stripes as of the last complete check.
     stripes: Stripes,
-    random: ThrasherRng,
+    rng: ThrasherRng,
 }
 
 impl Corruption {
-    pub(crate) fn new(cluster: &TestCluster, random: ThrasherRng) -> Self {
+    pub(crate) fn new(cluster: &TestCluster, rng: ThrasherRng) -> Self {
         let mut fsck = cluster.command();
         fsck.args(["admin", "fsck", "--blocks", "--json"]);
-        Self { root: cluster.root(), fsck, damage: DamageTracker::default(), stripes: Stripes::new(), random }
+        Self { root: cluster.root(), fsck, damage: DamageTracker::default(), stripes: Stripes::new(), rng }
     }
 
     /// Runs the steps. Those that become due during a check share it.
     pub(crate) fn run(mut self, world: &ThrasherState, steps: Vec<(Duration, FaultStep)>) -> Result<()> {
         let mut steps = steps.into_iter().peekable();
-        let mut rest = Duration::ZERO;
+        let mut backoff = Duration::ZERO;
         while let Some((next, _)) = steps.peek().filter(|_| !world.is_over()) {
-            std::thread::sleep(next.saturating_sub(world.elapsed()).max(rest));
+            std::thread::sleep(next.saturating_sub(world.elapsed()).max(backoff));
             let started = Instant::now();
             let mut replicas = self.check()?;
-            rest = started.elapsed() * REST;
+            backoff = started.elapsed() * BACKOFF_FACTOR;
             while let Some((at, step)) = steps.next_if(|(at, _)| *at <= world.elapsed()) {
                 if self.step(step, &mut replicas).with_context(|| format!("{step:?} at {at:?}"))? {
-                    world.fault(step.name());
+                    world.record_fault(step.name());
                 }
             }
         }
@@ -64,10 +64,10 @@ impl Corruption {
     /// Returns whether a replica was damaged.
     fn step(&mut self, step: FaultStep, replicas: &mut Replicas) -> Result<bool> {
         let seed = step.damage_seed().context("the step damages no replica")?;
-        let chosen = self.damage.choose(replicas, &self.stripes, &mut self.random.child(seed));
+        let chosen = self.damage.choose(replicas, &self.stripes, &mut self.rng.child(seed));
         let Some(path) = chosen.and_then(|chosen| replicas.remove(&chosen)) else { return Ok(false) };
         if matches!(step, FaultStep::Flip(_)) {
-            return disks::flip(&path, &mut self.random);
+            return disks::flip(&path, &mut self.rng);
         }
         match integration_tests::containers::remove(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

@@ -1,6 +1,6 @@
 //! Takes, compares, mirrors and deletes snapshots of the root while the workers change it and faults occur.
 //!
-//! A request may fail during a fault. A reply must be right.
+//! Requests may fail during a fault, but every reply must be correct.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -16,8 +16,8 @@ use crate::world::ThrasherState;
 
 /// The number of snapshots that exist at a time, beside that of the mirror.
 const KEPT: usize = 3;
-/// Leaves most of the processor time to the workers.
-const PACE: Duration = Duration::from_secs(5);
+/// The interval between rounds, which leaves most of the CPU to the workers.
+const INTERVAL: Duration = Duration::from_secs(5);
 
 /// A hash of each file of a snapshot.
 type Digests = BTreeMap<String, u64>;
@@ -38,7 +38,7 @@ impl SnapshotHistory {
     }
 
     pub(crate) async fn run(mut self) -> Self {
-        let mut ticks = tokio::time::interval(PACE);
+        let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.world.is_over() {
             let result = self.take_and_compare().await;
@@ -57,7 +57,9 @@ impl SnapshotHistory {
         for (snapshot, digests) in &self.kept {
             ensure!(self.digests(snapshot).await? == *digests, "the snapshot {} has changed", snapshot.name);
         }
-        for snapshot in self.client.snapshots(Path::root()).await?.context("the root allows snapshots")?.snapshots {
+        for snapshot in
+            self.client.snapshots(Path::root()).await?.context("snapshots are not enabled on the root")?.snapshots
+        {
             self.client.delete_snapshot(Path::root(), &snapshot.name).await?;
         }
         Ok(self.client.close().await?)
@@ -71,7 +73,7 @@ impl SnapshotHistory {
             let reported = self.changed_paths(previous, &snapshot).await?;
             let changed = before.keys().chain(digests.keys()).filter(|name| before.get(*name) != digests.get(*name));
             for name in changed.filter(|name| !reported.contains(*name)) {
-                self.world.violation(format!(
+                self.world.record_violation(format!(
                     "the difference from snapshot {} to {} omits {name}",
                     previous.name, snapshot.name
                 ));
@@ -81,9 +83,9 @@ impl SnapshotHistory {
         if self.kept.len() > KEPT {
             // Alternates between the oldest and one whose rows an older snapshot needs.
             let (snapshot, digests) =
-                self.kept.remove(usize::from(self.taken.is_multiple_of(2))).expect("there are several");
+                self.kept.remove(usize::from(self.taken.is_multiple_of(2))).expect("more than KEPT snapshots exist");
             if self.digests(&snapshot).await? != digests {
-                self.world.violation(format!("the snapshot {} has changed", snapshot.name));
+                self.world.record_violation(format!("the snapshot {} has changed", snapshot.name));
             }
             self.client.delete_snapshot(Path::root(), &snapshot.name).await?;
         }
@@ -94,7 +96,9 @@ impl SnapshotHistory {
         let progress = TransferProgress::default();
         let round = self.mirror.round(MirrorOptions::default(), &progress).await?;
         self.mirror
-            .verify(&round, &progress, |mismatch| self.world.violation(format!("the mirror differs: {mismatch:?}")))
+            .verify(&round, &progress, |mismatch| {
+                self.world.record_violation(format!("the mirror differs: {mismatch:?}"))
+            })
             .await
     }
 

@@ -15,8 +15,8 @@ use crate::world::ThrasherState;
 const NAME: &str = "/journaled";
 const LENGTH: u64 = 256 << 10;
 const MAX_RECORD: u64 = 6000;
-/// Leaves most of the processor time to the workers.
-const PACE: Duration = Duration::from_secs(2);
+/// The interval between journals, which leaves most of the CPU to the workers.
+const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct JournalWorker {
     client: Client,
@@ -34,7 +34,7 @@ impl JournalWorker {
 
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
     pub(crate) async fn run(mut self) -> Result<Self> {
-        let mut ticks = tokio::time::interval(PACE);
+        let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.world.is_over() {
             let opened = async { self.client.open_journal(self.client.stat(&path(NAME)).await?.inode).await }.await;
@@ -68,13 +68,13 @@ impl JournalWorker {
             }
             self.content[range].copy_from_slice(&data);
         }
-        // Like a patient worker, it must get both answers.
+        // This client has the default timeout, so both requests must succeed.
         journal.hand_over().await?;
-        let found = read_whole(&self.client, NAME).await?.context("the file exists")?;
-        if found != self.content && found != in_doubt {
-            self.world.violation("the recovery of a journal lost an acknowledged record");
+        let recovered = read_whole(&self.client, NAME).await?.context("the journaled file is missing")?;
+        if recovered != self.content && recovered != in_doubt {
+            self.world.record_violation("the recovery of a journal lost an acknowledged record");
         }
-        self.content = found.to_vec();
+        self.content = recovered.to_vec();
         Ok(())
     }
 }

@@ -15,8 +15,8 @@ const NAME: &str = "/relayed";
 const WRITER: &str = "thrasher";
 const MAX_STREAMS: u64 = 4;
 const MAX_PIECE: u64 = 200_000;
-/// Leaves most of the processor time to the workers.
-const PACE: Duration = Duration::from_secs(3);
+/// The interval between files, which leaves most of the CPU to the workers.
+const INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct RelayedWriter {
     gateways: [Relay; 2],
@@ -32,7 +32,7 @@ impl RelayedWriter {
     }
 
     pub(crate) async fn run(mut self) -> Self {
-        let mut ticks = tokio::time::interval(PACE);
+        let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.world.is_over() {
             let written = self.write_file().await;
@@ -65,7 +65,7 @@ impl RelayedWriter {
             inodes.push(writer.create(&path(NAME), &options).await?.inode);
         }
         if inodes[0] != inodes[1] {
-            self.world.violation("a repeated call created a second file");
+            self.world.record_violation("a repeated call created a second file");
         }
         Ok(inodes[0])
     }
@@ -78,12 +78,12 @@ impl RelayedWriter {
         for turn in 0..self.rng.between(1, MAX_STREAMS) {
             let mut stream = self.gateways[turn as usize % 2].writer(WRITER).stream(inode).await?;
             if stream.position() < flushed {
-                self.world.violation("a relayed stream lost flushed bytes");
+                self.world.record_violation("a relayed stream lost flushed bytes");
             }
             if let Some(fenced) = abandoned.take()
                 && fenced.close().await.is_ok()
             {
-                self.world.violation("a fenced stream was closed");
+                self.world.record_violation("a fenced stream was closed");
             }
             // The second flush is not committed. It is synced, because all datanodes may lose power.
             for _ in 0..2 {
@@ -94,7 +94,7 @@ impl RelayedWriter {
             flushed = stream.position();
             let reader = &self.gateways[(turn as usize + 1) % 2];
             if reader.flushed_length(&reader.client().stat(inode).await?).await? < flushed {
-                self.world.violation("a reader does not see the flushed length of a relayed stream");
+                self.world.record_violation("a reader does not see the flushed length of a relayed stream");
             }
             if self.rng.roll(2) == 0 {
                 stream.close().await?;
@@ -107,7 +107,7 @@ impl RelayedWriter {
         }
         self.gateways[0].writer(WRITER).close(inode).await?;
         if read_whole(self.gateways[1].client(), NAME).await?.as_deref() != Some(&content[..flushed as usize]) {
-            self.world.violation("a relayed file has other bytes than its streams have flushed");
+            self.world.record_violation("a relayed file has other bytes than its streams have flushed");
         }
         self.verified += 1;
         Ok(())

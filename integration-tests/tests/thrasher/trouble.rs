@@ -38,7 +38,7 @@ pub(crate) async fn inject_faults(
         // The plan is a schedule, so this waits for a time and not for a condition.
         tokio::time::sleep(time.saturating_sub(world.elapsed())).await;
         if injector.step(step).await.with_context(|| format!("{step:?} at {time:?}"))? {
-            world.fault(step.name());
+            world.record_fault(step.name());
         }
     }
     corruption.await?
@@ -71,7 +71,7 @@ impl OutageInjector<'_> {
                 self.cluster.stop(&leader).await?;
                 self.cluster.spawn(&leader)?;
             }
-            FaultStep::LeaderBack => match self.leader.take().context("a leader is down")? {
+            FaultStep::LeaderBack => match self.leader.take().context("no leader is down")? {
                 LeaderOutage::Dead(leader) => self.cluster.spawn(&leader)?,
                 LeaderOutage::Stopped(leader) => self.cluster.resume(&leader)?,
             },

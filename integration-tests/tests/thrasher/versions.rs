@@ -17,11 +17,11 @@ use crate::world::ThrasherState;
 const BUCKET: &str = "versions";
 const DIRECTORY: &str = "/versions";
 const KEY: &[u8] = b"object";
-/// Versions are inline or have a block.
+/// The maximum length of a version, which covers both inline content and blocks.
 const MAX_LENGTH: u64 = 64 << 10;
 const KEPT: usize = 4;
-/// Leaves most of the processor time to the workers.
-const PACE: Duration = Duration::from_secs(3);
+/// The interval between versions, which leaves most of the CPU to the workers.
+const INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct VersionWriter {
     client: Client,
@@ -40,7 +40,7 @@ impl VersionWriter {
     }
 
     pub(crate) async fn run(mut self) -> Self {
-        let mut ticks = tokio::time::interval(PACE);
+        let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.world.is_over() {
             let result = self.replace_and_check().await;
@@ -71,7 +71,7 @@ impl VersionWriter {
         let stored = writer.finish_version(PutOptions::default(), lock).await?;
         self.held.push_back((stored.version.expect("the bucket has versioning").id, content.to_vec()));
         while self.held.len() > KEPT {
-            let (oldest, _) = self.held.pop_front().expect("there are several");
+            let (oldest, _) = self.held.pop_front().expect("the queue is not empty");
             self.release_and_delete(oldest).await?;
         }
         self.check_held().await
@@ -85,14 +85,14 @@ impl VersionWriter {
 
     async fn check_held(&self) -> Result<(), Error> {
         if !self.held.is_empty() && self.client.delete(&path(DIRECTORY), true).await.is_ok() {
-            self.world.violation("root has removed a directory with held versions");
+            self.world.record_violation("root has removed a directory with held versions");
         }
         for (version, content) in &self.held {
             if self.client.objects().delete_version((BUCKET, KEY), *version, None, true).await.is_ok() {
-                self.world.violation(format!("root has deleted the held version {version}"));
+                self.world.record_violation(format!("root has deleted the held version {version}"));
             }
             if self.read(*version).await?.as_ref() != Some(content) {
-                self.world.violation(format!("the held version {version} is missing or has changed"));
+                self.world.record_violation(format!("the held version {version} is missing or has changed"));
             }
         }
         Ok(())

@@ -31,7 +31,7 @@ pub(crate) struct FileWorker {
 
 /// Parses the path of a generated file name.
 pub(crate) fn path(name: &str) -> Path {
-    Path::parse(name.as_bytes()).expect("names are plain")
+    Path::parse(name.as_bytes()).expect("a valid path")
 }
 
 /// Returns the content of a file, or `None` if it does not exist.
@@ -64,7 +64,7 @@ impl FileWorker {
         while !self.world.is_over() {
             let task = self.next_task();
             let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.execute(task)).await else {
-                bail!("worker {}: {task:?} does not end", self.number);
+                bail!("worker {}: {task:?} timed out", self.number);
             };
             self.world.count(task.name(), &result);
             if let Err(error) = result {
@@ -95,7 +95,7 @@ impl FileWorker {
                 continue;
             };
             let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.read_and_check(&name)).await else {
-                bail!("reader {}: {name} does not end", self.number);
+                bail!("reader {}: reading {name} timed out", self.number);
             };
             self.world.count("read by others", &result);
         }
@@ -107,7 +107,7 @@ impl FileWorker {
         println!("{:.1}s: worker {}: {task:?}: {error}", self.world.elapsed().as_secs_f64(), self.number);
         // A read may fail, because all replicas of a block can be temporarily unavailable.
         if self.must_succeed && !matches!(task, WorkerTask::Read { .. }) {
-            self.world.violation(format_args!("worker {} got an error: {task:?}: {error}", self.number));
+            self.world.record_violation(format_args!("worker {} got an error: {task:?}: {error}", self.number));
         }
     }
 
@@ -202,10 +202,10 @@ impl FileWorker {
     /// Reads a file, and checks the result against the ledger.
     async fn read_and_check(&mut self, name: &str) -> Result<(), Error> {
         let since = self.world.ledger().clock();
-        let found = read_whole(&self.client, name).await?;
-        let checked = self.world.ledger().check_read(name, since, found.as_deref());
-        if let Err(mismatch) = checked {
-            self.world.violation(format_args!("reader {}: {mismatch}", self.number));
+        let content = read_whole(&self.client, name).await?;
+        let result = self.world.ledger().check_read(name, since, content.as_deref());
+        if let Err(mismatch) = result {
+            self.world.record_violation(format_args!("reader {}: {mismatch}", self.number));
         }
         Ok(())
     }

@@ -67,13 +67,13 @@ impl ThrasherState {
         *if result.is_ok() { done } else { failed } += 1;
     }
 
-    pub(crate) fn fault(&self, name: &'static str) {
+    pub(crate) fn record_fault(&self, name: &'static str) {
         *self.stats().faults.entry(name).or_default() += 1;
     }
 
     /// Records a violated guarantee. The run continues, so that it can reveal further ones.
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
-    pub(crate) fn violation(&self, description: impl fmt::Display) {
+    pub(crate) fn record_violation(&self, description: impl fmt::Display) {
         let line = format!("{:.1}s: {description}", self.elapsed().as_secs_f64());
         println!("VIOLATION {line}");
         self.stats().violations.push(line);
@@ -98,7 +98,7 @@ impl ThrasherState {
 
     pub(crate) fn ensure_progress(&self, duration: Duration) -> Result<()> {
         let lagging = self.tasks_below_minimum(duration);
-        ensure!(lagging.is_empty(), "fewer than {MIN_TASKS_PER_MINUTE} a minute were done of {lagging:?}");
+        ensure!(lagging.is_empty(), "fewer than {MIN_TASKS_PER_MINUTE} tasks per minute succeeded for {lagging:?}");
         Ok(())
     }
 }

@@ -119,7 +119,7 @@ impl FileWorker {
         let task = tokio::task::spawn_blocking(move || {
             // Shutting down a separate runtime stops the client's tasks and closes its sockets, like SIGKILL.
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
-            let runtime = runtime.expect("there is room for a thread");
+            let runtime = runtime.expect("failed to build a runtime");
             let written = runtime.block_on(async {
                 let client = Client::connect(config).await?;
                 let mut writer = client.append(&file, AppendOptions { durability }).await?;
@@ -131,7 +131,7 @@ impl FileWorker {
             runtime.shutdown_background();
             written
         });
-        let written: Result<(), Error> = task.await.expect("the thread does not panic");
+        let written: Result<(), Error> = task.await.expect("the writer thread panicked");
         let force = self.rng.roll(2) == 0;
         self.recover(name, force).await?;
         written
@@ -144,7 +144,7 @@ impl FileWorker {
         let length = self.client.stat(&file).await?.length.get();
         let narrowed = self.world.ledger().narrow(name, length);
         if let Err(mismatch) = narrowed {
-            self.world.violation(format_args!("worker {}, after a recovery: {mismatch}", self.number));
+            self.world.record_violation(format_args!("worker {}, after a recovery: {mismatch}", self.number));
         }
         Ok(())
     }

@@ -38,7 +38,7 @@ pub(crate) struct Archive {
 }
 
 impl Archive {
-    /// `host` must differ between the tests of this binary.
+    /// Describes the archive of a release. `host` must be unique among the tests of this binary.
     pub(crate) fn new(release: Release, host: usize) -> Self {
         let (first_port, datanodes, bucket) = match release {
             Release::V0_1 => (22000, 4, "golden"),
@@ -49,7 +49,7 @@ impl Archive {
         Self { release, datanodes: &DATANODES[..datanodes], bucket, address: host_address(host), first_port }
     }
 
-    /// Unpacks it. No node runs yet.
+    /// Unpacks the archive without starting any node.
     pub(crate) fn unpack(&self, program: &Path) -> Result<TestCluster> {
         let options = ClusterOptions {
             datanodes: self.datanodes.len(),
@@ -76,7 +76,7 @@ impl Archive {
         Ok(())
     }
 
-    /// Unpacks it, and starts its nodes and its gateway with two programs.
+    /// Unpacks the archive, and starts its nodes and gateway with a mix of two binaries.
     pub(crate) async fn open(&self, first: &Path, second: &Path) -> Result<TestCluster> {
         let mut cluster = self.unpack(first)?;
         for name in SECOND {
@@ -94,7 +94,7 @@ impl Archive {
         Ok(cluster)
     }
 
-    /// Opens it with this version, and raises it to the highest level.
+    /// Opens the archive with this version, and finalizes the upgrade.
     pub(crate) async fn open_finalized(&self) -> Result<TestCluster> {
         let cluster = self.open(binary(), binary()).await?;
         // The leader refuses until every node has reported to it.

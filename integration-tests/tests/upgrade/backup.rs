@@ -12,7 +12,7 @@ use crate::{level_2, level_3};
 
 /// The kinds of manifest entries that no restore may change.
 const RESTORED: [&str; 6] = ["path", "trash", "removed", "user", "access key", "paused task"];
-/// Further ones in the archive of 0.3.0.
+/// Additional such kinds in the archive of 0.3.0.
 const RESTORED_OF_0_3: [&str; 3] = ["bucket", "object", "upload"];
 /// Directories of that archive with files that were not fully committed when the backup was taken.
 const UNCOMMITTED: [&str; 2] = ["/hdfs", "/journal"];
@@ -34,10 +34,10 @@ async fn restore(archive: &Archive) -> Result<TestCluster> {
 }
 
 fn inventory(observer: &ClusterObserver<'_>) -> Result<Manifest> {
-    let mut found = observer.files("/")?;
-    found.extend(observer.administration()?);
-    found.extend(observer.level_and_tasks()?);
-    Ok(found)
+    let mut actual = observer.files("/")?;
+    actual.extend(observer.admin_state()?);
+    actual.extend(observer.level_and_tasks()?);
+    Ok(actual)
 }
 
 async fn write_and_finish(cluster: TestCluster) -> Result<()> {
@@ -51,9 +51,9 @@ async fn write_and_finish(cluster: TestCluster) -> Result<()> {
 async fn backup_of_0_2_is_restored() -> Result<()> {
     let cluster = restore(&Archive::new(Release::V0_2, 106)).await?;
     let observer = ClusterObserver::new(&cluster, binary());
-    let mut found = inventory(&observer)?;
-    found.extend(level_2::client_files(&observer)?);
-    ensure_unchanged(Release::V0_2, &[&RESTORED[..], &["client file"]].concat(), found)?;
+    let mut actual = inventory(&observer)?;
+    actual.extend(level_2::client_files(&observer)?);
+    ensure_unchanged(Release::V0_2, &[&RESTORED[..], &["client file"]].concat(), actual)?;
     write_and_finish(cluster).await
 }
 
@@ -64,21 +64,21 @@ async fn backup_of_0_3_is_restored() -> Result<()> {
     cluster.spawn("s3")?;
     let observer = ClusterObserver::new(&cluster, binary());
     let s3 = archive.s3_client()?;
-    let mut found = inventory(&observer)?;
-    found.extend(s3.objects(&observer).await?);
-    found.extend(level_3::inventory(&observer, &s3).await?);
+    let mut actual = inventory(&observer)?;
+    actual.extend(s3.objects(&observer).await?);
+    actual.extend(level_3::inventory(&observer, &s3).await?);
 
     let kinds = [&RESTORED[..], &RESTORED_OF_0_3, &level_3::CONTENT].concat();
     let mut expected = released(Release::V0_3)?;
-    for manifest in [&mut expected, &mut found] {
-        manifest.retain(|(what, name), _| kinds.contains(&what.as_str()) && !changed_after_the_backup(what, name));
+    for manifest in [&mut expected, &mut actual] {
+        manifest.retain(|(kind, name), _| kinds.contains(&kind.as_str()) && !changed_after_the_backup(kind, name));
     }
-    ensure_same(&compare(expected, &found))?;
+    ensure_same(&compare(expected, &actual))?;
     observer.run(&["fs", "cat", "/journal/file"])?;
     write_and_finish(cluster).await
 }
 
 /// The usage of the root includes the uncommitted files, and compaction was resumed and paused again.
-fn changed_after_the_backup(what: &str, name: &str) -> bool {
-    name == "/" || UNCOMMITTED.iter().any(|top| name.starts_with(top)) || (what, name) == ("paused task", "compaction")
+fn changed_after_the_backup(kind: &str, name: &str) -> bool {
+    name == "/" || UNCOMMITTED.iter().any(|top| name.starts_with(top)) || (kind, name) == ("paused task", "compaction")
 }

@@ -57,21 +57,21 @@ impl HelpEntry {
 
     /// Lists the differences that would break a script. Names and values are checked separately, because they may be
     /// hidden aliases.
-    fn changes(&self, found: &Self) -> Vec<String> {
+    fn changes(&self, current: &Self) -> Vec<String> {
         let mut changes = Vec::new();
-        if self.takes_value != found.takes_value {
+        if self.takes_value != current.takes_value {
             changes.push(format!("whether {} takes a value", self.name()));
         }
-        if self.is_repeatable && !found.is_repeatable {
+        if self.is_repeatable && !current.is_repeatable {
             changes.push(format!("that {} can be repeated", self.name()));
         }
-        if found.is_required && !self.is_required {
+        if current.is_required && !self.is_required {
             changes.push(format!("that {} can be left out", self.name()));
         }
-        if self.variable.is_some() && self.variable != found.variable {
+        if self.variable.is_some() && self.variable != current.variable {
             changes.push(format!("the variable {:?} of {}", self.variable, self.name()));
         }
-        if self.default.is_some() && found.default.is_some() && self.default != found.default {
+        if self.default.is_some() && current.default.is_some() && self.default != current.default {
             changes.push(format!("the default {:?} of {}", self.default, self.name()));
         }
         changes
@@ -80,9 +80,10 @@ impl HelpEntry {
 
 impl CommandInterface {
     fn parse(help: &str) -> Self {
-        let mut found = Self::default();
+        let mut interface = Self::default();
         let usage = help.split("Usage:").nth(1).and_then(|text| text.split("\n\n").next()).unwrap_or_default();
-        found.required = usage.split_whitespace().filter(|word| word.starts_with("--")).map(str::to_owned).collect();
+        interface.required =
+            usage.split_whitespace().filter(|word| word.starts_with("--")).map(str::to_owned).collect();
         let mut entry = Vec::new();
         let mut is_argument = false;
         for line in help.lines() {
@@ -90,7 +91,7 @@ impl CommandInterface {
             let begins = matches!(indent, 2 | 6) && line.trim_start().starts_with(['-', '<', '[']);
             // A description has blank lines, and is indented further.
             if begins || indent == 0 && !line.is_empty() {
-                found.add(&entry, is_argument);
+                interface.add(&entry, is_argument);
                 entry.clear();
             }
             if begins {
@@ -100,8 +101,8 @@ impl CommandInterface {
                 entry.push(line);
             }
         }
-        found.add(&entry, is_argument);
-        found
+        interface.add(&entry, is_argument);
+        interface
     }
 
     fn add(&mut self, lines: &[&str], is_argument: bool) {
@@ -135,17 +136,17 @@ impl CommandUnderTest<'_> {
         if !output.status.success() {
             return Ok(vec!["the command".to_owned()]);
         }
-        let found = CommandInterface::parse(&String::from_utf8(output.stdout)?);
+        let current = CommandInterface::parse(&String::from_utf8(output.stdout)?);
         let mut removed = Vec::new();
         for expected in &released.options {
             for name in &expected.names {
-                if !found.options.iter().any(|option| option.names.contains(name))
+                if !current.options.iter().any(|option| option.names.contains(name))
                     && self.refuses(&[name.as_str()], "unexpected argument")?
                 {
                     removed.push(name.clone());
                 }
             }
-            let mut matching = found.options.iter().filter(|option| !option.names.is_disjoint(&expected.names));
+            let mut matching = current.options.iter().filter(|option| !option.names.is_disjoint(&expected.names));
             let Some(option) = matching.next() else { continue };
             if matching.next().is_some() {
                 removed.push(format!("that {:?} are one option", expected.names));
@@ -158,17 +159,17 @@ impl CommandUnderTest<'_> {
             }
         }
         for (index, expected) in released.arguments.iter().enumerate() {
-            let Some(argument) = found.arguments.get(index) else {
+            let Some(argument) = current.arguments.get(index) else {
                 removed.push(format!("argument {}", index + 1));
                 continue;
             };
             removed.extend(expected.changes(argument));
             removed.extend(expected.values.difference(&argument.values).map(|value| format!("the value {value}")));
         }
-        let added = found.arguments.iter().skip(released.arguments.len()).filter(|argument| argument.is_required);
+        let added = current.arguments.iter().skip(released.arguments.len()).filter(|argument| argument.is_required);
         removed.extend(added.map(|_| format!("that {} arguments are enough", released.arguments.len())));
         removed
-            .extend(found.required.difference(&released.required).map(|name| format!("that {name} can be left out")));
+            .extend(current.required.difference(&released.required).map(|name| format!("that {name} can be left out")));
         Ok(removed)
     }
 }
@@ -183,7 +184,7 @@ fn compare_help(release: Release) -> Result<()> {
     let mut commands = 0;
     let mut differences = Vec::new();
     for page in released.split("#### ").skip(1) {
-        let (command, help) = page.split_once('\n').context("the command, and its help")?;
+        let (command, help) = page.split_once('\n').context("malformed help page")?;
         let words: Vec<&str> = command.split(' ').skip(1).collect();
         for removed in
             (CommandUnderTest { program: binary(), words: &words }).removed_features(&CommandInterface::parse(help))?

@@ -26,10 +26,10 @@ const CHOICES: [(&str, &str, &[&str]); 6] = [
 fn released(release: Release, role: &str, root: &Path) -> Result<Settings> {
     let text = std::fs::read_to_string(release.file("configuration").join(role).with_extension("toml"))?;
     let setting = |line: &str| {
-        let (key, value) = line.split_once(" = ").context("a key and its value")?;
+        let (key, value) = line.split_once(" = ").context("expected key = value")?;
         Ok((key.to_owned(), serde_json::from_str(value)?))
     };
-    text.replace("/srv/ashlar", root.to_str().context("a plain name")?).lines().map(setting).collect()
+    text.replace("/srv/ashlar", root.to_str().context("path is not UTF-8")?).lines().map(setting).collect()
 }
 
 /// Writes the configuration file of a role.
@@ -52,7 +52,7 @@ fn read(file: &Path, replaced: Option<&str>) -> Result<Settings> {
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let settings: Vec<Value> = serde_json::from_slice(&output.stdout)?;
     let setting = |setting: Value| Some((setting["key"].as_str()?.to_owned(), setting["value"].clone()));
-    settings.into_iter().map(|line| setting(line).context("a setting has a key")).collect()
+    settings.into_iter().map(|line| setting(line).context("a setting has no key")).collect()
 }
 
 #[test]
@@ -65,13 +65,13 @@ fn compare_settings(release: Release) -> Result<()> {
     let root = archive.root();
     for role in ["namenode", "datanode", "s3"].into_iter().chain((release.level >= 3).then_some("hdfs")) {
         let settings = released(release, role, &root)?;
-        let found = read(&write(&settings, role, &root)?, None)?;
+        let actual = read(&write(&settings, role, &root)?, None)?;
         for (key, value) in &settings {
             // A renamed setting is accepted under its old key, but listed only under the new one.
             ensure!(
-                found.get(key).is_none_or(|found| found == value),
+                actual.get(key).is_none_or(|actual| actual == value),
                 "{role}: {key} was {value} and is {}",
-                found[key]
+                actual[key]
             );
         }
     }
@@ -85,8 +85,8 @@ fn choices_of_all_releases_are_accepted() -> Result<()> {
     for (role, key, values) in CHOICES {
         let file = write(&released(Release::V0_2, role, &root)?, role, &root)?;
         for value in values {
-            let found = read(&file, Some(&format!("{key}={value}")))?;
-            ensure!(found.get(key).is_none_or(|found| found == value), "{key}: {value} is read as {}", found[key]);
+            let actual = read(&file, Some(&format!("{key}={value}")))?;
+            ensure!(actual.get(key).is_none_or(|actual| actual == value), "{key}: {value} is read as {}", actual[key]);
         }
     }
     Ok(())

@@ -178,8 +178,9 @@ async fn volumes_and_snapshots_pass_between_versions() -> Result<()> {
     use_archived_volumes(&new, &observer).await?;
     hand_over(&old, &new, &observer).await.context("from the release to this version")?;
     hand_over(&new, &old, &observer).await.context("from this version to the release")?;
-    let left: Vec<_> = observer.names(ROOT)?.into_keys().filter(|(_, path)| path.matches('/').count() > 2).collect();
-    ensure!(left.is_empty(), "not deleted: {left:?}");
+    let remaining: Vec<_> =
+        observer.names(ROOT)?.into_keys().filter(|(_, path)| path.matches('/').count() > 2).collect();
+    ensure!(remaining.is_empty(), "not deleted: {remaining:?}");
     drop((new, old));
     cluster.finish(&[]).await
 }

@@ -35,7 +35,7 @@ fn two_data_homes(cluster: &TestCluster) -> Result<Option<Vec<String>>> {
     let Some(stripe) = trimmed else { return Ok(None) };
     let homes: BTreeSet<u64> = stripe.members.values().flatten().copied().collect();
     let report = admin(cluster, &["report"])?;
-    let datanodes = report["datanodes"].as_array().context("an array")?.iter();
+    let datanodes = report["datanodes"].as_array().context("expected an array")?.iter();
     let homes = datanodes.filter(|datanode| datanode["node"].as_u64().is_some_and(|node| homes.contains(&node)));
     Ok(Some(homes.filter_map(|datanode| Some(datanode["host"].as_str()?.to_owned())).take(2).collect()))
 }
@@ -49,7 +49,7 @@ fn put_files(cluster: &TestCluster) -> Result<()> {
     Ok(())
 }
 
-fn reads_all(cluster: &TestCluster, program: &Path) -> Result<()> {
+fn check_all_readable(cluster: &TestCluster, program: &Path) -> Result<()> {
     for (name, content) in files() {
         let output = cluster.command_of(program).args(["fs", "cat", &format!("/{name}")]).output()?;
         let error = String::from_utf8_lossy(&output.stderr);
@@ -68,19 +68,19 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
     let victims = until_some("a stripe has one replica of each block", async || two_data_homes(&cluster)).await?;
     // A rebuild would make decoding unnecessary.
     cluster.shell("ashlar admin job pause coding && ashlar admin job pause repair")?;
-    reads_all(&cluster, &program).context("with all hosts")?;
+    check_all_readable(&cluster, &program).context("with all hosts")?;
 
     victims.iter().try_for_each(|datanode| cluster.kill(datanode))?;
-    reads_all(&cluster, &program).context("right after the loss")?;
+    check_all_readable(&cluster, &program).context("right after the loss")?;
     let has_no_margin =
         |line: &Value| line["block"]["stripe"]["decodable"] == true && line["block"]["stripe"]["margin"] == 0;
     until("the hosts count as dead", async || Ok(blocks(&cluster)?.iter().any(has_no_margin))).await?;
-    reads_all(&cluster, &program).context("with two dead hosts")?;
+    check_all_readable(&cluster, &program).context("with two dead hosts")?;
 
     if !skipped("released mounts on coded files", &[no_mounts_here()]) {
         let mount = TestMount::start_with(&cluster, &program, &[])?;
         for (name, content) in files() {
-            ensure!(fs::read(mount.path().join(&name))? == content, "the mount reading /{name}");
+            ensure!(fs::read(mount.path().join(&name))? == content, "/{name} differs on the mount");
         }
         mount.finish().await?;
     }
@@ -124,6 +124,6 @@ async fn stripes_of_a_release_survive_the_restore_of_an_older_backup() -> Result
     cluster.shell(&format!("ashlar restore -c {} {}", cluster.config("nn1").display(), backup.display()))?;
     cluster.spawn("nn1")?;
     until("the stripes are adopted", async || Ok(admin(&cluster, &["status"])?["margin"]["hosts"] == 0)).await?;
-    reads_all(&cluster, binary())?;
+    check_all_readable(&cluster, binary())?;
     cluster.finish(&[]).await
 }

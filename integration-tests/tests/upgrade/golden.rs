@@ -17,7 +17,7 @@ use crate::{hdfs, level_2, level_3, rows};
 async fn full_inventory(archive: &Archive, cluster: &TestCluster, program: &Path) -> Result<Manifest> {
     let observer = ClusterObserver::new(cluster, program);
     let client = archive.s3_client()?;
-    let mut found = observer.files("/")?;
+    let mut manifest = observer.files("/")?;
     if archive.release.level >= 2 {
         // These archives have no audit log for the routes of nn1 to show. The leader logs the requests that it denies.
         cluster.lead("nn1").await?;
@@ -26,22 +26,22 @@ async fn full_inventory(archive: &Archive, cluster: &TestCluster, program: &Path
         denied.env("ASHLAR_CLIENT__USER__UID", "20001").env("ASHLAR_CLIENT__USER__GID", "20001");
         let denied = denied.args(["fs", "chmod", "777", "/"]).output()?;
         ensure!(!denied.status.success(), "an ordinary user has changed the root directory");
-        found.extend(observer.level_and_tasks()?);
+        manifest.extend(observer.level_and_tasks()?);
     }
-    found.extend(observer.administration()?);
-    found.extend(client.objects(&observer).await?);
-    found.extend(observer.outputs(archive.release)?);
-    found.extend(routes(archive.http_servers(cluster)?, client.access_key, client.secret_key).await?);
+    manifest.extend(observer.admin_state()?);
+    manifest.extend(client.objects(&observer).await?);
+    manifest.extend(observer.outputs(archive.release)?);
+    manifest.extend(routes(archive.http_servers(cluster)?, client.access_key, client.secret_key).await?);
     match archive.release {
-        Release::V0_2 => found.extend(level_2::client_files(&observer)?),
+        Release::V0_2 => manifest.extend(level_2::client_files(&observer)?),
         Release::V0_3 => {
-            found.extend(level_3::inventory(&observer, &client).await?);
-            found.extend(hdfs::inventory(archive, &observer).await?);
-            level_3::remove_unstable(&mut found);
+            manifest.extend(level_3::inventory(&observer, &client).await?);
+            manifest.extend(hdfs::inventory(archive, &observer).await?);
+            level_3::remove_unstable(&mut manifest);
         }
         _ => {}
     }
-    Ok(found)
+    Ok(manifest)
 }
 
 /// Opens an archive with a mix of two binaries, and compares the view of each binary and of each namenode with the
@@ -52,9 +52,9 @@ async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result
     let mut differences = Vec::new();
     let programs = if first == second { vec![first] } else { vec![first, second] };
     for program in &programs {
-        let found = full_inventory(archive, &cluster, program).await?;
+        let manifest = full_inventory(archive, &cluster, program).await?;
         differences
-            .extend(compare(expected.clone(), &found).iter().map(|line| format!("{}: {line}", program.display())));
+            .extend(compare(expected.clone(), &manifest).iter().map(|line| format!("{}: {line}", program.display())));
     }
     // The third namenode starts with only its log, and must reach the same state by replaying it.
     let mut names = expected;
@@ -64,8 +64,8 @@ async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result
     }
     for (name, index) in NAMENODES.into_iter().zip(0..) {
         let member = archive.namenode(index);
-        let found = ClusterObserver { cluster: &cluster, program: first, member: Some(&member) }.names("/")?;
-        differences.extend(compare(names.clone(), &found).into_iter().map(|line| format!("{name}: {line}")));
+        let manifest = ClusterObserver { cluster: &cluster, program: first, member: Some(&member) }.names("/")?;
+        differences.extend(compare(names.clone(), &manifest).into_iter().map(|line| format!("{name}: {line}")));
     }
     ensure_same(&differences)?;
     for program in programs {
@@ -84,7 +84,7 @@ async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result
         level_2::resume_repair(&cluster).await?;
     }
     archive.s3_client()?.put(&format!("/{}/new.txt", archive.bucket), b"stored through the gateway").await?;
-    rows::are_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
+    rows::check_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
     cluster.finish(&[]).await
 }
 

@@ -27,16 +27,16 @@ async fn start_gateway(observer: &ClusterObserver<'_>, address: SocketAddr) -> R
 pub(crate) async fn inventory(archive: &Archive, observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let address = archive.hdfs_gateway()?;
     let _gateway = start_gateway(observer, address).await?;
-    let mut found = hdfs_routes(address).await?;
+    let mut manifest = hdfs_routes(address).await?;
     for path in FILES {
         for (operation, key) in [("GETFILESTATUS", "FileStatus"), ("GETFILECHECKSUM", "FileChecksum")] {
             let response = get(address, &format!("/webhdfs/v1{path}?op={operation}&user.name=root"), &[]).await?;
             let document: Value = serde_json::from_slice(&response.body)?;
             let entry = document[key].as_object().with_context(|| format!("{operation} {path}: {document}"))?;
-            insert(&mut found, "hdfs", &format!("{key} of {path}").into(), entry.clone());
+            insert(&mut manifest, "hdfs", &format!("{key} of {path}").into(), entry.clone());
         }
     }
-    Ok(found)
+    Ok(manifest)
 }
 
 fn complete(client: HdfsClient, path: &str, writer: &str) -> Result<bool> {

@@ -101,15 +101,15 @@ impl<'a> ClusterObserver<'a> {
     /// Stores a file of several checksum chunks at this path, and reads it back.
     pub(crate) fn store_and_read(&self, path: &str) -> Result<()> {
         let file = Release::V0_1.file("help.txt");
-        self.run(&["fs", "put", "-f", file.to_str().context("a plain name")?, path])?;
+        self.run(&["fs", "put", "-f", file.to_str().context("path is not UTF-8")?, path])?;
         ensure!(self.run(&["fs", "cat", path])? == std::fs::read(file)?, "{path} has the wrong content");
         Ok(())
     }
 
     pub(crate) fn list(&self, arguments: &[&str]) -> Result<Vec<Map<String, Value>>> {
         let objects = self.json(arguments)?;
-        let objects = objects.as_array().with_context(|| format!("{arguments:?} prints a list"))?;
-        objects.iter().map(|object| object.as_object().cloned().context("of objects")).collect()
+        let objects = objects.as_array().with_context(|| format!("{arguments:?} did not print an array"))?;
+        objects.iter().map(|object| object.as_object().cloned().context("expected an object")).collect()
     }
 
     /// Runs a command, and returns its nonempty output lines after the first `head` lines.
@@ -123,7 +123,7 @@ impl<'a> ClusterObserver<'a> {
     pub(crate) fn names(&self, top: &str) -> Result<Manifest> {
         let mut manifest = Manifest::new();
         for mut entry in [self.list(&["fs", "stat", top])?, self.list(&["fs", "ls", "-R", top])?].concat() {
-            let path = entry.remove("path").context("an entry has a path")?;
+            let path = entry.remove("path").context("an entry has no path")?;
             insert(&mut manifest, "path", &path, entry);
         }
         Ok(manifest)
@@ -137,23 +137,23 @@ impl<'a> ClusterObserver<'a> {
                 Some(bytes) => OsString::from_vec(hex::decode(bytes)?),
                 None => OsString::from(name),
             };
-            let words = |words: &[&'static str]| {
-                words.iter().map(|word| OsStr::new(*word)).chain([path.as_os_str()]).collect::<Vec<_>>()
+            let arguments = |arguments: &[&'static str]| {
+                arguments.iter().map(|word| OsStr::new(*word)).chain([path.as_os_str()]).collect::<Vec<_>>()
             };
             if entry["kind"] == "file" {
-                let content = self.run(&words(&["fs", "cat"]));
+                let content = self.run(&arguments(&["fs", "cat"]));
                 entry["sha256"] = content.map_or_else(|_| "unreadable".into(), |bytes| hash(&bytes).into());
             }
             if entry["kind"] != "symlink" {
-                entry["xattrs"] = self.body(&words(&["fs", "getfattr", "-d"]), 1)?.into();
-                entry["access"] = self.body(&words(&["fs", "getfacl"]), 3)?.into();
+                entry["xattrs"] = self.body(&arguments(&["fs", "getfattr", "-d"]), 1)?.into();
+                entry["access"] = self.body(&arguments(&["fs", "getfacl"]), 3)?.into();
             }
         }
         Ok(manifest)
     }
 
     /// Returns the state outside the tree: users, keys, policies, jobs, nodes, trash and soft-deleted files.
-    pub(crate) fn administration(&self) -> Result<Manifest> {
+    pub(crate) fn admin_state(&self) -> Result<Manifest> {
         let mut manifest = Manifest::new();
         let lists: [(&str, &str, &[&str]); 6] = [
             ("trash", "item", &["fs", "trash", "ls", "--all"]),
@@ -165,14 +165,14 @@ impl<'a> ClusterObserver<'a> {
         ];
         for (kind, key, arguments) in lists {
             for mut entry in self.list(arguments)? {
-                let name = entry.remove(key).with_context(|| format!("a {kind} has its {key}"))?;
+                let name = entry.remove(key).with_context(|| format!("a {kind} has no {key}"))?;
                 insert(&mut manifest, kind, &name, entry);
             }
         }
-        for node in self.json(&["admin", "report"])?["datanodes"].as_array().context("a list")? {
+        for node in self.json(&["admin", "report"])?["datanodes"].as_array().context("expected an array")? {
             insert(&mut manifest, "datanode", &node["host"], select(node, &["node", "rack", "replicas", "service"]));
         }
-        for member in self.json(&["admin", "raft", "status"])?["members"].as_array().context("a list")? {
+        for member in self.json(&["admin", "raft", "status"])?["members"].as_array().context("expected an array")? {
             insert(&mut manifest, "namenode", &member["node"], select(member, &["voter"]));
         }
         let status = self.json(&["admin", "status"])?;
@@ -230,7 +230,7 @@ impl<'a> ClusterObserver<'a> {
             .filter(|word| word.len() > 4 && word.bytes().all(|character| character.is_ascii_uppercase()))
             .collect();
         let summary = json!({"files": files, "wrong": problems});
-        summary.as_object().cloned().context("an object")
+        summary.as_object().cloned().context("expected an object")
     }
 
     /// Returns the keys in the `--json` output of commands.

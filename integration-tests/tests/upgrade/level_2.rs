@@ -23,7 +23,7 @@ const PROTECTED_FILES: [&str; 3] = ["everybody", "alice", "root"];
 
 /// Returns the files that each client key may read.
 pub(crate) fn client_files(observer: &ClusterObserver<'_>) -> Result<Manifest> {
-    let mut found = Manifest::new();
+    let mut manifest = Manifest::new();
     for (file, uid) in CLIENT_FILES {
         let mut readable = Map::new();
         for name in PROTECTED_FILES {
@@ -35,9 +35,9 @@ pub(crate) fn client_files(observer: &ClusterObserver<'_>) -> Result<Manifest> {
             let output = command.args(["fs", "cat", &format!("/keys/{name}")]).output()?;
             readable.insert(name.to_owned(), output.status.success().into());
         }
-        insert(&mut found, "client file", &format!("{file} as {}", uid.unwrap_or("its user")).into(), readable);
+        insert(&mut manifest, "client file", &format!("{file} as {}", uid.unwrap_or("its user")).into(), readable);
     }
-    Ok(found)
+    Ok(manifest)
 }
 
 /// Mounts as alice with deferred changes, and writes in the directory that her killed mount had delegated.
@@ -46,7 +46,7 @@ pub(crate) async fn write_through_delegation(observer: &ClusterObserver<'_>) -> 
         return Ok(());
     }
     let key = observer.cluster.root().join("alice.toml");
-    let arguments = ["--config", key.to_str().context("a plain name")?, "-o", "durability=fsync"];
+    let arguments = ["--config", key.to_str().context("path is not UTF-8")?, "-o", "durability=fsync"];
     let mount = TestMount::start_with(observer.cluster, observer.program, &arguments)?;
     let directory = mount.path().join("delegated");
     fs::copy(directory.join("below/record"), directory.join("copy"))?;
@@ -71,13 +71,13 @@ async fn finalized_cluster_with_keys_serves_released_clients() -> Result<()> {
     cluster.spawn_with("s3", &old, &[])?;
 
     let observer = ClusterObserver::new(&cluster, &old);
-    let mut found = observer.files("/")?;
-    found.extend(archive.s3_client()?.objects(&observer).await?);
-    found.extend(observer.level_and_tasks()?);
-    found.extend(client_files(&observer)?);
-    let level = found.remove(&("setting".to_owned(), "level".to_owned())).context("the inventory has the level")?;
+    let mut manifest = observer.files("/")?;
+    manifest.extend(archive.s3_client()?.objects(&observer).await?);
+    manifest.extend(observer.level_and_tasks()?);
+    manifest.extend(client_files(&observer)?);
+    let level = manifest.remove(&("setting".to_owned(), "level".to_owned())).context("the inventory has no level")?;
     ensure!(level["level"] == types::ClusterLevel::HIGHEST.get(), "{level}");
-    ensure_unchanged(Release::V0_2, &["path", "bucket", "object", "client file", "paused task"], found)?;
+    ensure_unchanged(Release::V0_2, &["path", "bucket", "object", "client file", "paused task"], manifest)?;
     write_through_delegation(&observer).await?;
     observer.store_and_read("/new")?;
     archive.s3_client()?.put("/golden/new.txt", b"stored through the old gateway").await?;

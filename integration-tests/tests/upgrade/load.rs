@@ -82,7 +82,7 @@ fn run(program: &Path, config: &Path, arguments: &[&str], input: &[u8]) -> Resul
     let mut command = Command::new(program);
     command.args(arguments).env("ASHLAR_CONFIG", config).env_remove("ASHLAR_CLUSTER");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let mut stdin = child.stdin.take().context("the stream is piped")?;
+    let mut stdin = child.stdin.take().context("stdin is not piped")?;
     // A failing command closes its stdin early. Report its error message before the broken pipe.
     let written = stdin.write_all(input);
     drop(stdin);
@@ -206,7 +206,7 @@ impl UpgradeLoad {
         until("every client has made progress", async || {
             if let Some(result) = self.workers.try_join_next() {
                 result??;
-                anyhow::bail!("a client ended by itself");
+                anyhow::bail!("a worker exited early");
             }
             Ok(self
                 .completed
@@ -231,7 +231,7 @@ impl UpgradeLoad {
         }
         let listed = cluster.ashlar(&["fs", "ls", DIRECTORY])?.lines().count();
         ensure!(listed == stored.len(), "{listed} files exist, and {} were acknowledged", stored.len());
-        let FileInterface::Library(client) = library else { unreachable!("it was made above") };
+        let FileInterface::Library(client) = library else { unreachable!("constructed as Library above") };
         Ok(client.close().await?)
     }
 }

@@ -44,7 +44,7 @@ const TRANSIENT: [&str; 28] = [
     "writers",
 ];
 
-/// Reads `manifest.jsonl`: an object a line, with its kind in `what` and its name in `name`.
+/// Reads `manifest.jsonl`, which has one object per line, with its kind in `what` and its name in `name`.
 pub(crate) fn released(release: Release) -> Result<Manifest> {
     let text = std::fs::read_to_string(release.file("manifest.jsonl"))?;
     let entry = |line| {
@@ -62,7 +62,7 @@ pub(crate) fn lines(manifest: &Manifest) -> Result<String> {
     for ((kind, name), value) in manifest {
         let mut object =
             Map::from_iter([("what".to_owned(), kind.as_str().into()), ("name".to_owned(), name.as_str().into())]);
-        object.extend(without_transient(value).as_object().context("an object")?.clone());
+        object.extend(without_transient(value).as_object().context("expected an object")?.clone());
         text += &serde_json::to_string(&object)?;
         text.push('\n');
     }

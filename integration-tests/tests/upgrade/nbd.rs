@@ -39,7 +39,7 @@ impl NbdTestDisk {
         stream.read_exact(&mut greeting).await?;
         ensure!(greeting.starts_with(b"NBDMAGICIHAVEOPT"), "{greeting:?}");
         stream.write_all(NEGOTIATION).await?;
-        ensure!(stream.read_u64().await? == SIZE as u64, "the export has another size");
+        ensure!(stream.read_u64().await? == SIZE as u64, "unexpected export size");
         Ok(Self { features: stream.read_u16().await?, stream, _server: server })
     }
 
@@ -91,7 +91,7 @@ impl NbdTestDisk {
 /// Releases the lock of a killed server, as an operator would.
 fn end_locking_session(observer: &ClusterObserver<'_>) -> Result<()> {
     let sessions = observer.list(&["admin", "session", "ls"])?;
-    let holder = sessions.iter().find(|session| session["locked"][0] == PATH).context("the disk is locked")?;
+    let holder = sessions.iter().find(|session| session["locked"][0] == PATH).context("no session locks the disk")?;
     observer.run(&["admin", "session", "end", "--yes", &holder["session"].to_string()]).map(drop)
 }
 

@@ -68,13 +68,13 @@ impl S3Client {
                 let key = upload["key"].as_str().context("a key")?;
                 let id = upload["id"].as_str().context("an id")?;
                 let name = format!("{bucket}/{key}");
-                let mut upload = upload.as_object().context("an object")?.clone();
+                let mut upload = upload.as_object().context("expected an object")?.clone();
                 upload.insert("parts".to_owned(), observer.json(&["object", "multipart", "parts", &name, id])?);
                 insert(&mut manifest, "upload", &name.into(), upload);
             }
             let objects = document(&self.get(&format!("/{bucket}"), &[("list-type", "2")]).await?.text())?;
             for object in as_list(&objects["Contents"]) {
-                let path = format!("/{bucket}/{}", object["Key"].as_str().context("an object has a key")?);
+                let path = format!("/{bucket}/{}", object["Key"].as_str().context("an object has no key")?);
                 let object = self.object(&path, &[]).await?;
                 insert(&mut manifest, "object", &path.into(), object);
             }
@@ -95,9 +95,9 @@ impl S3Client {
             let listing = document(&self.get(&path, &[("versions", "")]).await?.text())?;
             for (kind, element) in [("version", "Version"), ("delete marker", "DeleteMarker")] {
                 for version in as_list(&listing[element]) {
-                    let path = format!("{path}/{}", version["Key"].as_str().context("a version has a key")?);
-                    let id = version["VersionId"].as_str().context("a version has an id")?;
-                    let mut entry = version.as_object().context("an object")?.clone();
+                    let path = format!("{path}/{}", version["Key"].as_str().context("a version has no key")?);
+                    let id = version["VersionId"].as_str().context("a version has no id")?;
+                    let mut entry = version.as_object().context("expected an object")?.clone();
                     if kind == "version" {
                         entry.extend(self.object(&path, &[("versionId", id)]).await?);
                     }
@@ -113,7 +113,7 @@ impl S3Client {
         let name = |bucket: &Value| Some(bucket["Name"].as_str()?.to_owned());
         as_list(&listing["Buckets"]["Bucket"])
             .iter()
-            .map(|bucket| name(bucket).context("a bucket has a name"))
+            .map(|bucket| name(bucket).context("a bucket has no name"))
             .collect()
     }
 
@@ -130,7 +130,7 @@ impl S3Client {
         let content = hash(&self.get(path, query).await?.body);
         let tagging = self.setting(path, &[&[("tagging", "")], query].concat()).await?;
         let object = json!({"status": head.status, "headers": headers, "sha256": content, "tagging": tagging});
-        object.as_object().cloned().context("an object")
+        object.as_object().cloned().context("expected an object")
     }
 
     /// Returns the status and parsed document of a subresource, or its error code if the request fails.
@@ -223,12 +223,12 @@ fn element(reader: &mut Reader<&[u8]>) -> Result<Value> {
             Event::GeneralRef(reference) => {
                 match reference.resolve_char_ref()? {
                     Some(character) => text.push(character),
-                    None => text += resolve_predefined_entity(&reference).context("an entity of XML")?,
+                    None => text += resolve_predefined_entity(&reference).context("unknown XML entity")?,
                 }
                 continue;
             }
             Event::End(_) => break,
-            Event::Eof => bail!("an element does not end"),
+            Event::Eof => bail!("unterminated element"),
             _ => continue,
         };
         match children.get_mut(&name) {

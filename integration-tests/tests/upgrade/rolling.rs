@@ -124,7 +124,7 @@ impl Upgrade<'_> {
             // A leader that has served a snapshot keeps its log until that snapshot expires.
             until(&format!("{other} has cut its log beyond {end}"), async || {
                 self.fill_log().await?;
-                // It fails because one member does not answer.
+                // The command fails because one member is down.
                 self.cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
                 Ok(*log_range(other).await?.start() > end + 1)
             })
@@ -157,7 +157,7 @@ async fn metric(web: SocketAddr, name: &str) -> Result<u64> {
 
 /// Runs a documented command in a shell in which `ashlar` is `program`.
 fn shell(cluster: &TestCluster, program: &Path, line: &str) -> Result<Output> {
-    let directory = program.parent().context("the program is in a directory")?;
+    let directory = program.parent().context("the binary has no parent directory")?;
     let path = format!("{}:{}", directory.display(), std::env::var("PATH")?);
     let config = cluster.root().join("client.toml");
     let mut command = Command::new("timeout");
@@ -213,6 +213,6 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     check_old_program_refused(&mut cluster, old).await?;
     load.progress().await.context("clients of both versions with a finalized cluster")?;
     load.finish(&cluster).await?;
-    rows::are_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
+    rows::check_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;
     cluster.finish(&[]).await
 }

@@ -19,7 +19,7 @@ fn read(directory: &Path) -> Result<Rows> {
     let database = DB::open_cf_for_read_only(&Options::default(), directory.join("state"), FAMILIES, false)?;
     let mut rows = BTreeMap::new();
     for family in FAMILIES {
-        let handle = database.cf_handle(family).context("it was opened")?;
+        let handle = database.cf_handle(family).context("missing column family")?;
         for row in database.iterator_cf(handle, IteratorMode::Start) {
             let (key, value) = row?;
             rows.insert((family, key), value);
@@ -29,18 +29,18 @@ fn read(directory: &Path) -> Result<Rows> {
 }
 
 /// Kills the namenodes of an idle cluster when all have the same state on disk, and compares every byte of it.
-pub(crate) async fn are_equal_on_all_namenodes(cluster: &mut TestCluster, namenodes: &[&str]) -> Result<()> {
+pub(crate) async fn check_equal_on_all_namenodes(cluster: &mut TestCluster, namenodes: &[&str]) -> Result<()> {
     until("all namenodes have the same state on disk", async || {
         let output = cluster.ashlar(&["admin", "raft", "snapshot"])?;
         let mut indexes = output.lines().filter_map(|line| line.rsplit(' ').next());
-        let first = indexes.next().context("a line for each namenode")?;
+        let first = indexes.next().context("the output is empty")?;
         Ok(indexes.all(|index| index == first))
     })
     .await?;
     cluster.kill_all()?;
     let mut states =
         namenodes.iter().map(|name| Ok((name, read(&cluster.root().join(name))?))).collect::<Result<Vec<_>>>()?;
-    let (first, expected) = states.pop().context("a cluster has namenodes")?;
+    let (first, expected) = states.pop().context("no namenodes")?;
     ensure!(expected.len() > 100, "{first} has only {} rows", expected.len());
     for (name, rows) in states {
         let missing = expected.iter().filter(|(key, value)| rows.get(*key) != Some(value)).map(|(key, _)| key);

@@ -1,4 +1,5 @@
-//! A server that a [`Cluster`](integration_tests::Cluster) does not run itself: NBD, the CSI driver, or a further HDFS gateway.
+//! A server that a [`TestCluster`](integration_tests::TestCluster) does not manage: NBD, the CSI driver, or an
+//! additional HDFS gateway.
 
 use std::fs;
 use std::process::Child;

@@ -99,8 +99,11 @@ async fn released_namenodes_count_as_having_no_snapshots() -> Result<()> {
     let options =
         ClusterOptions { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..ClusterOptions::default() };
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
-    let has_figure = |space: String| space.split_whitespace().nth(2) == Some("0");
-    until("df shows no snapshots", async || Ok(cluster.ashlar(&["fs", "df", "--bytes"]).is_ok_and(has_figure))).await?;
+    let has_no_snapshot_bytes = |space: String| space.split_whitespace().nth(2) == Some("0");
+    until("df shows no snapshots", async || {
+        Ok(cluster.ashlar(&["fs", "df", "--bytes"]).is_ok_and(has_no_snapshot_bytes))
+    })
+    .await?;
     until("the doctor finds nothing", async || Ok(cluster.ashlar(&["admin", "doctor"]).is_ok())).await?;
     cluster.finish(&[]).await
 }

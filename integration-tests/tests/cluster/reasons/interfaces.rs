@@ -39,8 +39,8 @@ impl Interfaces {
         let hdfs: SocketAddr = format!("{}:9820", host_address(141)).parse()?;
         let options = options().set("s3", format!("s3.listen={s3}")).set("hdfs", format!("hdfs.listen={hdfs}"));
         let mut cluster = TestCluster::start(options).await?;
-        let s3_root = S3Session::of_user(&cluster, s3, Actor::Root as u32)?;
-        let s3_daemon = S3Session::of_user(&cluster, s3, Actor::Daemon as u32)?;
+        let s3_root = S3Session::for_user(&cluster, s3, Actor::Root as u32)?;
+        let s3_daemon = S3Session::for_user(&cluster, s3, Actor::Daemon as u32)?;
         cluster.spawn("s3")?;
         cluster.spawn("hdfs")?;
         Ok(Self {
@@ -65,41 +65,41 @@ impl Interfaces {
     pub(super) async fn check(&self, row: &Row) -> Result<Vec<String>> {
         // A server cannot lock its file in safe mode.
         let disk = row.nbd.map(|(steps, _)| NbdDisk::open(&self.cluster, steps)).transpose()?;
-        row.in_effect(&self.cluster, self.check_cells(row, disk)).await
+        row.run_requests(&self.cluster, self.check_cells(row, disk)).await
     }
 
     async fn check_cells(&self, row: &Row, disk: Option<NbdDisk>) -> Result<Vec<String>> {
         let expected = Some((Some(row.reason), row.library.1));
-        let mut found = Vec::from_iter(mismatch("library", library(&self.cluster, row).await?, expected));
-        if let Some((line, part)) = row.command_line {
+        let mut mismatches = Vec::from_iter(mismatch("library", library(&self.cluster, row).await?, expected));
+        if let Some((line, substring)) = row.command_line {
             let arguments: Vec<_> = line.split(' ').collect();
             let output = self.program.run(row.actor as u32, &self.cluster.address("nn1")?, &arguments)?;
             let message = String::from_utf8_lossy(&output.stderr);
-            let shown = if message.contains(part) { part } else { &message };
-            found.extend(mismatch("command line", (output.status.code(), shown), (Some(1), part)));
+            let actual = if message.contains(substring) { substring } else { &message };
+            mismatches.extend(mismatch("command line", (output.status.code(), actual), (Some(1), substring)));
         }
         if let Some((statement, errno)) = row.mount {
             let mut python = Command::new("python3");
             python.current_dir(self.mount.path());
-            found.extend(mismatch("mount", errno_of(python, MOUNT_PRELUDE, statement, row.actor)?, errno));
+            mismatches.extend(mismatch("mount", errno_of(python, MOUNT_PRELUDE, statement, row.actor)?, errno));
         }
         if let Some(((statement, errno), package)) = row.python.zip(self.python.as_ref()) {
             let python = package.command(&self.cluster, row.actor);
-            found.extend(mismatch("Python", errno_of(python, PYTHON_PRELUDE, statement, row.actor)?, errno));
+            mismatches.extend(mismatch("Python", errno_of(python, PYTHON_PRELUDE, statement, row.actor)?, errno));
         }
         if let Some((request, failure)) = row.s3 {
-            found.extend(mismatch("S3", self.s3(request, row.actor).await?.as_str(), failure));
+            mismatches.extend(mismatch("S3", self.s3(request, row.actor).await?.as_str(), failure));
         }
         if let Some((request, exception)) = row.hdfs {
-            found.extend(mismatch("WebHDFS", self.hdfs(request, row.actor).await?.as_str(), exception));
+            mismatches.extend(mismatch("WebHDFS", self.hdfs(request, row.actor).await?.as_str(), exception));
         }
         if let Some(((_, error), mut disk)) = row.nbd.zip(disk) {
-            found.extend(mismatch("NBD", disk.write_and_flush()?, error));
+            mismatches.extend(mismatch("NBD", disk.write_and_flush()?, error));
         }
         if let Some((steps, code)) = row.csi {
-            found.extend(mismatch("CSI", self.csi.run(&self.cluster, steps).await?, code));
+            mismatches.extend(mismatch("CSI", self.csi.run(&self.cluster, steps).await?, code));
         }
-        Ok(found)
+        Ok(mismatches)
     }
 
     async fn s3(&self, request: &str, actor: Actor) -> Result<String> {
@@ -125,8 +125,8 @@ impl Interfaces {
 /// The content of every upload.
 static CONTENT: [u8; 4096] = [7; 4096];
 
-fn mismatch<T: PartialEq + Debug>(interface: &str, found: T, expected: T) -> Option<String> {
-    (found != expected).then(|| format!("{interface}: {found:?} instead of {expected:?}"))
+fn mismatch<T: PartialEq + Debug>(interface: &str, actual: T, expected: T) -> Option<String> {
+    (actual != expected).then(|| format!("{interface}: {actual:?} instead of {expected:?}"))
 }
 
 /// Returns the reason and the errno of the row's call, or `None` if it succeeds.
@@ -168,7 +168,8 @@ struct PythonPackage {
 
 impl PythonPackage {
     fn install(site: &Path) -> Result<Option<Self>> {
-        let interpreter = std::env::home_dir().context("a home")?.join(".cache/ashlar/tools/python/bin/python");
+        let interpreter =
+            std::env::home_dir().context("no home directory")?.join(".cache/ashlar/tools/python/bin/python");
         let wheels = std::env::var_os("ASHLAR_WHEELS").map_or_else(|| binary().with_file_name("wheel"), PathBuf::from);
         let files = wheels.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
         let wheel = files.filter(|path| path.extension().is_some_and(|extension| extension == "whl")).max();

@@ -1,4 +1,4 @@
-//! A server for one file, and the least of the NBD protocol that writes to it.
+//! An NBD server for one file, and a minimal client that writes to it.
 
 use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
@@ -25,7 +25,7 @@ impl NbdDisk {
         let mut steps = steps.split("; ");
         let path = steps.next().unwrap_or_default();
         let socket = cluster.root().join(format!("nbd{}", path.replace('/', "-")));
-        // The server waits for the end of a refusal until its timeout.
+        // The server retries a rejected write until its timeout.
         let server =
             GatewayProcess::start(cluster.command().args(["nbd", path, "--timeout=4s", "--listen"]).arg(&socket))?;
         let mut stream = UnixStream::connect(socket)?;

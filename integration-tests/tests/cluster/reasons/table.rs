@@ -20,13 +20,13 @@ macro_rules! call {
     };
 }
 
-fn at(path: &str) -> Path {
+fn parse_path(path: &str) -> Path {
     Path::parse(path.as_bytes()).expect("a path")
 }
 
 async fn put(client: &Client, path: &str) -> Result<(), client::Error> {
     let options = CreateOptions { overwrite: true, ..CreateOptions::default() };
-    client.put(at(path), Bytes::from_static(&[7; 4096]), options).await.map(drop)
+    client.put(parse_path(path), Bytes::from_static(&[7; 4096]), options).await.map(drop)
 }
 
 async fn put_object(client: &Client, bucket: &str) -> Result<(), client::Error> {
@@ -57,7 +57,7 @@ pub(super) const TABLE: &[Row] = &[
         since: 1,
         actor: Root,
         setup: &[Command("fs mkdir /safe"), Library(call!(|client| put(client, "/safe/disk")))],
-        library: (call!(|client| client.mkdir(at("/safe/d"), MkdirOptions::default())), EROFS),
+        library: (call!(|client| client.mkdir(parse_path("/safe/d"), MkdirOptions::default())), EROFS),
         command_line: Some(("fs mkdir /safe/d", "is in safe mode")),
         mount: Some(("os.mkdir('safe/d')", EROFS)),
         python: Some(("fs.mkdir('/safe/d')", EROFS)),
@@ -76,7 +76,7 @@ pub(super) const TABLE: &[Row] = &[
             Command("fs snapshot allow /s3/past"),
             Command("fs snapshot create /s3/past s"),
         ],
-        library: (call!(|client| client.delete(at("/s3/past/.snapshot/s/f"), false)), EROFS),
+        library: (call!(|client| client.delete(parse_path("/s3/past/.snapshot/s/f"), false)), EROFS),
         command_line: Some(("fs mkdir /s3/past/.snapshot/s/d", "snapshots are read-only")),
         mount: Some(("os.unlink('s3/past/.snapshot/s/f')", EROFS)),
         python: Some(("fs.rm_file('/s3/past/.snapshot/s/f')", EROFS)),
@@ -91,7 +91,8 @@ pub(super) const TABLE: &[Row] = &[
         actor: Daemon,
         setup: &[Command("fs mkdir -p /s3/owned"), Command("fs chmod 777 /s3 /s3/owned")],
         library: (
-            call!(|client| client.set_attr(at("/s3/owned"), AttrChange { mode: Some(0), ..AttrChange::default() })),
+            call!(|client| client
+                .set_attr(parse_path("/s3/owned"), AttrChange { mode: Some(0), ..AttrChange::default() })),
             EPERM,
         ),
         command_line: Some(("fs chmod 0 /s3/owned", "is neither its owner nor the superuser")),
@@ -108,7 +109,7 @@ pub(super) const TABLE: &[Row] = &[
         actor: Daemon,
         setup: &[Command("fs mkdir /given"), Command("fs chown 1 /given")],
         library: (
-            call!(|client| client.set_attr(at("/given"), AttrChange { uid: Some(0), ..AttrChange::default() })),
+            call!(|client| client.set_attr(parse_path("/given"), AttrChange { uid: Some(0), ..AttrChange::default() })),
             EPERM,
         ),
         command_line: Some(("fs quota --inodes 9 /given", "only the superuser")),
@@ -128,7 +129,7 @@ pub(super) const TABLE: &[Row] = &[
             Library(call!(|client| put_object(client, "sticky"))),
             Command("fs chmod 1777 /s3/sticky"),
         ],
-        library: (call!(|client| client.delete(at("/s3/sticky/f"), false)), EPERM),
+        library: (call!(|client| client.delete(parse_path("/s3/sticky/f"), false)), EPERM),
         command_line: Some(("fs rm --skip-trash /s3/sticky/f", "its directory is sticky")),
         mount: Some(("os.unlink('s3/sticky/f')", EPERM)),
         python: Some(("fs.rm_file('/s3/sticky/f')", EPERM)),
@@ -142,7 +143,7 @@ pub(super) const TABLE: &[Row] = &[
         since: 3,
         actor: Root,
         setup: &[Command("fs mkdir /plain")],
-        library: (call!(|client| client.create_snapshot(at("/plain"), "s")), EPERM),
+        library: (call!(|client| client.create_snapshot(parse_path("/plain"), "s")), EPERM),
         command_line: Some(("fs snapshot create /plain s", "does not allow snapshots")),
         mount: None,
         python: Some(("fs.create_snapshot('/plain', 's')", EPERM)),
@@ -163,7 +164,7 @@ pub(super) const TABLE: &[Row] = &[
             Command("fs snapshot allow --limit 1 /one"),
             Command("fs snapshot create /one a"),
         ],
-        library: (call!(|client| client.create_snapshot(at("/one"), "b")), EDQUOT),
+        library: (call!(|client| client.create_snapshot(parse_path("/one"), "b")), EDQUOT),
         command_line: Some(("fs snapshot create /one b", "limit of 1 snapshots")),
         mount: Some(("os.mkdir('one/.snapshot/b')", EDQUOT)),
         python: Some(("fs.create_snapshot('/one', 'b')", EDQUOT)),
@@ -184,7 +185,7 @@ pub(super) const TABLE: &[Row] = &[
             Command("fs snapshot allow /s3/kept"),
             Command("fs snapshot create /s3/kept s"),
         ],
-        library: (call!(|client| client.delete(at("/s3/kept"), true)), ENOTEMPTY),
+        library: (call!(|client| client.delete(parse_path("/s3/kept"), true)), ENOTEMPTY),
         command_line: Some(("fs rm -r --skip-trash /s3/kept", "has snapshots")),
         mount: Some(("os.rmdir('s3/kept')", ENOTEMPTY)),
         python: Some(("fs.rmdir('/s3/kept')", ENOTEMPTY)),
@@ -267,7 +268,7 @@ pub(super) const TABLE: &[Row] = &[
         since: 1,
         actor: Root,
         setup: &[Command("object mb few"), Command("fs mkdir /s3/few/first"), Command("fs quota --inodes 1 /s3/few")],
-        library: (call!(|client| client.mkdir(at("/s3/few/d"), MkdirOptions::default())), EDQUOT),
+        library: (call!(|client| client.mkdir(parse_path("/s3/few/d"), MkdirOptions::default())), EDQUOT),
         command_line: Some(("fs mkdir /s3/few/d", "files and directories would be used")),
         mount: Some(("os.mkdir('s3/few/d')", EDQUOT)),
         python: Some(("fs.mkdir('/s3/few/d')", EDQUOT)),
@@ -284,7 +285,7 @@ pub(super) const TABLE: &[Row] = &[
         since: 3,
         actor: Root,
         setup: &[Command("object mb classed"), Library(call!(|client| put_object(client, "classed")))],
-        library: (call!(|client| client.set_storage_class(at("/s3/classed/f"), Some("TAPE"))), EINVAL),
+        library: (call!(|client| client.set_storage_class(parse_path("/s3/classed/f"), Some("TAPE"))), EINVAL),
         command_line: Some(("fs put /etc/passwd /s3/classed/g --class TAPE", "is not a storage class")),
         mount: None,
         python: None,

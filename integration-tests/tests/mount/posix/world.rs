@@ -71,7 +71,8 @@ impl PosixSandbox {
                 options.read(true).write(true).mode(0o640).truncate(*truncate && !append).append(*append);
                 options.create(*create).create_new(*exclusive);
                 // Never waits for the other end of a FIFO.
-                options.custom_flags(i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).expect("a small flag"));
+                options
+                    .custom_flags(i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).expect("O_NONBLOCK fits an i32"));
                 let file = options.open(self.path(*name))?;
                 // Do not keep a FIFO open: the mount forgets it when its last name is removed (docs/posix.md).
                 match file.metadata()?.file_type().is_fifo() {
@@ -153,8 +154,8 @@ impl PosixSandbox {
                 return Ok(StepOutput::Attributes(attributes(&fs::symlink_metadata(self.path(*name))?)));
             }
             PosixStep::List(name) => {
-                let names =
-                    fs::read_dir(self.path(*name))?.map(|entry| Ok(entry?.file_name().into_string().expect("plain")));
+                let names = fs::read_dir(self.path(*name))?
+                    .map(|entry| Ok(entry?.file_name().into_string().expect("the name is UTF-8")));
                 let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
                 names.sort();
                 return Ok(StepOutput::Names(names));
@@ -225,20 +226,20 @@ impl PosixSandbox {
         let mut entries = Vec::new();
         let mut pending = vec![self.root.clone()];
         while let Some(directory) = pending.pop() {
-            for entry in fs::read_dir(&directory).expect("root may list it") {
+            for entry in fs::read_dir(&directory).expect("the directory is readable") {
                 let path = entry.expect("an entry").path();
-                let metadata = fs::symlink_metadata(&path).expect("it was just listed");
+                let metadata = fs::symlink_metadata(&path).expect("the listed entry exists");
                 let output = if metadata.is_dir() {
                     pending.push(path.clone());
                     StepOutput::Done
                 } else if metadata.is_file() {
-                    summarize(&fs::read(&path).expect("root may read it"))
+                    summarize(&fs::read(&path).expect("the file is readable"))
                 } else if metadata.is_symlink() {
                     StepOutput::Path(fs::read_link(&path).expect("a symlink"))
                 } else {
                     StepOutput::Done
                 };
-                let relative = path.strip_prefix(&self.root).expect("below the root").to_owned();
+                let relative = path.strip_prefix(&self.root).expect("the path is inside the root").to_owned();
                 entries.push((relative, attributes(&metadata), output));
             }
         }

@@ -52,7 +52,7 @@ async fn stripes_of_0_3_are_decoded_and_retired() -> Result<()> {
     observer.run(&["admin", "reclaim", "--yes"])?;
     until("the deleted snapshot is freed", async || {
         let tasks = observer.list(&["admin", "job", "tasks"])?;
-        let garbage = tasks.iter().find(|task| task["name"] == "garbage").context("the task exists")?;
+        let garbage = tasks.iter().find(|task| task["name"] == "garbage").context("the garbage task is not listed")?;
         Ok(garbage["left"].as_u64().unwrap_or(0) == 0)
     })
     .await?;

@@ -14,9 +14,9 @@ use crate::object_gateway::S3Client;
 /// Deletes each version of the bucket with object lock, which must fail if it has a retention or a legal hold.
 async fn delete_locked_versions(s3: &S3Client) -> Result<()> {
     let mut statuses = Vec::new();
-    for ((what, name), version) in released(Release::V0_3)? {
-        if what == "version" && name.starts_with("/locked/") {
-            let (path, id) = name.split_once("?versionId=").context("a version has an id")?;
+    for ((kind, name), version) in released(Release::V0_3)? {
+        if kind == "version" && name.starts_with("/locked/") {
+            let (path, id) = name.split_once("?versionId=").context("a version has no id")?;
             let headers = &version["headers"];
             let is_locked =
                 headers["x-amz-object-lock-mode"].is_string() || headers["x-amz-object-lock-legal-hold"] == "ON";
@@ -36,7 +36,7 @@ async fn delete_locked_versions(s3: &S3Client) -> Result<()> {
 
 async fn overwrite_keeps_the_version(s3: &S3Client, path: &str) -> Result<()> {
     let before = s3.get(path, &[]).await?;
-    let id = before.header("x-amz-version-id").context("the bucket has versioning")?;
+    let id = before.header("x-amz-version-id").context("the response has no version id")?;
     s3.put(path, b"new").await?;
     let kept = s3.get(path, &[("versionId", id)]).await?;
     ensure!(hash(&kept.body) == hash(&before.body), "version {id} of {path} has changed");
