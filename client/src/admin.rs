@@ -71,34 +71,34 @@ pub struct Admin {
     /// The connected client, if any, which tracks the current leader.
     client: Option<Client>,
     /// The human-readable operator name that is recorded with changes.
-    by: String,
+    operator: String,
     connector: NamenodeConnector,
 }
 
 impl Admin {
     pub(crate) fn new(client: Client) -> Self {
         let config = client.0.config.clone();
-        let by = default_operator(&config);
+        let operator = default_operator(&config);
         let connector = client.0.metadata.connector().clone();
-        Self { config, client: Some(client), by, connector }
+        Self { config, client: Some(client), operator, connector }
     }
 
     /// Creates an administration API that contacts the configured namenodes directly.
     ///
     /// It needs no connection to a leader, so it also works while there is none.
     pub fn unconnected(config: &Config) -> Self {
-        let by = default_operator(config);
+        let operator = default_operator(config);
         let connector = NamenodeConnector::of_process();
-        Self { config: config.clone(), client: None, by, connector }
+        Self { config: config.clone(), client: None, operator, connector }
     }
 
     /// Sets the operator name that is recorded with jobs and other changes. Defaults to the configured uid.
     pub fn on_behalf_of(self, operator: impl Into<String>) -> Self {
-        Self { by: operator.into(), ..self }
+        Self { operator: operator.into(), ..self }
     }
 
-    pub(crate) fn by(&self) -> &str {
-        &self.by
+    pub(crate) fn operator(&self) -> &str {
+        &self.operator
     }
 
     /// Returns the address of each configured namenode, with its status or the error of the request.
@@ -121,9 +121,9 @@ impl Admin {
     pub(crate) async fn status_of_all_members(&self) -> Vec<(String, Result<DetailedStatus, Error>)> {
         let mut replies = self.detailed_status().await;
         // The configured members report the addresses of the others.
-        let known =
+        let members =
             replies.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.member.members);
-        let mut others: Vec<_> = known.map(|member| member.address.clone()).collect();
+        let mut others: Vec<_> = members.map(|member| member.address.clone()).collect();
         // The address of a newly added member may still be empty.
         others.retain(|address| !address.is_empty() && !self.config.namenodes.contains(address));
         others.sort();
@@ -174,8 +174,8 @@ impl Admin {
     /// Returns the new leader and its term.
     pub async fn transfer(&self, node: Option<NodeId>) -> Result<(NodeId, u64), Error> {
         let statuses = self.status().await;
-        let known = statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
-        let leading = known.filter(|status| status.leader == Some(status.node)).max_by_key(|status| status.term);
+        let reachable = statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
+        let leading = reachable.filter(|status| status.leader == Some(status.node)).max_by_key(|status| status.term);
         let reply = match leading.and_then(|leader| leader.members.iter().find(|member| member.node == leader.node)) {
             Some(leader) => with_timeout(self.request_timeout(), self.transfer_from(&leader.address, node)).await,
             None => {
@@ -215,7 +215,7 @@ impl Admin {
     /// A scrub reads and verifies all replicas; [`report`](Self::report) shows its progress. `pass` must be a
     /// previously unused number, and repeating a request with the same number is safe.
     pub async fn scrub(&self, node: Option<NodeId>, pass: u64) -> Result<Vec<NodeId>, Error> {
-        let request = v1::ScrubRequest { node: node.map_or(0, NodeId::get), pass, by: self.by.clone() };
+        let request = v1::ScrubRequest { node: node.map_or(0, NodeId::get), pass, by: self.operator.clone() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.scrub(request).await }
@@ -240,19 +240,19 @@ impl Admin {
     /// [`report`](Self::report) shows it as decommissioned once no block needs it. The call has no effect on a datanode
     /// that is already decommissioned.
     pub async fn decommission(&self, node: NodeId) -> Result<(), Error> {
-        let changed = self.set_service(node, v1::Service::Decommissioning, Duration::ZERO).await;
-        changed.map_err(|fault| Error::new("decommission", format!("datanode {}", node.get()), fault))
+        let result = self.set_service(node, v1::Service::Decommissioning, Duration::ZERO).await;
+        result.map_err(|fault| Error::new("decommission", format!("datanode {}", node.get()), fault))
     }
 
     /// Returns a datanode to service, regardless of its current service state.
     pub async fn recommission(&self, node: NodeId) -> Result<(), Error> {
-        let changed = self.set_service(node, v1::Service::InService, Duration::ZERO).await;
-        changed.map_err(|fault| Error::new("recommission", format!("datanode {}", node.get()), fault))
+        let result = self.set_service(node, v1::Service::InService, Duration::ZERO).await;
+        result.map_err(|fault| Error::new("recommission", format!("datanode {}", node.get()), fault))
     }
 
     /// Removes a stopped, decommissioned datanode from the cluster's records. Requires cluster level 2.
     pub async fn forget(&self, node: NodeId) -> Result<(), Error> {
-        let request = v1::ForgetDatanodeRequest { node: node.get(), by: self.by.clone() };
+        let request = v1::ForgetDatanodeRequest { node: node.get(), by: self.operator.clone() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.forget_datanode(request).await }
@@ -263,14 +263,15 @@ impl Admin {
     /// Puts a datanode into maintenance for the given time, at most 30 days.
     ///
     /// It receives no new blocks, and its absence does not trigger repair.
-    pub async fn maintenance(&self, node: NodeId, time: Duration) -> Result<(), Error> {
-        let changed = self.set_service(node, v1::Service::Maintenance, time).await;
-        changed.map_err(|fault| Error::new("announce maintenance of", format!("datanode {}", node.get()), fault))
+    pub async fn maintenance(&self, node: NodeId, duration: Duration) -> Result<(), Error> {
+        let result = self.set_service(node, v1::Service::Maintenance, duration).await;
+        result.map_err(|fault| Error::new("announce maintenance of", format!("datanode {}", node.get()), fault))
     }
 
-    async fn set_service(&self, node: NodeId, service: v1::Service, time: Duration) -> Result<(), Fault> {
-        let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let request = v1::SetServiceRequest { node: node.get(), service: service.into(), for_ms, by: self.by.clone() };
+    async fn set_service(&self, node: NodeId, service: v1::Service, duration: Duration) -> Result<(), Fault> {
+        let for_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let request =
+            v1::SetServiceRequest { node: node.get(), service: service.into(), for_ms, by: self.operator.clone() };
         self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.set_service(request).await }
@@ -325,14 +326,14 @@ impl Admin {
     #[boxed]
     async fn leader(&self) -> Result<Result<String, Fault>, Fault> {
         let statuses = self.status().await;
-        let known = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
-        if known().next().is_none() {
+        let reachable = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
+        if reachable().next().is_none() {
             let cause = statuses.iter().find_map(|(_, status)| status.as_ref().err());
             let cause = cause.map_or_else(|| "none is configured".to_owned(), ToString::to_string);
             return Err(Fault::refused(Code::Io, format!("no namenode answers: {cause}")));
         }
         // The member list has the leader's address even if the configuration lacks it.
-        let newest = known().filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
+        let newest = reachable().filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
         let leader = newest.and_then(|newest| newest.members.iter().find(|member| Some(member.node) == newest.leader));
         Ok(leader.map(|leader| leader.address.clone()).ok_or_else(|| {
             let message = "no namenode leads; see the status".to_owned();
@@ -340,7 +341,7 @@ impl Admin {
         }))
     }
 
-    /// Returns the defaults of the cluster, if this belongs to a client.
+    /// Returns the defaults of the cluster, or `None` if this `Admin` has no connected client.
     pub(crate) fn defaults(&self) -> Option<&Defaults> {
         self.client.as_ref().map(Client::defaults)
     }
@@ -389,7 +390,7 @@ impl Admin {
     }
 }
 
-/// Fails early if the host of a slow namenode accepts no connection.
+/// Awaits a request, but fails early if the reply is slow and the host accepts no connections.
 async fn while_reachable<T>(address: &str, request: impl Future<Output = Result<T, Fault>>) -> Result<T, Fault> {
     let started = tokio::time::Instant::now();
     let reachable = async {

@@ -66,7 +66,7 @@ pub(crate) struct ClientState {
     /// The pool of preallocated blocks.
     pub(crate) spares: Arc<SpareBlockPool>,
     pub(crate) policy_cache: Arc<DirectoryPolicyCache>,
-    /// The class of everything that this handle creates; `None` leaves it to the directory.
+    /// The storage class of the files that this handle creates; `None` uses the class of the directory.
     pub(crate) storage_class: Option<Arc<str>>,
     /// The tasks of the writers. Each shuts down cleanly soon after its handle is dropped.
     pub(crate) tasks: TaskTracker,
@@ -161,18 +161,18 @@ impl Client {
     }
 
     pub(crate) fn with_principal(&self, principal: proto::v1::Principal, user: User) -> Self {
-        self.sharing(self.0.metadata.acting_for(principal), Config { user, ..self.0.config.clone() })
+        self.with_parts(self.0.metadata.acting_for(principal), Config { user, ..self.0.config.clone() })
     }
 
     /// Returns a client that shares this connection and session and relays the updates of a gateway's client.
     pub(crate) fn relaying(&self, relay: Option<proto::v1::Relay>) -> Self {
-        self.sharing(self.0.metadata.relaying(relay), self.0.config.clone())
+        self.with_parts(self.0.metadata.relaying(relay), self.0.config.clone())
     }
 
     /// Returns a client that shares this connection and session but uses a different [`Config::op_timeout`].
     pub fn with_op_timeout(&self, op_timeout: Duration) -> Self {
         let metadata = self.0.metadata.with_op_timeout(op_timeout);
-        self.sharing(metadata, Config { op_timeout, ..self.0.config.clone() })
+        self.with_parts(metadata, Config { op_timeout, ..self.0.config.clone() })
     }
 
     /// Returns a client that shares this connection and applies mutations only under the given session.
@@ -180,7 +180,7 @@ impl Client {
     /// Once that session has ended and its locks are released, mutations fail with
     /// [`Code::SessionExpired`](types::Code::SessionExpired).
     pub fn under_session(&self, session: SessionId) -> Self {
-        self.sharing(self.0.metadata.under_session(session), self.0.config.clone())
+        self.with_parts(self.0.metadata.under_session(session), self.0.config.clone())
     }
 
     /// Returns a client that shares this connection and creates everything in another storage class.
@@ -192,12 +192,12 @@ impl Client {
         Self(Arc::new(ClientState { storage_class, ..state }))
     }
 
-    /// Returns the class of this handle as a request carries it.
+    /// Returns the storage class of this handle in its wire form, which is empty for `None`.
     pub(crate) fn wire_class(&self) -> String {
         self.0.storage_class.as_deref().unwrap_or_default().to_owned()
     }
 
-    fn sharing(&self, metadata: Metadata, config: Config) -> Self {
+    fn with_parts(&self, metadata: Metadata, config: Config) -> Self {
         Self(Arc::new(self.shared_state(metadata, config)))
     }
 

@@ -81,35 +81,35 @@ pub struct Facts {
 impl Facts {
     /// Returns the status of the leader, if a majority of the members agrees on one.
     pub fn leader(&self) -> Option<&MemberStatus> {
-        let answers = || self.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
-        let leader = answers().filter(|member| member.leader == Some(member.node)).max_by_key(|member| member.term)?;
-        let agree = answers().filter(|member| member.term == leader.term && member.leader == leader.leader).count();
+        let statuses = || self.namenodes.iter().filter_map(|namenode| namenode.status.as_ref().ok());
+        let leader = statuses().filter(|member| member.leader == Some(member.node)).max_by_key(|member| member.term)?;
+        let agreeing = statuses().filter(|member| member.term == leader.term && member.leader == leader.leader).count();
         let voters = leader.members.iter().filter(|member| member.voter).count().max(1);
-        (agree > voters / 2).then_some(leader)
+        (agreeing > voters / 2).then_some(leader)
     }
 
-    /// Returns the leader, or else the member that reports that it leads, if no answer has a later term.
+    /// Returns the leader or, failing that, a member that claims leadership in the highest reported term.
     ///
     /// A leader that loses its majority steps down within an election timeout. So if only such a member answers, the others are probably
     /// unreachable from this machine alone.
     pub fn claimed_leader(&self) -> Option<&MemberStatus> {
-        let answers = || self.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
-        let newest_term = answers().map(|member| member.term).max()?;
+        let statuses = || self.namenodes.iter().filter_map(|namenode| namenode.status.as_ref().ok());
+        let newest_term = statuses().map(|member| member.term).max()?;
         let is_claiming = |member: &&MemberStatus| member.leader == Some(member.node) && member.term == newest_term;
-        self.leader().or_else(|| answers().find(is_claiming))
+        self.leader().or_else(|| statuses().find(is_claiming))
     }
 
     /// Returns the address at which the leader was queried.
     pub fn leader_address(&self) -> Option<String> {
         let leader = self.leader()?.node;
-        let leads = |answer: &&Answer| answer.status.as_ref().is_ok_and(|status| status.node == leader);
-        self.namenodes.iter().find(leads).map(|answer| answer.address.clone())
+        let is_leader = |namenode: &&Answer| namenode.status.as_ref().is_ok_and(|status| status.node == leader);
+        self.namenodes.iter().find(is_leader).map(|namenode| namenode.address.clone())
     }
 
     /// Returns the most authoritative status: that of the leader, or else of the member with the highest applied index.
     pub fn state(&self) -> Option<&MemberStatus> {
-        let answers = || self.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
-        self.leader().or_else(|| answers().max_by_key(|member| member.applied))
+        let statuses = || self.namenodes.iter().filter_map(|namenode| namenode.status.as_ref().ok());
+        self.leader().or_else(|| statuses().max_by_key(|member| member.applied))
     }
 
     /// Returns the health and all reasons for it, most severe first. An [`Assessment`] detects more problems.

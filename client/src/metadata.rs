@@ -1,5 +1,5 @@
-//! The client of the namenodes. Operations go to a task that owns the stream to the leader. Queries may go to a second
-//! task, whose stream leads to any member.
+//! The client of the namenodes. Operations are queued for a connection task, which owns the stream to the leader. With
+//! `read_from = "any"`, queries go to a second connection task, which may connect to any member.
 
 mod classes;
 pub(crate) mod close_grace;
@@ -40,7 +40,7 @@ use operations::LatestIndex;
 use snapshots::SnapshotInodes;
 use watching::ClientWatches;
 
-/// The maximum number of operations that are queued for the task.
+/// The maximum number of operations that are queued for a connection task.
 const QUEUE_CAPACITY: usize = 1024;
 
 /// A timeout that never expires in practice.
@@ -113,11 +113,11 @@ impl Metadata {
         let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let (leader_sender, leader) = watch::channel(None);
         let (session_sender, open_session) = watch::channel(None);
-        let (handshake_sender, welcome) = oneshot::channel();
+        let (handshake_sender, handshake) = oneshot::channel();
         let stop = CancellationToken::new();
         let watching = Arc::<ClientWatches>::default();
-        let newest = Arc::<LatestIndex>::default();
-        let lead = LeaderChannels {
+        let latest_index = Arc::<LatestIndex>::default();
+        let leader_channels = LeaderChannels {
             leader_sender,
             session_sender,
             handshake_sender: Some(handshake_sender),
@@ -126,19 +126,24 @@ impl Metadata {
         let connection = NamenodeConnection::new(
             (config.clone(), connector.clone()),
             receiver,
-            Some(lead),
+            Some(leader_channels),
             stop.clone(),
-            newest.clone(),
+            latest_index.clone(),
         );
         let mut tasks = vec![AbortOnDropHandle::new(tokio::spawn(connection.run()))];
-        let ClusterHandshake { cluster, defaults, acts_for, level } = welcome.await.map_err(|_| Fault::Closed)??;
+        let ClusterHandshake { cluster, defaults, acts_for, level } = handshake.await.map_err(|_| Fault::Closed)??;
         let classes = Arc::<ClassState>::default();
         classes.record_level(level);
         let reads = (config.read_from == ReadFrom::Any).then(|| {
             let (reads, receiver) = mpsc::channel(QUEUE_CAPACITY);
-            let connection =
-                NamenodeConnection::new((config.clone(), connector.clone()), receiver, None, stop.clone(), newest)
-                    .of(cluster);
+            let connection = NamenodeConnection::new(
+                (config.clone(), connector.clone()),
+                receiver,
+                None,
+                stop.clone(),
+                latest_index,
+            )
+            .with_cluster(cluster);
             tasks.push(AbortOnDropHandle::new(tokio::spawn(connection.run())));
             reads
         });
@@ -187,7 +192,8 @@ impl Metadata {
         Self { relay: relay.map(Arc::new), ..self.clone() }
     }
 
-    /// Returns the relay of an operation. Updates that may be repeated, such as the steps of a truncation, have no call.
+    /// Returns the relay information to send with an operation; `None` for a query or if this handle does not relay.
+    /// The call id is omitted for updates that may be repeated, such as the steps of a truncation.
     fn relay_of(&self, op: &v1::op::Kind, scope: Scope) -> Option<v1::Relay> {
         use v1::op::Kind as Op;
         let relay = self.relay.as_deref().filter(|_| scope != Scope::Read)?;
@@ -213,8 +219,8 @@ impl Metadata {
         self.deferral.get_or_init(|| {
             let deferral = Arc::new(Deferral::new(principal));
             // The task must not keep itself alive.
-            let own = Self { tasks: Arc::default(), principal: None, reads: None, ..self.clone() };
-            let task = AbortOnDropHandle::new(tokio::spawn(deferral.clone().run(own)));
+            let handle = Self { tasks: Arc::default(), principal: None, reads: None, ..self.clone() };
+            let task = AbortOnDropHandle::new(tokio::spawn(deferral.clone().run(handle)));
             self.tasks.lock().push(task);
             deferral
         });
@@ -290,7 +296,7 @@ impl Metadata {
 
     pub(crate) async fn session_opened(&self) -> Option<SessionId> {
         let mut open_session = self.open_session.clone();
-        // A task that has ended leaves its last session behind.
+        // The channel keeps its last value after the connection task exits, so check that it is still open.
         open_session.has_changed().ok()?;
         *open_session.wait_for(Option::is_some).await.ok()?
     }
@@ -365,7 +371,7 @@ impl Metadata {
         }
     }
 
-    /// Sends an operation whose places need no translation.
+    /// Sends an operation without translating snapshot paths or inodes.
     async fn call_untranslated(&self, op: v1::op::Kind, scope: Scope) -> Result<SessionReply, Fault> {
         let scope = match (self.session, scope) {
             (Some(session), Scope::Update) => Scope::Lease(session),
@@ -389,8 +395,13 @@ impl Metadata {
         self.send_to(&self.requests, op, scope).await
     }
 
-    /// Queues an operation for a task and waits up to `op_timeout` for the reply, across reconnections and changes of
-    /// leader.
+    /// Sends an operation to a namenode and waits for the reply.
+    ///
+    /// `requests` is the queue of the [`NamenodeConnection`] to use: `self.requests` for the leader, or `self.reads`
+    /// for any member. If its stream breaks or the leader changes, the connection resends the operation.
+    ///
+    /// Fails with [`Fault::NoAnswer`] if there is no reply within `op_timeout`, which includes the wait for space in
+    /// the queue, and with [`Fault::Closed`] if the client is closed.
     async fn send_to(
         &self,
         requests: &mpsc::Sender<MetadataRequest>,
@@ -402,6 +413,7 @@ impl Metadata {
         let relay = self.relay_of(&op, scope);
         let request = MetadataRequest { op, scope, principal: self.principal.clone(), relay, deadline, reply_sender };
         match tokio::time::timeout_at(deadline, requests.send(request)).await {
+            // No timeout is needed here: the connection fails the request at its deadline.
             Ok(Ok(())) => reply_receiver.await.unwrap_or(Err(Fault::Closed)),
             Ok(Err(_)) => Err(Fault::Closed),
             Err(_) => {

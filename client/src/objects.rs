@@ -208,7 +208,7 @@ impl Objects {
         if key.ends_with(b"/") && content.is_empty() {
             let ownership = wire::ownership(&self.0.0.config.user, writer::DIRECTORY_MODE, None, None);
             let publish = writer::publish(bucket, key, Some(v1::publish::Content::Directory(ownership)), options);
-            let stored = writer::stored(&self.0, Op::Publish(publish), ObjectLock::default()).await;
+            let stored = writer::send_store(&self.0, Op::Publish(publish), ObjectLock::default()).await;
             return stored
                 .map(|stored| stored.value)
                 .map_err(|fault| Error::new("put", display_name(bucket, key), fault));
@@ -254,7 +254,7 @@ impl Objects {
         let copy = v1::CopyOf { source: Some(from.wire()), ownership, layout };
         let publish = writer::publish(bucket, key, Some(v1::publish::Content::Copied(copy)), options);
         let stored =
-            writer::stored(&self.0, Op::Publish(v1::Publish { lock: versions::wire_lock(lock), ..publish }), lock)
+            writer::send_store(&self.0, Op::Publish(v1::Publish { lock: versions::wire_lock(lock), ..publish }), lock)
                 .await;
         stored.map_err(|fault| Error::new("copy to", display_name(bucket, key), fault))
     }

@@ -37,9 +37,9 @@ use crate::client::Client;
 use crate::model::error::{Error, Fault};
 use crate::model::snapshot::{Snapshot, SnapshotOrigin};
 
-/// The files that are copied or compared at a time.
+/// The maximum number of files that are copied or compared concurrently.
 const CONCURRENT_FILES: usize = 16;
-/// The names of the snapshots that mark an unfinished round of a mirror begin with this.
+/// The name prefix of the snapshots that mark an unfinished mirror round.
 const PENDING_PREFIX: &str = "mirror-pending-";
 
 /// Takes a snapshot whose name is a prefix and the current time.
@@ -50,14 +50,14 @@ async fn timed_snapshot(
     origin: Option<SnapshotOrigin>,
 ) -> Result<Snapshot, Error> {
     let time = humantime::format_rfc3339_micros(SystemTime::now()).to_string().replace(['-', ':'], "");
-    client.create_snapshot_of(&directory.into(), &format!("{prefix}{time}"), origin).await
+    client.create_snapshot_with_origin(&directory.into(), &format!("{prefix}{time}"), origin).await
 }
 
 fn refusal(operation: &'static str, subject: &[u8], class: impl Into<ErrorClass>, message: String) -> Error {
     Error::new(operation, String::from_utf8_lossy(subject), Fault::refused(class, message))
 }
 
-/// Returns whether the clusters still answer after an error, so that the changes before it can be undone.
+/// Returns whether an error leaves the clusters reachable, so that earlier changes can be rolled back.
 fn permits_rollback(error: &Error) -> bool {
     use Code::{Corrupt, Denied, LeaseHeld, NoDatanodes, NoSpace, NotEmpty, NotPermitted, QuotaExceeded, TooLarge};
     matches!(

@@ -56,7 +56,7 @@ async fn serve(mut peer: MockDataConnection, reuse: Reuse, counts: Arc<Connectio
     }
 }
 
-/// Stores small files. Returns the number of connections, and the number of blocks that were given back meanwhile.
+/// Stores small files. Returns the number of connections and the number of requests to release blocks.
 async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
     let counts = Arc::new(ConnectionCounts::default());
     let shared = Arc::clone(&counts);
@@ -72,7 +72,7 @@ async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
     };
     let namenode = MockNamenode::lead(move |received| match &received.op {
         Op::AllocateBlocks(request) => {
-            assert!(request.exclude.is_empty(), "the datanode is not blamed");
+            assert!(request.exclude.is_empty(), "the datanode must not be excluded");
             MockAction::Reply(Reply::Blocks(v1::NewBlocks {
                 blocks: (0..request.count).map(|_| new_block()).collect(),
             }))
@@ -96,11 +96,11 @@ async fn hundred_small_blocks_open_one_connection() {
 }
 
 #[tokio::test]
-async fn closed_connection_is_replaced_without_losing_the_block() {
+async fn closed_connection_is_replaced() {
     assert_eq!(put_files(5, Reuse::Close).await, (5, 0));
 }
 
 #[tokio::test]
-async fn repeated_setup_that_is_refused_continues_in_another_block() {
+async fn refused_repeat_setup_uses_new_block() {
     assert_eq!(put_files(2, Reuse::BeginAndClose).await.0, 3);
 }

@@ -26,7 +26,7 @@ async fn credentials_apply_to_client_and_admin() {
     let (namenode, credentials) = namenode().await;
     let config = config(&[&namenode.address]);
     let client = Client::connect_with(config, &credentials).await.expect("the key is known");
-    assert_eq!(client.stat(&path("/a")).await.expect("answered").length.get(), 5);
+    assert_eq!(client.stat(&path("/a")).await.expect("stat succeeds").length.get(), 5);
     // The mock has no such service; a connection without the key would be refused before that.
     let (_, status) = client.admin().status().await.remove(0);
     let refused = status.expect_err("not implemented").to_string();
@@ -44,6 +44,6 @@ async fn refused_client_gets_the_reason() {
     let other_cluster = Credentials { cluster_key: KeyPair::generate().public(), ..credentials };
     let wrong = Client::connect_with(config.clone(), &other_cluster).await.expect_err("another cluster").to_string();
     assert!(wrong.contains("belongs to another cluster"), "{wrong}");
-    assert!(Client::connect(config).await.is_err(), "without credentials");
+    assert!(Client::connect(config).await.is_err(), "a client without credentials must be rejected");
     assert_eq!(namenode.received(), []);
 }

@@ -42,7 +42,7 @@ fn block() -> BlockId {
 enum LocalReadFault {
     None,
     /// One bit of the byte at this offset is flipped.
-    Flips(usize),
+    BitFlip(usize),
     /// The file ends too early.
     Truncated,
     Refuses(Code),
@@ -56,11 +56,11 @@ enum LocalReadFault {
 
 /// Writes a replica file with checksums and then data, at offsets that only the returned reply reveals.
 fn replica(directory: &TempDir, content: &Bytes, fault: LocalReadFault) -> (File, OpenedLocal) {
-    let mut words = Vec::new();
-    append_words(block(), 0, content, &mut words);
+    let mut checksums = Vec::new();
+    append_words(block(), 0, content, &mut checksums);
     let mut data = content.to_vec();
     match fault {
-        LocalReadFault::Flips(place) => data[place] ^= 4,
+        LocalReadFault::BitFlip(offset) => data[offset] ^= 4,
         LocalReadFault::Truncated => data.truncate(LENGTH - 1),
         LocalReadFault::None
         | LocalReadFault::Refuses(_)
@@ -72,13 +72,13 @@ fn replica(directory: &TempDir, content: &Bytes, fault: LocalReadFault) -> (File
     }
     let path = directory.path().join("replica");
     let mut file = File::create(&path).expect("a file");
-    for part in [&[0xff; 100][..], &words, &[0xff; 10], &data] {
-        file.write_all(part).expect("writes");
+    for part in [&[0xff; 100][..], &checksums, &[0xff; 10], &data] {
+        file.write_all(part).expect("write succeeds");
     }
-    let words_at = 100;
-    let data_at = 110 + words.len() as u64;
-    let opened = OpenedLocal { length: ByteSize::new(LENGTH as u64), data: data_at, words: words_at };
-    (File::open(path).expect("opens"), opened)
+    let checksums_offset = 100;
+    let data_offset = 110 + checksums.len() as u64;
+    let opened = OpenedLocal { length: ByteSize::new(LENGTH as u64), data: data_offset, words: checksums_offset };
+    (File::open(path).expect("open succeeds"), opened)
 }
 
 async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: OpenedLocal, fault: LocalReadFault) {
@@ -87,8 +87,10 @@ async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: Opened
     while frames.len() < 2 {
         match transfer::frame::decode(&mut received).expect("the client sends frames") {
             Some(Frame::Control(control)) => frames.push(control),
-            Some(other) => panic!("only control frames are sent here, not {other:?}"),
-            None => assert!(stream.read_buf(&mut received).await.expect("reads") > 0, "two frames come"),
+            Some(other) => panic!("expected a control frame, got {other:?}"),
+            None => {
+                assert!(stream.read_buf(&mut received).await.expect("read succeeds") > 0, "unexpected end of stream")
+            }
         }
     }
     assert!(matches!(&frames[0], Control::Hello(hello) if hello.check(cluster::CLUSTER).is_ok()));
@@ -97,7 +99,7 @@ async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: Opened
     };
     assert_eq!((*requested, *storage_id, token.as_bytes()), (block(), storage(1), TOKEN));
     let ack = Control::HelloAck(HelloAck { version: transfer::message::VERSION }).to_frame();
-    stream.write_all(&ack).await.expect("sends");
+    stream.write_all(&ack).await.expect("send succeeds");
     let reply = match fault {
         LocalReadFault::Refuses(code) => Control::Failed(Failed::new(storage(1), code, "no")).to_frame(),
         LocalReadFault::Silent => return std::future::pending().await,
@@ -113,7 +115,7 @@ async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: Opened
         }
         Ok(sendmsg(&stream, &[IoSlice::new(&reply)], &mut ancillary, SendFlags::NOSIGNAL)?)
     });
-    assert_eq!(sent.await.expect("sends"), reply.len());
+    assert_eq!(sent.await.expect("send succeeds"), reply.len());
 }
 
 /// Serves whole chunks of the block over the network, and counts the requests.
@@ -126,12 +128,12 @@ async fn serve(mut peer: MockDataConnection, content: Bytes, network_reads: Arc<
         let length = ByteSize::new((end - first) as u64);
         let total = ByteSize::new(content.len() as u64);
         peer.send_control(Control::ReadReply(ReadReply { offset, length, total, complete: true })).await;
-        for at in (first..end).step_by(PIECE) {
-            let data = &content[at..end.min(at + PIECE)];
-            let mut words = Vec::new();
-            append_words(read.block, (at / CHUNK) as u64, data, &mut words);
-            let head = ReadPiece::head(BlockOffset::new(at as u64), data.len());
-            peer.send(&[&head[..], &words, data].concat()).await;
+        for position in (first..end).step_by(PIECE) {
+            let data = &content[position..end.min(position + PIECE)];
+            let mut checksums = Vec::new();
+            append_words(read.block, (position / CHUNK) as u64, data, &mut checksums);
+            let head = ReadPiece::head(BlockOffset::new(position as u64), data.len());
+            peer.send(&[&head[..], &checksums, data].concat()).await;
         }
     }
 }
@@ -170,16 +172,17 @@ impl LocalReadFixture {
                 }
             });
         }
-        let counted = Arc::clone(&network_reads);
-        let whole = content.clone();
-        let datanode = MockDatanode::start(move |peer| serve(peer, whole.clone(), Arc::clone(&counted))).await;
-        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("this is Linux");
-        let mut boot = hex(boot.trim());
+        let read_count = Arc::clone(&network_reads);
+        let served_content = content.clone();
+        let datanode =
+            MockDatanode::start(move |peer| serve(peer, served_content.clone(), Arc::clone(&read_count))).await;
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("the boot id is readable");
+        let mut boot = parse_uuid(boot.trim());
         if fault == LocalReadFault::AnotherMachine {
             boot[0] ^= 1;
         }
         let local = Some(v1::LocalSocket { boot, path: socket.into_os_string().into_encoded_bytes() });
-        let place = v1::Location { local, ..location(1, datanode.address) };
+        let replica_location = v1::Location { local, ..location(1, datanode.address) };
         let located = v1::LocatedBlock {
             block: Some(block().into()),
             generation: 1,
@@ -187,7 +190,7 @@ impl LocalReadFixture {
             length: LENGTH as u64,
             block_offset: 0,
             writing: false,
-            replicas: vec![place],
+            replicas: vec![replica_location],
             token: Some(v1::Token { bytes: TOKEN.to_vec() }),
         };
         let namenode = MockNamenode::lead(move |received| match &received.op {
@@ -202,7 +205,7 @@ impl LocalReadFixture {
             _ => MockAction::Refuse(Code::NotSupported),
         })
         .await;
-        let client = Client::connect(configure(config(&[&namenode.address]))).await.expect("the namenode answers");
+        let client = Client::connect(configure(config(&[&namenode.address]))).await.expect("the client connects");
         Self { client, namenode, local_opens, network_reads, _datanode: datanode, _directory: directory }
     }
 
@@ -219,13 +222,13 @@ impl LocalReadFixture {
         (self.local_opens.load(Ordering::Relaxed), self.network_reads.load(Ordering::Relaxed))
     }
 
-    fn reported(&self) -> usize {
+    fn report_count(&self) -> usize {
         self.namenode.received().iter().filter(|received| matches!(received.op, Op::ReportBadReplica(_))).count()
     }
 }
 
 /// Parses a UUID into its bytes.
-fn hex(text: &str) -> Vec<u8> {
+fn parse_uuid(text: &str) -> Vec<u8> {
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
     u128::from_str_radix(&digits, 16).expect("hexadecimal digits").to_be_bytes().to_vec()
 }
@@ -238,18 +241,18 @@ fn unchanged(config: Config) -> Config {
 async fn local_replica_is_read_without_network() {
     let content = content(LENGTH);
     let cluster = LocalReadFixture::start(&content, LocalReadFault::None, unchanged).await;
-    assert!(cluster.read_all().await.expect("reads") == content);
-    let reader = cluster.client.open(&path("/file")).await.expect("opens");
+    assert!(cluster.read_all().await.expect("read succeeds") == content);
+    let reader = cluster.client.open(&path("/file")).await.expect("open succeeds");
     for (offset, length) in
         [(0, 1), (4095, 2), (4096, 4096), (500_000, 100_000), (520_000, 8200), (LENGTH - 3, 3), (10, LENGTH - 10)]
     {
         let mut buffer = vec![0; length];
-        assert_eq!(reader.read_at(offset as u64, &mut buffer).await.expect("reads"), length);
+        assert_eq!(reader.read_at(offset as u64, &mut buffer).await.expect("read succeeds"), length);
         assert!(buffer == content[offset..offset + length], "{offset}+{length}");
-        assert!(reader.bytes_at(offset as u64, length).await.expect("reads") == buffer, "{offset}+{length}");
+        assert!(reader.bytes_at(offset as u64, length).await.expect("read succeeds") == buffer, "{offset}+{length}");
     }
     let (local_opens, network_reads) = cluster.counts();
-    assert!((2..10).contains(&local_opens), "once for each open file, or a few times when parts begin at once");
+    assert!((2..10).contains(&local_opens), "expected a few local opens per file");
     assert_eq!(network_reads, 0);
 }
 
@@ -269,9 +272,9 @@ async fn failed_local_read_falls_back_to_network() {
         LocalReadFault::Truncated,
     ] {
         let cluster = LocalReadFixture::start(&content, fault, short_timeout).await;
-        assert!(cluster.read_all().await.expect("reads") == content, "{fault:?}");
+        assert!(cluster.read_all().await.expect("read succeeds") == content, "{fault:?}");
         assert!(cluster.counts().1 > 0, "{fault:?}");
-        assert_eq!(cluster.reported(), 0, "{fault:?}");
+        assert_eq!(cluster.report_count(), 0, "{fault:?}");
     }
 }
 
@@ -279,13 +282,13 @@ async fn failed_local_read_falls_back_to_network() {
 #[tokio::test]
 async fn damaged_local_file_is_reported_and_not_returned() {
     let content = content(LENGTH);
-    let cluster = LocalReadFixture::start(&content, LocalReadFault::Flips(1_500_000), unchanged).await;
+    let cluster = LocalReadFixture::start(&content, LocalReadFault::BitFlip(1_500_000), unchanged).await;
     // The mock serves correct data over the network, which the reader uses after refreshing the block map.
-    assert!(cluster.read_all().await.expect("reads") == content);
-    assert!(cluster.reported() > 0);
-    let reader = cluster.client.open(&path("/file")).await.expect("opens");
+    assert!(cluster.read_all().await.expect("read succeeds") == content);
+    assert!(cluster.report_count() > 0);
+    let reader = cluster.client.open(&path("/file")).await.expect("open succeeds");
     let mut buffer = [0; 3];
-    assert_eq!(reader.read_at(1_500_000, &mut buffer).await.expect("reads"), 3);
+    assert_eq!(reader.read_at(1_500_000, &mut buffer).await.expect("read succeeds"), 3);
     assert_eq!(buffer, content[1_500_000..1_500_003]);
 }
 
@@ -294,6 +297,6 @@ async fn local_reads_can_be_disabled() {
     let content = content(LENGTH);
     let cluster =
         LocalReadFixture::start(&content, LocalReadFault::None, |config| Config { local_reads: false, ..config }).await;
-    assert!(cluster.read_all().await.expect("reads") == content);
+    assert!(cluster.read_all().await.expect("read succeeds") == content);
     assert_eq!(cluster.counts().0, 0);
 }

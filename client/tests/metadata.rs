@@ -21,8 +21,8 @@ fn first_time() -> impl Fn() -> bool {
 async fn redirect_is_followed_to_leader() {
     let leader = MockNamenode::lead(|_| MockAction::Reply(Reply::Attributes(file(5)))).await;
     let follower = MockNamenode::follow(&leader.address).await;
-    let client = Client::connect(config(&[&follower.address])).await.expect("found through the follower");
-    assert_eq!(client.stat(&path("/a")).await.expect("answered").length.get(), 5);
+    let client = Client::connect(config(&[&follower.address])).await.expect("the follower redirects to the leader");
+    assert_eq!(client.stat(&path("/a")).await.expect("the request succeeds").length.get(), 5);
     assert_eq!(follower.received(), []);
 }
 
@@ -30,13 +30,13 @@ async fn redirect_is_followed_to_leader() {
 async fn queries_go_to_any_member_and_locks_to_the_leader() {
     let namenode = MockNamenode::lead(|_| MockAction::Refuse(Code::NotFound)).await;
     let any = Config { read_from: ReadFrom::Any, ..config(&[&namenode.address]) };
-    let client = Client::connect(any).await.expect("the namenode answers");
-    let whole = LockRequest { owner: 1, family: LockFamily::Whole, first: 0, last: 9, kind: None, pid: 2 };
+    let client = Client::connect(any).await.expect("the client connects");
+    let lock = LockRequest { owner: 1, family: LockFamily::Whole, first: 0, last: 9, kind: None, pid: 2 };
     client.stat(&path("/a")).await.expect_err("refused");
     client.supergroup().await.expect_err("refused");
     client.trash_page(None, None).await.expect_err("refused");
     client.objects().uploads("bucket", ListUploads::default()).await.expect_err("refused");
-    client.test_lock(InodeId::new(9), whole).await.expect_err("refused");
+    client.test_lock(InodeId::new(9), lock).await.expect_err("refused");
     let leader = 0;
     let queries = 1;
     let streams: Vec<_> = namenode.received().iter().map(|op| op.stream).collect();
@@ -49,7 +49,7 @@ async fn lost_reply_is_retried_with_same_sequence() {
     let first = first_time();
     let namenode = MockNamenode::lead(move |_| if first() { MockAction::CloseStream } else { done() }).await;
     let client = connect(&namenode).await;
-    client.rename(&path("/a"), &path("/b"), false).await.expect("applied in the end");
+    client.rename(&path("/a"), &path("/b"), false).await.expect("the retry succeeds");
     client.delete(&path("/b"), false).await.expect("applied");
     let received = namenode.received();
     let seen: Vec<_> = received.iter().map(|op| (op.stream, op.hello_session, op.sequence)).collect();
@@ -68,7 +68,7 @@ async fn transient_errors_are_retried_with_same_sequence() {
     })
     .await;
     let client = connect(&namenode).await;
-    client.delete(&path("/a"), false).await.expect("applied in the end");
+    client.delete(&path("/a"), false).await.expect("the retry succeeds");
     assert_eq!(namenode.received().iter().map(|op| op.sequence).collect::<Vec<_>>(), [1, 1, 1]);
 }
 
@@ -87,7 +87,7 @@ async fn client_fails_over_from_silent_leader() {
     let silent = MockNamenode::lead(|_| MockAction::Silent).await;
     let healthy = MockNamenode::lead(|_| done()).await;
     let client = Client::connect(config(&[&silent.address, &healthy.address])).await.expect("connected");
-    client.delete(&path("/a"), false).await.expect("applied by the other");
+    client.delete(&path("/a"), false).await.expect("the second namenode applies the delete");
     let original = silent.received();
     let retried = healthy.received();
     assert_eq!((original.len(), retried.len()), (1, 1));
@@ -100,7 +100,7 @@ async fn deposed_leader_redirects_to_successor() {
     let address = next.address.clone();
     let old = MockNamenode::lead(move |_| MockAction::Redirect(address.clone())).await;
     let client = connect(&old).await;
-    client.delete(&path("/a"), false).await.expect("applied by the next");
+    client.delete(&path("/a"), false).await.expect("the new leader applies the delete");
     assert_eq!(next.received().len(), 1);
 }
 
@@ -120,7 +120,7 @@ async fn timeout_names_the_unresponsive_namenode() {
 #[tokio::test]
 async fn connect_times_out_without_namenode() {
     let config = Config { op_timeout: Duration::from_millis(300), ..config(&["127.0.0.1:1"]) };
-    let error = Client::connect(config).await.expect_err("nothing listens there");
+    let error = Client::connect(config).await.expect_err("the port is closed");
     assert_eq!(error.code(), Code::TimedOut);
     assert!(error.to_string().contains("127.0.0.1:1"), "{error}");
     let error = Client::connect(Config::default()).await.expect_err("no address");
@@ -149,11 +149,11 @@ async fn concurrent_updates_get_consecutive_sequences() {
         })
         .collect();
     for task in tasks {
-        task.await.expect("no panic").expect("answered");
+        task.await.expect("no panic").expect("the request succeeds");
     }
     let mut sequences: Vec<_> = namenode.received().iter().map(|op| op.sequence).collect();
     sequences.sort_unstable();
     assert_eq!(sequences, (1..=5000).collect::<Vec<_>>());
-    client.close().await.expect("in order");
+    client.close().await.expect("close succeeds");
     assert_eq!(client.stat(&path("/a")).await.expect_err("closed").code(), Code::Io);
 }

@@ -29,9 +29,9 @@ const PIECE: usize = 1 << 20;
 enum RemoteReadFault {
     None,
     /// Flips one bit of the byte at this offset of every block.
-    Flips(usize),
+    BitFlip(usize),
     /// Closes the connection before the piece at this offset.
-    BreaksAt(usize),
+    DisconnectAt(usize),
     Refuses(Code),
     Silent,
     /// Has only this many bytes of each block.
@@ -39,7 +39,7 @@ enum RemoteReadFault {
     /// Delays each reply by this time.
     Slow(Duration),
     /// Delays reads past the start of the file until two offsets are being read, on any datanodes.
-    WaitsForAnother,
+    AwaitConcurrentRead,
 }
 
 /// The timeout of a wait for an expected event.
@@ -84,7 +84,7 @@ async fn serve(
     active: Arc<ActiveOffsets>,
 ) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
-        assert_eq!(read.token.as_bytes(), b"to read", "the token from the namenode");
+        assert_eq!(read.token.as_bytes(), b"to read", "wrong read token");
         log.reads.lock().push(read.clone());
         let start = read.block.number() as usize * BLOCK;
         let block = content.slice(start..content.len().min(start + BLOCK));
@@ -96,23 +96,23 @@ async fn serve(
                 return;
             }
             RemoteReadFault::Slow(time) => tokio::time::sleep(time).await,
-            RemoteReadFault::WaitsForAnother if read.block.number() == 0 && read.offset.get() == 0 => {}
-            RemoteReadFault::WaitsForAnother => {
-                let place = (read.block.number(), read.offset.get());
+            RemoteReadFault::AwaitConcurrentRead if read.block.number() == 0 && read.offset.get() == 0 => {}
+            RemoteReadFault::AwaitConcurrentRead => {
+                let key = (read.block.number(), read.offset.get());
                 active.send_modify(|active| {
-                    active.insert(place);
+                    active.insert(key);
                 });
                 let mut offsets = active.subscribe();
-                let two = tokio::time::timeout(TIMEOUT, offsets.wait_for(|active| active.len() >= 2)).await;
-                drop(two.expect("another part is read at the same time").expect("the test holds the sender"));
+                let concurrent = tokio::time::timeout(TIMEOUT, offsets.wait_for(|active| active.len() >= 2)).await;
+                drop(concurrent.expect("another part is read at the same time").expect("the test holds the sender"));
             }
             RemoteReadFault::Refuses(code) => {
                 peer.send_control(Control::Failed(Failed::new(read.storage, code, "no"))).await;
                 continue;
             }
             RemoteReadFault::None
-            | RemoteReadFault::Flips(_)
-            | RemoteReadFault::BreaksAt(_)
+            | RemoteReadFault::BitFlip(_)
+            | RemoteReadFault::DisconnectAt(_)
             | RemoteReadFault::Short(_) => {}
         }
         let first = read.offset.get() as usize / CHUNK * CHUNK;
@@ -126,20 +126,20 @@ async fn serve(
             complete: true,
         }))
         .await;
-        for at in (first..end).step_by(PIECE) {
-            if matches!(fault, RemoteReadFault::BreaksAt(place) if place <= at) {
+        for position in (first..end).step_by(PIECE) {
+            if matches!(fault, RemoteReadFault::DisconnectAt(fault_offset) if fault_offset <= position) {
                 return;
             }
-            let mut data = block[at..end.min(at + PIECE)].to_vec();
-            let mut words = Vec::new();
-            append_words(read.block, (at / CHUNK) as u64, &data, &mut words);
-            if let RemoteReadFault::Flips(place) = fault
-                && (at..at + data.len()).contains(&place)
+            let mut data = block[position..end.min(position + PIECE)].to_vec();
+            let mut checksums = Vec::new();
+            append_words(read.block, (position / CHUNK) as u64, &data, &mut checksums);
+            if let RemoteReadFault::BitFlip(fault_offset) = fault
+                && (position..position + data.len()).contains(&fault_offset)
             {
-                data[place - at] ^= 4;
+                data[fault_offset - position] ^= 4;
             }
-            let head = ReadPiece::head(BlockOffset::new(at as u64), data.len());
-            peer.send(&[&head[..], &words, &data].concat()).await;
+            let head = ReadPiece::head(BlockOffset::new(position as u64), data.len());
+            peer.send(&[&head[..], &checksums, &data].concat()).await;
         }
     }
 }
@@ -156,11 +156,11 @@ type BlockMapEdit = fn(Vec<v1::LocatedBlock>) -> Vec<v1::LocatedBlock>;
 
 impl ReaderFixture {
     async fn start(content: &Bytes, faults: &[RemoteReadFault]) -> Self {
-        Self::with(content, faults, |blocks| blocks, |config| config).await
+        Self::start_with(content, faults, |blocks| blocks, |config| config).await
     }
 
     /// Starts one datanode for each fault, and a namenode that returns the block map transformed by `map`.
-    async fn with(
+    async fn start_with(
         content: &Bytes,
         faults: &[RemoteReadFault],
         map: BlockMapEdit,
@@ -191,24 +191,25 @@ impl ReaderFixture {
         })
         .await;
         let config = configure(config(&[&namenode.address]));
-        let client = Client::connect(config).await.expect("the namenode answers");
+        let client = Client::connect(config).await.expect("the client connects");
         Self { namenode, client, logs, _datanodes: datanodes }
     }
 
     /// Returns the file offset and length of every read on any datanode, in file order.
     fn reads(&self) -> Vec<(u64, u64)> {
         let reads = self.logs.iter().flat_map(|log| log.reads());
-        let place = |read: Read| (read.block.number() as u64 * BLOCK as u64 + read.offset.get(), read.length.get());
-        let mut reads: Vec<_> = reads.map(place).collect();
+        let file_range =
+            |read: Read| (read.block.number() as u64 * BLOCK as u64 + read.offset.get(), read.length.get());
+        let mut reads: Vec<_> = reads.map(file_range).collect();
         reads.sort_unstable();
         reads
     }
 
     async fn open(&self) -> FileReader {
-        self.client.open(&path("/file")).await.expect("opens")
+        self.client.open(&path("/file")).await.expect("open succeeds")
     }
 
-    fn reported(&self) -> Vec<Vec<u8>> {
+    fn reported_storages(&self) -> Vec<Vec<u8>> {
         let reports = self.namenode.received().into_iter().filter_map(|received| match received.op {
             Op::ReportBadReplica(report) => Some(report.storage),
             _ => None,
@@ -237,7 +238,7 @@ fn block(number: usize, length: usize, replicas: &[v1::Location], _request: &v1:
 
 async fn read_all(reader: &mut FileReader) -> Vec<u8> {
     let mut data = Vec::new();
-    while let Some(chunk) = reader.next_chunk().await.expect("reads") {
+    while let Some(chunk) = reader.next_chunk().await.expect("read succeeds") {
         assert!(!chunk.is_empty() && chunk.len() <= 1 << 20);
         data.extend_from_slice(&chunk);
     }
@@ -263,7 +264,7 @@ async fn sequential_read_requests_each_byte_once() {
 #[tokio::test]
 async fn large_file_is_read_in_concurrent_parts() {
     let content = content(3 * BLOCK);
-    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::WaitsForAnother; 3]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::AwaitConcurrentRead; 3]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
 }
 
@@ -275,7 +276,7 @@ async fn positional_read_fetches_only_its_chunks() {
     let reader = cluster.open().await;
     let mut buffer = [0; CHUNK];
     for offset in [0, 5 * CHUNK, BLOCK - CHUNK] {
-        assert_eq!(reader.read_at(offset as u64, &mut buffer).await.expect("reads"), CHUNK);
+        assert_eq!(reader.read_at(offset as u64, &mut buffer).await.expect("read succeeds"), CHUNK);
         assert_eq!(buffer, content[offset..offset + CHUNK]);
     }
     let chunk = CHUNK as u64;
@@ -291,16 +292,20 @@ async fn reads_work_at_any_offset() {
         [(0, 1), (4095, 2), (BLOCK - 3, 7), (BLOCK + 12_000, 1000), (BLOCK + 12_345, 5), (1 << 40, 5)]
     {
         let mut buffer = vec![0; length];
-        let read = reader.read_at(offset as u64, &mut buffer).await.expect("reads");
+        let read = reader.read_at(offset as u64, &mut buffer).await.expect("read succeeds");
         let end = content.len().min(offset + length);
         assert_eq!(buffer[..read], content[offset.min(end)..end], "{offset}+{length}");
-        assert_eq!(reader.bytes_at(offset as u64, length).await.expect("reads"), buffer[..read], "{offset}+{length}");
+        assert_eq!(
+            reader.bytes_at(offset as u64, length).await.expect("read succeeds"),
+            buffer[..read],
+            "{offset}+{length}"
+        );
     }
     reader.seek(BLOCK as u64 - 1);
-    let mut two = [0; 2];
-    assert_eq!(reader.read(&mut two[..1]).await.expect("reads"), 1);
-    assert_eq!(reader.read(&mut two[1..]).await.expect("reads"), 1);
-    assert_eq!(two, content[BLOCK - 1..=BLOCK]);
+    let mut buffer = [0; 2];
+    assert_eq!(reader.read(&mut buffer[..1]).await.expect("read succeeds"), 1);
+    assert_eq!(reader.read(&mut buffer[1..]).await.expect("read succeeds"), 1);
+    assert_eq!(buffer, content[BLOCK - 1..=BLOCK]);
     reader.seek(3);
     assert_eq!(read_all(&mut reader).await, content[3..]);
 }
@@ -316,7 +321,7 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
         blocks[1].length -= 777;
         blocks
     };
-    let cluster = ReaderFixture::with(&content, &[RemoteReadFault::None], map, |config| config).await;
+    let cluster = ReaderFixture::start_with(&content, &[RemoteReadFault::None], map, |config| config).await;
     let mut expected = vec![0; content.len()];
     expected[..5000].copy_from_slice(&content[..5000]);
     expected[BLOCK + 9..2 * BLOCK + 9 - 777].copy_from_slice(&content[BLOCK + 777..2 * BLOCK]);
@@ -324,9 +329,13 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
     assert_eq!(read_all(&mut reader).await, expected);
     for (offset, length) in [(4990, 20), (6000, 100), (BLOCK, 3000), (2 * BLOCK, 12_345), (content.len() - 1, 9)] {
         let mut buffer = vec![1; length];
-        let read = reader.read_at(offset as u64, &mut buffer).await.expect("reads");
+        let read = reader.read_at(offset as u64, &mut buffer).await.expect("read succeeds");
         assert_eq!(buffer[..read], expected[offset..content.len().min(offset + length)], "{offset}+{length}");
-        assert_eq!(reader.bytes_at(offset as u64, length).await.expect("reads"), buffer[..read], "{offset}+{length}");
+        assert_eq!(
+            reader.bytes_at(offset as u64, length).await.expect("read succeeds"),
+            buffer[..read],
+            "{offset}+{length}"
+        );
     }
     assert_eq!(cluster.opens(), 1, "a cached hole needs no request");
 }
@@ -335,10 +344,10 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
 #[tokio::test]
 async fn damaged_replica_is_skipped_and_reported() {
     let content = content(2 * BLOCK);
-    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::Flips(3_000_000), RemoteReadFault::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::BitFlip(3_000_000), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
     let bad = storage(1).as_bytes().to_vec();
-    assert_eq!(cluster.reported(), [bad.clone(), bad]);
+    assert_eq!(cluster.reported_storages(), [bad.clone(), bad]);
     // The intact prefix from the first replica is not read again.
     let second = cluster.logs[1].reads();
     assert!(second.iter().all(|read| read.offset.get() >= 2 << 20), "{second:?}");
@@ -347,9 +356,10 @@ async fn damaged_replica_is_skipped_and_reported() {
 #[tokio::test]
 async fn broken_connection_fails_over_without_report() {
     let content = content(BLOCK);
-    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::BreaksAt(2 << 20), RemoteReadFault::None]).await;
+    let cluster =
+        ReaderFixture::start(&content, &[RemoteReadFault::DisconnectAt(2 << 20), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
-    assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new());
+    assert_eq!(cluster.reported_storages(), Vec::<Vec<u8>>::new());
     let second = cluster.logs[1].reads();
     assert_eq!(second.iter().map(|read| read.offset.get()).min(), Some(2 << 20));
 }
@@ -364,7 +374,7 @@ async fn read_fails_over_from_silent_or_refusing_datanode() {
     ] {
         let cluster = ReaderFixture::start(&content, &[fault, RemoteReadFault::None]).await;
         assert_eq!(read_all(&mut cluster.open().await).await, content);
-        assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new(), "{fault:?}");
+        assert_eq!(cluster.reported_storages(), Vec::<Vec<u8>>::new(), "{fault:?}");
     }
 }
 
@@ -378,7 +388,7 @@ fn without_read_timeout(config: Config) -> Config {
 #[tokio::test]
 async fn hedged_read_overtakes_silent_datanode() {
     let content = content(100_000);
-    let cluster = ReaderFixture::with(
+    let cluster = ReaderFixture::start_with(
         &content,
         &[RemoteReadFault::Silent, RemoteReadFault::None],
         |blocks| blocks,
@@ -386,18 +396,19 @@ async fn hedged_read_overtakes_silent_datanode() {
     )
     .await;
     let read = tokio::time::timeout(TIMEOUT, async { read_all(&mut cluster.open().await).await });
-    assert_eq!(read.await.expect("the second answers at once"), content);
+    assert_eq!(read.await.expect("the hedged read completes"), content);
     let mut closed = cluster.logs[0].closed.subscribe();
     let closed = tokio::time::timeout(TIMEOUT, closed.wait_for(|closed| *closed == 1)).await;
-    assert_eq!(*closed.expect("it is closed").expect("the test holds the sender"), 1);
-    assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new());
+    assert_eq!(*closed.expect("the client closes the connection").expect("the test holds the sender"), 1);
+    assert_eq!(cluster.reported_storages(), Vec::<Vec<u8>>::new());
 }
 
 #[tokio::test]
 async fn read_error_lists_all_silent_replicas() {
     let content = content(100_000);
     let short_timeout = |config| Config { read_timeout: Duration::from_millis(50), ..config };
-    let cluster = ReaderFixture::with(&content, &[RemoteReadFault::Silent; 2], |blocks| blocks, short_timeout).await;
+    let cluster =
+        ReaderFixture::start_with(&content, &[RemoteReadFault::Silent; 2], |blocks| blocks, short_timeout).await;
     let error = cluster.open().await.next_chunk().await.expect_err("no datanode replies");
     let text = error.to_string();
     assert!(text.contains("/file") && text.matches("silent for 50ms").count() == 2, "{text}");
@@ -413,12 +424,13 @@ async fn slow_datanode_gets_fewer_reads() {
     };
     let content = content(BLOCK);
     let slow = RemoteReadFault::Slow(Duration::from_millis(60));
-    let cluster = ReaderFixture::with(&content, &[slow, RemoteReadFault::None], all_remote, without_read_timeout).await;
+    let cluster =
+        ReaderFixture::start_with(&content, &[slow, RemoteReadFault::None], all_remote, without_read_timeout).await;
     let reader = cluster.open().await;
     let mut buffer = [0; CHUNK];
     let started = Instant::now();
     for offset in 0..READS {
-        reader.read_at((offset * CHUNK) as u64, &mut buffer).await.expect("reads");
+        reader.read_at((offset * CHUNK) as u64, &mut buffer).await.expect("read succeeds");
     }
     let [first, second] = [0, 1].map(|node| cluster.logs[node].reads().len());
     assert!(first >= 1 && second > READS / 2, "{first} and {second} reads in {:?}", started.elapsed());
@@ -430,16 +442,16 @@ async fn short_replica_is_skipped_and_reported() {
     let content = content(100_000);
     let cluster = ReaderFixture::start(&content, &[RemoteReadFault::Short(50_000), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
-    assert_eq!(cluster.reported(), [storage(1).as_bytes().to_vec()]);
+    assert_eq!(cluster.reported_storages(), [storage(1).as_bytes().to_vec()]);
 }
 
 #[tokio::test]
 async fn read_fails_with_reasons_after_map_refresh() {
     let content = content(100_000);
     let cluster =
-        ReaderFixture::start(&content, &[RemoteReadFault::Flips(77), RemoteReadFault::Refuses(Code::NoSuchBlock)])
+        ReaderFixture::start(&content, &[RemoteReadFault::BitFlip(77), RemoteReadFault::Refuses(Code::NoSuchBlock)])
             .await;
-    let error = cluster.open().await.next_chunk().await.expect_err("nothing good is left");
+    let error = cluster.open().await.next_chunk().await.expect_err("all replicas fail");
     assert_eq!(error.code(), Code::Corrupt);
     let text = error.to_string();
     assert!(text.contains("/file") && text.contains("blk_9.0") && text.contains("checksum"), "{text}");
@@ -454,14 +466,15 @@ async fn inline_file_needs_no_datanode() {
     })
     .await;
     let client = cluster::connect(&namenode).await;
-    let mut reader = client.open(&path("/small")).await.expect("opens");
+    let mut reader = client.open(&path("/small")).await.expect("open succeeds");
     assert_eq!(read_all(&mut reader).await, b"hello");
-    let mut three = [0; 3];
-    assert_eq!(reader.read_at(3, &mut three).await.expect("reads"), 2);
-    assert_eq!(&three[..2], b"lo");
+    let mut buffer = [0; 3];
+    assert_eq!(reader.read_at(3, &mut buffer).await.expect("read succeeds"), 2);
+    assert_eq!(&buffer[..2], b"lo");
 }
 
-/// Programs may require this, for example of the body of an HTTP response. A boxed future is `Sync` only if it is declared so.
+/// Checks that the futures are `Sync`, as the body of an HTTP response may require. A boxed future is `Sync` only if it
+/// is declared so.
 #[expect(dead_code, reason = "the compiler checks it")]
 fn futures_are_sync(client: &Client, reader: &mut FileReader, writer: &mut client::FileWriter) {
     fn is_sync(_: impl Future + Send + Sync) {}

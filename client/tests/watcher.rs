@@ -11,7 +11,7 @@ use types::{Code, InodeId};
 use cluster::{MockAction, MockNamenode, connect, done, path};
 
 const DIRECTORY: InodeId = InodeId::new(7);
-const GONE: InodeId = InodeId::new(8);
+const DELETED: InodeId = InodeId::new(8);
 
 fn notify(name: &str) -> MockAction {
     let change = |what| v1::Change { inode: DIRECTORY.get(), what: Some(what) };
@@ -27,7 +27,7 @@ fn changed(name: &str) -> Option<Event> {
 #[tokio::test]
 async fn reconnect_restores_watches_and_reports_everything() {
     let namenode = MockNamenode::lead(|received| match &received.op {
-        Op::Watch(watch) if watch.inode == GONE.get() && received.stream > 0 => MockAction::Refuse(Code::NotFound),
+        Op::Watch(watch) if watch.inode == DELETED.get() && received.stream > 0 => MockAction::Refuse(Code::NotFound),
         Op::Watch(_) => done(),
         Op::Delete(_) => notify(&format!("on stream {}", received.stream)),
         Op::Mkdir(_) => MockAction::Notify(v1::Changes { changes: vec![], everything: true, ..Default::default() }),
@@ -37,19 +37,19 @@ async fn reconnect_restores_watches_and_reports_everything() {
     .await;
     let client = connect(&namenode).await;
     let watcher = client.watcher();
-    for inode in [DIRECTORY, GONE] {
+    for inode in [DIRECTORY, DELETED] {
         watcher.watch(inode).await.expect("watched");
     }
     client.delete(&path("/a"), false).await.expect("done");
     assert_eq!(watcher.next().await, changed("on stream 0"));
-    client.rename(&path("/a"), &path("/b"), false).await.expect("done in the end");
+    client.rename(&path("/a"), &path("/b"), false).await.expect("the retry succeeds");
     assert_eq!(watcher.next().await, Some(Event::Everything));
     client.delete(&path("/a"), false).await.expect("done");
     assert_eq!(watcher.next().await, changed("on stream 1"));
-    client.mkdir(&path("/a"), client::MkdirOptions::default()).await.expect_err("an answer of another kind");
+    client.mkdir(&path("/a"), client::MkdirOptions::default()).await.expect_err("the reply has the wrong kind");
     assert_eq!(watcher.next().await, Some(Event::Everything));
 
-    watcher.unwatch(GONE).await.expect("it is not watched any more, and no request is sent");
+    watcher.unwatch(DELETED).await.expect("unwatching a dropped watch is a no-op");
     watcher.unwatch(DIRECTORY).await.expect("unwatched");
     let requests: Vec<_> = namenode
         .received()
@@ -71,7 +71,7 @@ async fn refused_watch_is_not_registered() {
     let namenode = MockNamenode::lead(|_| MockAction::Refuse(Code::NoSpace)).await;
     let client = connect(&namenode).await;
     let watcher = client.watcher();
-    assert_eq!(watcher.watch(DIRECTORY).await.expect_err("too many").code(), Code::NoSpace);
+    assert_eq!(watcher.watch(DIRECTORY).await.expect_err("the watch limit is reached").code(), Code::NoSpace);
     watcher.unwatch(DIRECTORY).await.expect("no request is sent");
     assert_eq!(namenode.received().len(), 1);
 }

@@ -32,7 +32,7 @@ const SESSION_ENDS: u64 = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PipelineScenario {
     /// Hop 2 cannot be set up in the first block.
-    NoSetup,
+    SetupFails,
     /// Hop 3 is lost when a block exceeds this length in its first generation.
     LoseThird(u64),
     /// The first hop closes the connection when a block exceeds this length in its first generation.
@@ -67,13 +67,13 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
     let Some(Frame::Control(Control::Setup(setup))) = peer.receive().await else { return };
     let generation = setup.generation.get();
     let block = setup.block;
-    assert_eq!(setup.token.as_bytes(), write_token(generation).bytes, "the token of this generation");
+    assert_eq!(setup.token.as_bytes(), write_token(generation).bytes, "wrong write token");
     for hop in setup.downstream.iter().filter(|hop| hop.key.is_some()) {
-        let token = hop.peer_token.as_ref().expect("hops with keys take nothing without a token");
+        let token = hop.peer_token.as_ref().expect("an encrypted hop has a peer token");
         assert_eq!(
             token.as_bytes(),
             write_token(generation).bytes,
-            "the one of an earlier generation may have expired"
+            "the peer token must be renewed in each generation"
         );
     }
     {
@@ -82,7 +82,7 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
         let bytes = stored.blocks.entry(block).or_default();
         bytes.truncate(setup.resume.map_or(0, |resume| resume.offset.get() as usize));
     }
-    if scenario == PipelineScenario::NoSetup && block.number() == 0 {
+    if scenario == PipelineScenario::SetupFails && block.number() == 0 {
         return peer.send_control(Control::Failed(Failed::new(storage(2), Code::NoSpace, "no room"))).await;
     }
     if scenario == PipelineScenario::LateStart && block.number() < 20 {
@@ -90,20 +90,20 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
     }
     peer.send_control(Control::Ready).await;
     while let Some(Frame::Packet(packet)) = peer.receive().await {
-        packet.verify(block).expect("the writer's checksums are right");
+        packet.verify(block).expect("the checksums are valid");
         match scenario {
-            PipelineScenario::LoseThird(at) if generation == 1 && packet.end() > at => {
+            PipelineScenario::LoseThird(limit) if generation == 1 && packet.end() > limit => {
                 return peer.send_control(Control::Failed(Failed::new(storage(3), Code::TimedOut, "gone"))).await;
             }
-            PipelineScenario::LoseTwo(at) if generation < 3 && block.number() == 0 && packet.end() > at => {
+            PipelineScenario::LoseTwo(limit) if generation < 3 && block.number() == 0 && packet.end() > limit => {
                 let lost = storage(if generation == 1 { 3 } else { 2 });
                 return peer.send_control(Control::Failed(Failed::new(lost, Code::TimedOut, "gone"))).await;
             }
-            PipelineScenario::LoseAll(at) if packet.end() > at => {
+            PipelineScenario::LoseAll(limit) if packet.end() > limit => {
                 let lost = setup.downstream.last().map_or(setup.storage, |hop| hop.storage);
                 return peer.send_control(Control::Failed(Failed::new(lost, Code::TimedOut, "gone"))).await;
             }
-            PipelineScenario::LoseFirst(at) if generation == 1 && packet.end() > at => return,
+            PipelineScenario::LoseFirst(limit) if generation == 1 && packet.end() > limit => return,
             PipelineScenario::SlowSecond if generation == 1 && block.number() == 0 => {
                 // The packet is not acknowledged, and every hop is alive.
                 let times = Alive { store_times: vec![9000, 3_000_000, 9000] };
@@ -112,7 +112,7 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
-            PipelineScenario::NoSetup
+            PipelineScenario::SetupFails
             | PipelineScenario::LateStart
             | PipelineScenario::SlowSecond
             | PipelineScenario::LoseThird(_)
@@ -128,7 +128,7 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
             let mut stored = stored.lock();
             let bytes = stored.blocks.entry(block).or_default();
             let start = packet.offset.get() as usize;
-            assert!(start <= bytes.len(), "no gap");
+            assert!(start <= bytes.len(), "packets must be contiguous");
             bytes.truncate(start);
             bytes.extend_from_slice(&packet.data);
             stored.synced += u64::from(packet.flags.has(Flags::SYNC));
@@ -276,10 +276,10 @@ fn replicas(numbers: &[u8]) -> Vec<Vec<u8>> {
     numbers.iter().map(|number| storage(*number).as_bytes().to_vec()).collect()
 }
 
-fn last_done(ops: &[Op]) -> v1::BlockDone {
+fn last_block(ops: &[Op]) -> v1::BlockDone {
     match ops.last() {
         Some(Op::Complete(complete)) => complete.last.clone().expect("there is a last block"),
-        other => panic!("completing comes last, not {other:?}"),
+        other => panic!("expected Complete as the last operation, got {other:?}"),
     }
 }
 
@@ -304,7 +304,7 @@ async fn large_put_is_published_after_its_blocks() {
     assert!(create.destination.is_none() && complete.publish.is_some());
     assert_eq!(second.previous.as_ref().map(|done| done.length), Some(BLOCK));
     assert_eq!(third.previous.as_ref().map(|done| done.replicas.clone()), Some(replicas(&[1, 2, 3])));
-    assert_eq!(last_done(&ops).length, 5000);
+    assert_eq!(last_block(&ops).length, 5000);
 }
 
 /// Checks invariants 3 and 7.
@@ -322,7 +322,7 @@ async fn write_survives_loss_of_a_hop() {
         assert_eq!(next.expect("a new generation was requested").survivors, replicas(&remaining));
         // The block is ended early if there is still something to write when the loss is known.
         let early = ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
-        let done = early.unwrap_or_else(|| last_done(&ops));
+        let done = early.unwrap_or_else(|| last_block(&ops));
         assert_eq!((done.generation, done.replicas), (2, replicas(&remaining)));
         let setups = cluster.stored.lock().setups.clone();
         assert!(setups[1].resume.is_some_and(|resume| resume.offset.get() <= 2 << 20));
@@ -334,8 +334,8 @@ async fn flush_works_on_encrypted_pipeline() {
     let cluster = WriterFixture::start(PipelineScenario::Encrypted).await;
     let content = content(5 << 20);
     let mut writer = cluster.client.create(&path("/f"), CreateOptions::default()).await.expect("created");
-    for at in [0..5, 5..70_000, 70_000..content.len()] {
-        writer.write(content.slice(at)).await.expect("written");
+    for range in [0..5, 5..70_000, 70_000..content.len()] {
+        writer.write(content.slice(range)).await.expect("written");
         writer.flush().await.expect("flushed");
     }
     writer.close().await.expect("closed");
@@ -349,7 +349,7 @@ async fn corruption_in_transit_keeps_all_hops() {
     let content = content(BLOCK as usize - 5);
     cluster.stream(&content).await.expect("stored");
     assert_eq!(cluster.bytes(), content);
-    let done = last_done(&cluster.ops());
+    let done = last_block(&cluster.ops());
     assert_eq!((done.generation, done.replicas), (2, replicas(&[1, 2, 3])));
 }
 
@@ -373,7 +373,7 @@ async fn degraded_block_ends_early() {
     });
     let (short, exclude) = next.expect("a second block");
     assert_eq!((short.length, short.replicas, exclude), (3 << 20, replicas(&[1, 2]), vec![3]));
-    assert_eq!(last_done(&ops).length, 1 << 20);
+    assert_eq!(last_block(&ops).length, 1 << 20);
 }
 
 /// The namenode detects any number of lost datanodes within seconds, so the writer keeps retrying.
@@ -383,7 +383,7 @@ async fn write_survives_many_undetected_datanode_losses() {
     let content = content(100_000);
     cluster.stream(&content).await.expect("stored");
     assert_eq!(cluster.bytes(), content);
-    cluster.put(&content).await.expect("stored, as all twenty are used up");
+    cluster.put(&content).await.expect("put succeeds after the failed setups");
 }
 
 #[tokio::test]
@@ -392,7 +392,7 @@ async fn slow_hop_is_dropped_and_excluded() {
     let content = content(4 << 20);
     let mut writer = cluster.client.create(&path("/f"), CreateOptions::default()).await.expect("created");
     writer.write(content.slice(..2 << 20)).await.expect("written");
-    writer.flush().await.expect("flushed, once the slow hop is gone");
+    writer.flush().await.expect("flush succeeds without the slow hop");
     writer.write(content.slice(2 << 20..)).await.expect("written");
     writer.close().await.expect("closed");
     assert_eq!(cluster.bytes(), content);
@@ -405,14 +405,14 @@ async fn slow_hop_is_dropped_and_excluded() {
 
 #[tokio::test]
 async fn failed_setup_is_retried_with_new_block() {
-    let cluster = WriterFixture::start(PipelineScenario::NoSetup).await;
+    let cluster = WriterFixture::start(PipelineScenario::SetupFails).await;
     let content = content(100_000);
     cluster.stream(&content).await.expect("stored");
     assert_eq!(cluster.bytes(), content);
     let ops = cluster.ops();
     let [Op::Create(_), Op::AbandonBlock(_), Op::AddBlock(add), Op::Complete(_)] = &ops[..] else { panic!("{ops:?}") };
     assert_eq!(add.exclude, [2]);
-    assert_eq!(last_done(&ops).replicas, replicas(&[1, 3]));
+    assert_eq!(last_block(&ops).replicas, replicas(&[1, 3]));
 }
 
 /// Checks invariants 3 and 7.
@@ -430,7 +430,7 @@ async fn close_waits_for_repair_of_single_replica() {
     assert_eq!(survivors, [replicas(&[1, 2]), replicas(&[1])]);
     let under_replicated =
         ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
-    assert_eq!(under_replicated.expect("it is committed before the file is closed").replicas, replicas(&[1]));
+    assert_eq!(under_replicated.expect("the block is committed before the close").replicas, replicas(&[1]));
     assert_eq!(ops.iter().filter(|op| matches!(op, Op::Complete(_))).count(), 3, "retried until the block is repaired");
 }
 
@@ -446,7 +446,7 @@ async fn flush_waits_for_repair_of_single_replica() {
         .filter_map(|op| if let Op::Extend(extend) = op { extend.written.clone() } else { None })
         .map(|written| (written.length, written.replicas.len()))
         .collect();
-    assert_eq!(extended, [(0, 3), (0, 3), (0, 3)], "of the block that follows");
+    assert_eq!(extended, [(0, 3), (0, 3), (0, 3)], "the flush must extend the next block");
     writer.write_all(b" bytes").await.expect("written");
     writer.close().await.expect("closed");
     assert_eq!(cluster.bytes(), b"precious bytes");
@@ -463,7 +463,7 @@ async fn append_rewrites_inline_content() {
     assert_eq!(cluster.bytes(), b"inline and more");
     let ops = cluster.ops();
     assert!(matches!(ops.first(), Some(Op::Append(_))), "{ops:?}");
-    assert_eq!(last_done(&ops).length, 15);
+    assert_eq!(last_block(&ops).length, 15);
 }
 
 #[tokio::test]
@@ -488,7 +488,7 @@ async fn lost_pipeline_fails_and_abandons_file() {
     let error = cluster.stream(&content(100_000)).await.expect_err("one replica is not enough");
     assert_eq!(error.code(), Code::NoDatanodes);
     assert!(error.to_string().contains("/file"), "{error}");
-    cluster.client.close().await.expect("closes");
+    cluster.client.close().await.expect("close succeeds");
     assert!(cluster.ops().iter().any(|op| matches!(op, Op::Abandon(_))), "{:?}", cluster.ops());
 }
 
@@ -525,7 +525,7 @@ async fn dropped_writer_releases_its_lease() {
     let mut visible = cluster.client.create(&path("/b"), CreateOptions::default()).await.expect("created");
     visible.write(content(2 << 20)).await.expect("written");
     drop(visible);
-    cluster.client.close().await.expect("closes");
+    cluster.client.close().await.expect("close succeeds");
     let ops = cluster.ops();
     assert_eq!(ops.iter().filter(|op| matches!(op, Op::Abandon(_))).count(), 1, "{ops:?}");
     let completed =
@@ -552,10 +552,10 @@ async fn put_with_preallocated_block_takes_one_operation() {
         cluster.put(&content).await.expect("stored");
     }
     let ops = cluster.ops();
-    let [Op::AllocateBlocks(one), Op::PutBlocks(_), Op::AllocateBlocks(two), rest @ ..] = &ops[..] else {
+    let [Op::AllocateBlocks(first), Op::PutBlocks(_), Op::AllocateBlocks(second), rest @ ..] = &ops[..] else {
         panic!("{ops:?}")
     };
-    assert_eq!((one.count, two.count), (1, 2));
+    assert_eq!((first.count, second.count), (1, 2));
     let [Op::PutBlocks(_), Op::PutBlocks(put), Op::AllocateBlocks(_), Op::PutBlocks(_)] = rest else {
         panic!("{rest:?}")
     };
@@ -580,7 +580,7 @@ async fn directory_policy_is_cached_from_first_file() {
     let default = (3, v1::Spread::Unspecified.into());
     let policy = (2, v1::Spread::Wide.into());
     let all = requested_copies(cluster.ops());
-    assert_eq!((all[0], &all[1..]), (default, &[policy][..]), "two blocks of the second request serve both");
+    assert_eq!((all[0], &all[1..]), (default, &[policy][..]), "the second allocation must cover both remaining files");
     // Another directory uses the default, and an explicit replication takes precedence.
     let options = CreateOptions { replication: Some(4), ..CreateOptions::default() };
     cluster.client.put(&path("/d/file"), content(100_000), options).await.expect("stored");
@@ -603,15 +603,15 @@ async fn atomic_create_sends_intended_path() {
 /// Checks invariants 3 and 7.
 #[tokio::test]
 async fn failed_put_releases_block_and_retries_with_another() {
-    for scenario in [PipelineScenario::NoSetup, PipelineScenario::LoseFirst(50_000)] {
+    for scenario in [PipelineScenario::SetupFails, PipelineScenario::LoseFirst(50_000)] {
         let cluster = WriterFixture::with_timeout(scenario, Duration::from_secs(2)).await;
         let content = content(100_000);
         let stored = cluster.put(&content).await;
-        cluster.client.close().await.expect("closes");
+        cluster.client.close().await.expect("close succeeds");
         let ops = cluster.ops();
         assert!(!ops.iter().any(|op| matches!(op, Op::NextGeneration(_))), "{ops:?}");
         assert!(ops.iter().any(|op| matches!(op, Op::ReleaseBlocks(_))), "{ops:?}");
-        if scenario == PipelineScenario::NoSetup {
+        if scenario == PipelineScenario::SetupFails {
             stored.expect("stored");
             let excluded = ops.iter().find_map(|op| match op {
                 Op::AllocateBlocks(request) if !request.exclude.is_empty() => Some(request.exclude.clone()),

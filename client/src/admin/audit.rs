@@ -70,7 +70,7 @@ impl Admin {
         let namenodes = self.status_of_all_members().await;
         let requests = namenodes
             .iter()
-            .map(|(address, _)| admin::with_timeout(self.request_timeout(), self.audit_of(address, wire_limit)));
+            .map(|(address, _)| admin::with_timeout(self.request_timeout(), self.fetch_audit(address, wire_limit)));
         let mut entries = Vec::new();
         let mut last_fault = None;
         let mut has_reply = false;
@@ -91,7 +91,7 @@ impl Admin {
         Ok(entries)
     }
 
-    async fn audit_of(&self, address: &str, limit: u32) -> Result<Vec<v1::AuditEntry>, Fault> {
+    async fn fetch_audit(&self, address: &str, limit: u32) -> Result<Vec<v1::AuditEntry>, Fault> {
         let reply = self.dial(address).await?.audit(v1::AuditRequest { limit }).await;
         Ok(reply.map_err(|status| admin::fault_from_status(&status))?.into_inner().entries)
     }

@@ -21,12 +21,12 @@ impl Admin {
     ///
     /// The backup reflects a single point in time, no earlier than this call.
     pub async fn backup(&self) -> Result<Backup, Error> {
-        let request = v1::BackupRequest { by: self.by().to_owned(), any_member: false };
+        let request = v1::BackupRequest { by: self.operator().to_owned(), any_member: false };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.backup(request).await }
         });
-        reply.await.map(|stream| Backup(stream.into_inner())).map_err(error)
+        reply.await.map(|stream| Backup(stream.into_inner())).map_err(backup_error)
     }
 
     /// Starts a backup from the namenode that has applied the most log entries.
@@ -36,11 +36,11 @@ impl Admin {
     pub async fn backup_without_leader(&self) -> Result<Backup, Error> {
         let running = self.status().await.into_iter().filter_map(|(address, status)| Some((address, status.ok()?)));
         let Some((address, _)) = running.max_by_key(|(_, status)| status.applied) else {
-            return Err(error(Fault::refused(Code::Io, "no namenode answers")));
+            return Err(backup_error(Fault::refused(Code::Io, "no namenode answers")));
         };
-        let request = v1::BackupRequest { by: self.by().to_owned(), any_member: true };
+        let request = v1::BackupRequest { by: self.operator().to_owned(), any_member: true };
         let reply = self.call_member(&address, |mut member| async move { member.backup(request).await });
-        reply.await.map(|stream| Backup(stream.into_inner())).map_err(error)
+        reply.await.map(|stream| Backup(stream.into_inner())).map_err(backup_error)
     }
 }
 
@@ -59,10 +59,10 @@ impl Backup {
                 reason: "the namenode stopped sending the backup".to_owned(),
             }),
         };
-        chunk.map(|chunk| chunk.map(|chunk| chunk.data)).map_err(error)
+        chunk.map(|chunk| chunk.map(|chunk| chunk.data)).map_err(backup_error)
     }
 }
 
-fn error(fault: Fault) -> Error {
+fn backup_error(fault: Fault) -> Error {
     Error::new("back up", "the metadata", fault)
 }

@@ -62,7 +62,7 @@ impl Admin {
     pub async fn plan_balance(&self, options: BalanceOptions) -> Result<BalanceOutline, Error> {
         let reply = self.call_balance(self.balance_request(options, true, 0)).await;
         let decoded =
-            reply.and_then(|reply| outline(reply.outline.ok_or_else(|| protocol_fault("a plan is missing"))?));
+            reply.and_then(|reply| decode_outline(reply.outline.ok_or_else(|| protocol_fault("a plan is missing"))?));
         decoded.map_err(|fault| Error::new("plan", "a balance", fault))
     }
 
@@ -76,7 +76,13 @@ impl Admin {
 
     fn balance_request(&self, options: BalanceOptions, dry_run: bool, token: u64) -> v1::BalanceRequest {
         let BalanceOptions { threshold_permille, bandwidth } = options;
-        v1::BalanceRequest { threshold_permille, bandwidth: bandwidth.get(), dry_run, by: self.by().to_owned(), token }
+        v1::BalanceRequest {
+            threshold_permille,
+            bandwidth: bandwidth.get(),
+            dry_run,
+            by: self.operator().to_owned(),
+            token,
+        }
     }
 
     async fn call_balance(&self, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Fault> {
@@ -90,7 +96,7 @@ impl Admin {
     }
 }
 
-fn outline(wire: v1::BalanceOutline) -> Result<BalanceOutline, Fault> {
+fn decode_outline(wire: v1::BalanceOutline) -> Result<BalanceOutline, Fault> {
     let volume = |volume: v1::BalanceVolume| {
         Ok(BalanceVolume {
             node: NodeId::new(volume.node),

@@ -36,10 +36,10 @@ impl ClassCache {
     ///
     /// Fails only if the classes were never loaded and cannot be loaded now.
     pub async fn recent(&self) -> Result<Arc<ClassCatalog>, Error> {
-        let Some(old) = self.cached() else { return self.current().await };
-        let Ok(mut refreshed) = self.refreshed.clone().try_lock_owned() else { return Ok(old) };
+        let Some(stale) = self.cached() else { return self.current().await };
+        let Ok(mut refreshed) = self.refreshed.clone().try_lock_owned() else { return Ok(stale) };
         if refreshed.is_some_and(|at| at.elapsed() < MAX_AGE) {
-            return Ok(old);
+            return Ok(stale);
         }
         let cache = self.clone();
         let refresh = tokio::spawn(async move {
@@ -49,7 +49,7 @@ impl ClassCache {
             }
         });
         tokio::time::timeout(REFRESH_WAIT, refresh).await.ok();
-        Ok(self.cached().unwrap_or(old))
+        Ok(self.cached().unwrap_or(stale))
     }
 
     /// Returns the classes like [`Self::recent`], but loads them again if they lack the class `name`.

@@ -10,13 +10,13 @@ use crate::admin::Admin;
 use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::storage_class::{ClassCatalog, normalize};
 
-/// The blocks of one class.
+/// The usage of one storage class, by stage.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClassUsage {
     /// The definition of the class.
     pub class: StorageClass,
-    /// Set for the class of all files that name none.
+    /// Whether this is the default class, which applies to files without an explicit one.
     pub is_default: bool,
     /// The blocks that are younger than the first stage.
     pub young: StageUsage,
@@ -46,7 +46,7 @@ pub struct StageUsage {
 
 impl StageUsage {
     fn add(&mut self, page: &v1::StageUsage) {
-        for (total, more) in [
+        for (total, amount) in [
             (&mut self.blocks, page.blocks),
             (&mut self.bytes, page.bytes),
             (&mut self.coded_bytes, page.coded_bytes),
@@ -54,7 +54,7 @@ impl StageUsage {
             (&mut self.misplaced_bytes, page.misplaced_bytes),
             (&mut self.uncoded_bytes, page.uncoded_bytes),
         ] {
-            *total = total.saturating_add(more);
+            *total = total.saturating_add(amount);
         }
     }
 }
@@ -67,7 +67,7 @@ impl Admin {
                 Ok(ClassCatalog::default())
             }
             page => page.and_then(|v1::ClassesReply { classes, default_class, .. }| {
-                let classes = classes.into_iter().map(|state| definition(state.class)).collect::<Result<_, _>>()?;
+                let classes = classes.into_iter().map(|state| decode_class(state.class)).collect::<Result<_, _>>()?;
                 Ok(ClassCatalog { classes, default: default_class })
             }),
         };
@@ -91,7 +91,8 @@ impl Admin {
         scan.await.map_err(|fault| Error::new("list", "the storage classes", fault))
     }
 
-    /// An older namenode may refuse a method that it does not know like one that the caller has no right to.
+    /// Returns whether the cluster is too old for storage classes. The error of a request does not show that, because
+    /// an older namenode may reject an unknown method as a permission error.
     async fn predates_classes(&self) -> bool {
         let Some(client) = &self.client else { return false };
         client.0.metadata.require_classes().await.is_err_and(|fault| fault.code() == Code::NotSupported)
@@ -114,7 +115,7 @@ impl Admin {
         let failed = |fault| Error::new("define", "storage class", fault);
         let invalid = |message| failed(Fault::refused(Code::InvalidArgument, message));
         class.validate().map_err(|error| invalid(error.to_string()))?;
-        let request = v1::DefineClassRequest { class: Some(class.into()), by: self.by().to_owned() };
+        let request = v1::DefineClassRequest { class: Some(class.into()), by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.define_class(request).await }
@@ -122,11 +123,12 @@ impl Admin {
         reply.await.map(drop).map_err(failed)
     }
 
-    /// Sets the class of all files that name none, including existing ones. `None` selects `STANDARD`. Requires cluster level 3.
+    /// Sets the default class, which applies to all new and existing files without an explicit one. `None` selects
+    /// `STANDARD`. Requires cluster level 3.
     pub async fn set_default_class(&self, class: Option<&str>) -> Result<(), Error> {
         let failed = |fault| Error::new("set", "default class", fault);
         let name = class.map(normalize).transpose().map_err(failed)?.unwrap_or_default();
-        let request = v1::SetDefaultClassRequest { name, by: self.by().to_owned() };
+        let request = v1::SetDefaultClassRequest { name, by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.set_default_class(request).await }
@@ -135,21 +137,21 @@ impl Admin {
     }
 }
 
-fn definition(wire: Option<v1::StorageClass>) -> Result<StorageClass, Fault> {
+fn decode_class(wire: Option<v1::StorageClass>) -> Result<StorageClass, Fault> {
     Ok(wire.ok_or_else(|| protocol_fault("a storage class has no definition"))?.try_into()?)
 }
 
 /// Adds one page of a scan. A class may be defined or redefined between two pages; the last definition is kept.
 fn add_page(totals: &mut Vec<ClassUsage>, page: v1::ClassesReply) -> Result<(), Fault> {
-    let mut earlier = std::mem::take(totals);
-    for v1::ClassState { class, stages: more, young: more_young } in page.classes {
-        let class = definition(class)?;
-        let known = earlier.iter_mut().find(|known| known.class.name == class.name);
+    let mut previous = std::mem::take(totals);
+    for v1::ClassState { class, stages: page_stages, young: page_young } in page.classes {
+        let class = decode_class(class)?;
+        let existing = previous.iter_mut().find(|existing| existing.class.name == class.name);
         let (mut young, mut stages) =
-            known.map(|known| (known.young, std::mem::take(&mut known.stages))).unwrap_or_default();
+            existing.map(|existing| (existing.young, std::mem::take(&mut existing.stages))).unwrap_or_default();
         stages.resize(class.stages.len(), StageUsage::default());
-        stages.iter_mut().zip(&more).for_each(|(total, more)| total.add(more));
-        young.add(&more_young.unwrap_or_default());
+        stages.iter_mut().zip(&page_stages).for_each(|(total, page_stages)| total.add(page_stages));
+        young.add(&page_young.unwrap_or_default());
         totals.push(ClassUsage { is_default: class.name == page.default_class, class, young, stages });
     }
     Ok(())
@@ -160,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pages_add_up_while_classes_are_defined() {
+    fn usage_is_summed_across_pages() {
         let page = |count: usize| {
             let usage = v1::StageUsage { bytes: 10, coded_bytes: 4, ..Default::default() };
             let state = |class: StorageClass| v1::ClassState {

@@ -88,7 +88,7 @@ impl BrokenLink {
     }
 }
 
-/// [`Examined`], and the parts of the reply that it has no fields for.
+/// The full diagnostics of a namenode: the public [`Examined`] and the internal details.
 #[derive(Debug)]
 pub(crate) struct Examination {
     pub(crate) examined: Examined,
@@ -100,7 +100,7 @@ pub(crate) struct Examination {
 
 /// Returns the datanodes to which this machine cannot connect.
 #[boxed]
-pub(crate) async fn links_from_here(datanodes: &[SocketAddr]) -> Vec<BrokenLink> {
+pub(crate) async fn probe_datanodes(datanodes: &[SocketAddr]) -> Vec<BrokenLink> {
     /// The maximum number of concurrent connections: half of the usual limit of open files.
     const MAX_CONNECTIONS: usize = 512;
     let mut links = Vec::new();
@@ -114,7 +114,7 @@ pub(crate) async fn links_from_here(datanodes: &[SocketAddr]) -> Vec<BrokenLink>
     links
 }
 
-fn links(wire: Vec<v1::BrokenLink>) -> Vec<BrokenLink> {
+fn decode_links(wire: Vec<v1::BrokenLink>) -> Vec<BrokenLink> {
     let link = |link: v1::BrokenLink| {
         Some(BrokenLink::new(Some(NodeId::new(link.node)), link.address.parse().ok()?, link.reason))
     };
@@ -129,9 +129,9 @@ impl Admin {
     pub async fn broken_links(&self, datanodes: &[SocketAddr]) -> Result<Vec<BrokenLink>, Error> {
         let call =
             |mut member: v1::admin_client::AdminClient<_>| async move { member.examine(v1::ExamineRequest {}).await };
-        let (reply, from_here) = tokio::join!(self.call_leader_first(call), links_from_here(datanodes));
+        let (reply, local_failures) = tokio::join!(self.call_leader_first(call), probe_datanodes(datanodes));
         let reply = reply.map_err(|fault| Error::new("examine", "the datanodes", fault))?.into_inner();
-        Ok([links(reply.broken_links), from_here].concat())
+        Ok([decode_links(reply.broken_links), local_failures].concat())
     }
 
     /// Returns the address of each configured namenode, with its diagnostics or the error of the request.
@@ -143,17 +143,17 @@ impl Admin {
     #[boxed]
     pub(crate) async fn examinations(&self) -> Vec<(String, Result<Examination, Error>)> {
         let requests = self.namenodes().iter().map(|address| async move {
-            let before = now();
+            let before = now_nanos();
             let call = |mut member: v1::admin_client::AdminClient<_>| async move {
                 member.examine(v1::ExamineRequest {}).await
             };
             let result = self.call_member(address, call).await;
-            let after = now();
+            let after = now_nanos();
             let examination = result.map(tonic::Response::into_inner).map(|mut reply| Examination {
-                links: links(std::mem::take(&mut reply.broken_links)),
+                links: decode_links(std::mem::take(&mut reply.broken_links)),
                 incidents: incidents::from_wire(std::mem::take(&mut reply.incidents)),
                 refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
-                examined: examined(reply, before, after),
+                examined: decode_diagnostics(reply, before, after),
             });
             (address.clone(), examination.map_err(|fault| Error::new("examine", address, fault)))
         });
@@ -161,28 +161,28 @@ impl Admin {
     }
 }
 
-fn now() -> u64 {
+fn now_nanos() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn examined(wire: v1::ExamineReply, before: u64, after: u64) -> Examined {
-    let took = after.saturating_sub(before);
-    let middle = before.saturating_add(took / 2);
-    let distance = i64::try_from(wire.clock.abs_diff(middle)).unwrap_or(i64::MAX);
+fn decode_diagnostics(wire: v1::ExamineReply, before: u64, after: u64) -> Examined {
+    let round_trip = after.saturating_sub(before);
+    let midpoint = before.saturating_add(round_trip / 2);
+    let distance = i64::try_from(wire.clock.abs_diff(midpoint)).unwrap_or(i64::MAX);
     Examined {
-        skew: if wire.clock < middle { -distance } else { distance },
-        took: Duration::from_nanos(took),
+        skew: if wire.clock < midpoint { -distance } else { distance },
+        took: Duration::from_nanos(round_trip),
         version: wire.version,
         datanodes: wire
             .datanodes
             .into_iter()
-            .map(|signs| DatanodeSigns {
-                node: NodeId::new(signs.node),
-                skew: signs.skew_nanos,
-                version: signs.version,
-                pause: Duration::from_millis(signs.pause_ms),
-                returns: signs.returns,
+            .map(|datanode| DatanodeSigns {
+                node: NodeId::new(datanode.node),
+                skew: datanode.skew_nanos,
+                version: datanode.version,
+                pause: Duration::from_millis(datanode.pause_ms),
+                returns: datanode.returns,
             })
             .collect(),
         stuck: wire
@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn skew_is_measured_at_midpoint_of_request() {
-        let skew = |clock| examined(v1::ExamineReply { clock, ..Default::default() }, 1000, 1200).skew;
+        let skew = |clock| decode_diagnostics(v1::ExamineReply { clock, ..Default::default() }, 1000, 1200).skew;
         assert_eq!((skew(1100), skew(1000), skew(5000)), (0, -100, 3900));
         assert_eq!((skew(0), skew(u64::MAX)), (-1100, i64::MAX));
     }

@@ -199,12 +199,12 @@ impl Fsck {
     fn decode_batch(&mut self, batch: v1::FsckBatch) -> Result<(Vec<DetailedFinding>, Looked), Fault> {
         self.done = batch.done;
         let v1::FsckLooked { files, directories, blocks, bytes } = batch.looked.unwrap_or_default();
-        let findings = batch.told.into_iter().map(finding).collect::<Result<_, _>>()?;
+        let findings = batch.told.into_iter().map(decode_finding).collect::<Result<_, _>>()?;
         Ok((findings, Looked { files, directories, blocks, bytes }))
     }
 }
 
-fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
+fn decode_finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
     let (stripe, margin, is_exposed) = match &wire.what {
         Some(v1::fsck_told::What::Block(block)) => {
             (block.stripe.map(stripe), block.margin.map(protection::margin), block.exposed)
@@ -212,7 +212,7 @@ fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
         Some(v1::fsck_told::What::Broken(_)) | None => (None, None, false),
     };
     let what = match wire.what {
-        Some(v1::fsck_told::What::Broken(what)) => Found::Broken(what),
+        Some(v1::fsck_told::What::Broken(description)) => Found::Broken(description),
         Some(v1::fsck_told::What::Block(block)) => Found::Block(CheckedBlock {
             block: proto::block_id(block.block, "FsckBlock.block")?,
             generation: GenStamp::new(block.generation),
@@ -222,10 +222,10 @@ fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
             wanted: block.wanted,
             live: block.live,
             unreachable: block.unreachable,
-            replicas: block.replicas.into_iter().map(place).collect(),
-            bad: block.bad.into_iter().map(place).collect(),
-            found_bad: block.found_bad.into_iter().map(place).collect(),
-            unverified: block.unverified.into_iter().map(place).collect(),
+            replicas: block.replicas.into_iter().map(decode_location).collect(),
+            bad: block.bad.into_iter().map(decode_location).collect(),
+            found_bad: block.found_bad.into_iter().map(decode_location).collect(),
+            unverified: block.unverified.into_iter().map(decode_location).collect(),
         }),
         None => return Err(protocol_fault("fsck reply without a finding")),
     };
@@ -237,7 +237,7 @@ const fn stripe(v1::FsckStripe { id, data, parity, margin, decodable }: v1::Fsck
     CheckedStripe { id: StripeId::new(id), data, parity, margin, decodable }
 }
 
-fn place(wire: v1::Location) -> ReplicaPlace {
+fn decode_location(wire: v1::Location) -> ReplicaPlace {
     ReplicaPlace { node: NodeId::new(wire.node), host: wire.host, address: wire.transfer }
 }
 

@@ -71,7 +71,7 @@ impl Invitation {
             loop {
                 let mut namenode = DatanodesClient::new(admin::open_channel(&connector, &address).await?);
                 match namenode.join(request.clone()).await.map(Response::into_inner) {
-                    Ok(v1::JoinNodeReply { node: Some(node), .. }) => return joined(node),
+                    Ok(v1::JoinNodeReply { node: Some(node), .. }) => return decode_joined_node(node),
                     // An election may be in progress.
                     Ok(v1::JoinNodeReply { leader, .. }) if leader.is_empty() => {}
                     Ok(v1::JoinNodeReply { leader, .. }) => address = leader,
@@ -85,7 +85,7 @@ impl Invitation {
     }
 }
 
-fn joined(node: v1::JoinedNode) -> Result<JoinedNode, Fault> {
+fn decode_joined_node(node: v1::JoinedNode) -> Result<JoinedNode, Fault> {
     let v1::JoinedNode { name, cluster, namenodes } = node;
     let cluster = proto::cluster_id(&cluster, "JoinedNode.cluster")?;
     Ok(JoinedNode { name, cluster, namenodes })
@@ -169,7 +169,7 @@ impl Admin {
     /// cancelled. Requires cluster level 2.
     pub async fn invite_node(&self, name: &str, invitation: &Invitation, replace: bool) -> Result<Timestamp, Error> {
         let key = invitation.key_pair.public().as_bytes().to_vec();
-        let request = v1::InviteNodeRequest { name: name.to_owned(), key, replace, by: self.by().to_owned() };
+        let request = v1::InviteNodeRequest { name: name.to_owned(), key, replace, by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.invite_node(request).await }
@@ -183,7 +183,7 @@ impl Admin {
     /// Its blocks are replicated again from other replicas. Without `force`, a node that holds the only replica of a
     /// block is not expelled.
     pub async fn expel_node(&self, node: &str, force: bool) -> Result<ExpelledNode, Error> {
-        let request = v1::ExpelNodeRequest { name: node.to_owned(), force, by: self.by().to_owned() };
+        let request = v1::ExpelNodeRequest { name: node.to_owned(), force, by: self.operator().to_owned() };
         let reply = self.call_leader_within(EXPEL_TIMEOUT, |mut leader| {
             let request = request.clone();
             async move { leader.expel_node(request).await }

@@ -37,7 +37,7 @@ pub struct Incident {
     pub last: Timestamp,
 }
 
-/// Leaves out kinds that this version does not know.
+/// Decodes incidents, skipping those of an unknown kind.
 pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
     let incident = |wire: v1::Incident| {
         let kind = match wire.kind() {
@@ -64,7 +64,7 @@ impl Admin {
 
     /// Acknowledges and removes the incidents that have no event after `until`.
     pub async fn acknowledge(&self, until: Timestamp) -> Result<(), Error> {
-        let request = v1::AcknowledgeRequest { until: until.nanos(), by: self.by().to_owned() };
+        let request = v1::AcknowledgeRequest { until: until.nanos(), by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.acknowledge(request).await }

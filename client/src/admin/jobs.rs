@@ -257,7 +257,7 @@ pub struct BackgroundTask {
     pub left: u64,
     /// The details of the pause; `None` while the task runs.
     pub pause: Option<TaskPause>,
-    /// The names of some things that the task cannot handle. For `lifecycle`, these are buckets.
+    /// A sample of the items that the task cannot process. For `lifecycle`, these are bucket names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub blocked: Vec<String>,
 }
@@ -356,7 +356,7 @@ impl Admin {
     }
 
     async fn control(&self, job: u64, task: String, action: v1::JobAction) -> Result<(), Fault> {
-        let request = v1::ControlJobRequest { job, action: action.into(), by: self.by().to_owned(), task };
+        let request = v1::ControlJobRequest { job, action: action.into(), by: self.operator().to_owned(), task };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.control_job(request).await }
@@ -382,7 +382,7 @@ fn background(wire: v1::JobsReply) -> Result<Background, Fault> {
     })
 }
 
-fn held(wire: v1::HeldBlock) -> Result<HeldBlock, Fault> {
+fn decode_held_block(wire: v1::HeldBlock) -> Result<HeldBlock, Fault> {
     let reason = match wire.reason() {
         v1::HoldReason::Written => HoldReason::Written,
         v1::HoldReason::Allocated => HoldReason::Allocated,
@@ -439,7 +439,7 @@ fn job(wire: v1::Job) -> Result<Job, Fault> {
         eta: wire.eta_ms.map(Duration::from_millis),
         note: wire.note,
         result: (!wire.result.is_empty()).then_some(wire.result),
-        held: wire.held.into_iter().map(held).collect::<Result<_, _>>()?,
+        held: wire.held.into_iter().map(decode_held_block).collect::<Result<_, _>>()?,
         held_total: wire.held_total,
     })
 }
@@ -465,17 +465,23 @@ mod tests {
             silent: vec![101, 103],
             ..Default::default()
         };
-        let why = |wire| held(wire).expect("the message is valid").why();
-        assert_eq!(why(wire(v1::HoldReason::Written)), "being written by session 5 (web)");
+        let explain = |wire| decode_held_block(wire).expect("the message is valid").why();
+        assert_eq!(explain(wire(v1::HoldReason::Written)), "being written by session 5 (web)");
         let lost = v1::HeldBlock { session: 0, client: String::new(), ..wire(v1::HoldReason::Written) };
-        assert!(why(lost).contains("its writer is lost"));
-        assert!(why(wire(v1::HoldReason::NoRoom)).contains("has room for 1.00MiB"));
-        assert_eq!(why(wire(v1::HoldReason::NoSource)), "no copy can be read: bring back datanode 101 or 103");
+        assert!(explain(lost).contains("its writer is lost"));
+        assert!(explain(wire(v1::HoldReason::NoRoom)).contains("has room for 1.00MiB"));
+        assert_eq!(explain(wire(v1::HoldReason::NoSource)), "no copy can be read: bring back datanode 101 or 103");
         let last = v1::HeldBlock { last: true, ..wire(v1::HoldReason::Waiting) };
-        assert_eq!(why(last), "to be copied; the last good copy is here");
-        assert_eq!(held(wire(v1::HoldReason::NoHost)).expect("the message is valid").name(), "/a/b (blk_17.2)");
-        assert!(held(wire(v1::HoldReason::Unspecified)).is_err(), "a value from a newer version");
-        assert!(held(v1::HeldBlock { block: None, ..wire(v1::HoldReason::NoHost) }).is_err());
+        assert_eq!(explain(last), "to be copied; the last good copy is here");
+        assert_eq!(
+            decode_held_block(wire(v1::HoldReason::NoHost)).expect("the message is valid").name(),
+            "/a/b (blk_17.2)"
+        );
+        assert!(
+            decode_held_block(wire(v1::HoldReason::Unspecified)).is_err(),
+            "an unknown enum value must be rejected"
+        );
+        assert!(decode_held_block(v1::HeldBlock { block: None, ..wire(v1::HoldReason::NoHost) }).is_err());
     }
 
     #[test]
@@ -485,6 +491,6 @@ mod tests {
         assert_eq!((decoded.eta, decoded.result), (Some(Duration::from_millis(1500)), None));
         assert!(job(v1::Job { plan: None, ..wire() }).is_err());
         assert!(job(v1::Job { state: 0, ..wire() }).is_err());
-        assert!(job(v1::Job { state: 99, ..wire() }).is_err(), "a value from a newer version");
+        assert!(job(v1::Job { state: 99, ..wire() }).is_err(), "an unknown enum value must be rejected");
     }
 }

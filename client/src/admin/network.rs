@@ -61,7 +61,7 @@ pub struct OldKeyPeer {
     pub age: Duration,
 }
 
-fn report(reply: v1::ExamineNetworkReply) -> NetworkReport {
+fn decode_report(reply: v1::ExamineNetworkReply) -> NetworkReport {
     let peer = |v1::OldKeyPeer { host, holder, connected, age_ms }| OldKeyPeer {
         host,
         holder,
@@ -106,7 +106,7 @@ impl Admin {
                 member.examine_network(v1::ExamineNetworkRequest { passive }).await
             };
             let reply = self.call_member(address, call).await.map_err(|fault| Error::new("examine", address, fault));
-            (address.clone(), reply.map(|reply| report(reply.into_inner())))
+            (address.clone(), reply.map(|reply| decode_report(reply.into_inner())))
         });
         join_all(reports).await
     }

@@ -33,7 +33,7 @@ impl Admin {
     ///
     /// `None` clears it, so that the leader's configuration applies.
     pub async fn set_policy(&self, name: &str, value: Option<u64>) -> Result<(), Error> {
-        let request = v1::SetPolicyRequest { name: name.to_owned(), value, by: self.by().to_owned() };
+        let request = v1::SetPolicyRequest { name: name.to_owned(), value, by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.set_policy(request).await }

@@ -1,4 +1,4 @@
-//! The losses that the data of a cluster survives, from the leader's last full scan.
+//! The fault tolerance of a cluster's data, from the leader's last full scan.
 
 use std::ffi::OsString;
 use std::fmt;
@@ -22,7 +22,7 @@ pub struct Margin {
     pub racks: i32,
 }
 
-/// A sentence about all data of a cluster with this least margin.
+/// Formats the margin as a sentence, treating it as the minimum over all data of a cluster.
 impl fmt::Display for Margin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let hosts = count(self.hosts.unsigned_abs().into(), "host", "hosts");
@@ -36,14 +36,15 @@ impl fmt::Display for Margin {
     }
 }
 
-/// The parts of the leader's counts that [`Redundancy`](crate::Redundancy) has no fields for.
+/// The results of the leader's scan that are not part of the public [`Redundancy`](crate::Redundancy).
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ProtectionSummary {
     pub(crate) margin: Option<Margin>,
     pub(crate) unreconciled_volumes: u64,
-    /// Set while the counts do not include the latest loss.
+    /// Whether a recount is in progress, so that the latest loss is not included yet.
     pub(crate) is_counting: bool,
-    /// The silent datanodes because of which only last replicas are copied.
+    /// The number of unresponsive datanodes in a mass failure, during which repair copies only last replicas; otherwise
+    /// 0.
     pub(crate) mass_failure: u32,
     pub(crate) absent_volumes: Vec<AbsentVolume>,
 }

@@ -36,16 +36,16 @@ impl Admin {
 
     /// Returns at most `limit` sessions in the order of their ids, starting after `after` or with the first.
     pub async fn sessions_after(&self, after: Option<SessionId>, limit: usize) -> Result<Vec<ClientSession>, Error> {
-        let mut all: Vec<ClientSession> = Vec::new();
-        while all.len() < limit {
-            let after = all.last().map(|last| last.id).or(after);
+        let mut sessions: Vec<ClientSession> = Vec::new();
+        while sessions.len() < limit {
+            let after = sessions.last().map(|last| last.id).or(after);
             let request = v1::ListSessionsRequest { after: after.map_or(0, SessionId::get) };
             let reply = self.call_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
             let page = reply.map_err(|fault| Error::new("list", "the sessions", fault))?.into_inner().sessions;
             if page.last().is_none_or(|last| last.session <= request.after) {
                 break;
             }
-            all.extend(page.into_iter().map(|wire| ClientSession {
+            sessions.extend(page.into_iter().map(|wire| ClientSession {
                 id: SessionId::new(wire.session),
                 client: wire.client,
                 opened: Timestamp::from_nanos(wire.opened),
@@ -55,15 +55,15 @@ impl Admin {
                 locked: wire.locked,
             }));
         }
-        all.truncate(limit);
-        Ok(all)
+        sessions.truncate(limit);
+        Ok(sessions)
     }
 
     /// Ends a session as its timeout would, releasing its locks, leases and delegations.
     ///
     /// A client that is still running loses its uncommitted changes.
     pub async fn end_session(&self, session: SessionId) -> Result<(), Error> {
-        let request = v1::EndSessionRequest { session: session.get(), by: self.by().to_owned() };
+        let request = v1::EndSessionRequest { session: session.get(), by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.end_session(request).await }

@@ -58,7 +58,7 @@ impl Admin {
     /// Programs that still read removed files get errors from then on. Pass `None` to start, and the previous result to
     /// poll the progress.
     pub async fn reclaim(&self, last: Option<Reclaimed>) -> Result<Reclaimed, Error> {
-        let request = v1::ReclaimRequest { until: last.map_or(0, |last| last.until), by: self.by().to_owned() };
+        let request = v1::ReclaimRequest { until: last.map_or(0, |last| last.until), by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.reclaim(request).await }

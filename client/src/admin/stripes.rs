@@ -29,7 +29,8 @@ pub struct StripeSummary {
     pub misplaced_bytes: u64,
     /// The number of stripes that are being retired.
     pub retiring: u64,
-    /// The number of stripes that should be retired, and cannot be. Those that the next two fields do not count lack free space.
+    /// The number of stripes whose retirement is blocked. Those not counted in `stuck_lost` or `stuck_hosts` lack free
+    /// space.
     pub stuck: u64,
     /// The number of stuck stripes with a block that can be neither read nor decoded.
     pub stuck_lost: u64,
@@ -80,7 +81,7 @@ pub struct CodingBacklog {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum BacklogReason {
-    /// The blocks are coded in turn.
+    /// The blocks are queued for coding.
     Queued,
     /// Too few hosts have a volume of the class's medium.
     TooFewHosts,
@@ -105,7 +106,7 @@ impl Admin {
     ///
     /// A request that is repeated with the same nonzero `token` returns the same job.
     pub async fn scrub_stripes(&self, token: u64) -> Result<JobId, Error> {
-        let request = v1::ScrubStripesRequest { token, by: self.by().to_owned() };
+        let request = v1::ScrubStripesRequest { token, by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.scrub_stripes(request).await }

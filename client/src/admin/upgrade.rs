@@ -67,7 +67,7 @@ impl Admin {
     /// Every node must support the level. Afterwards, no node can be downgraded to an older version. Repeating the call
     /// has no effect.
     pub async fn finalize_upgrade(&self) -> Result<ClusterLevel, Error> {
-        let request = v1::FinalizeUpgradeRequest { by: self.by().to_owned() };
+        let request = v1::FinalizeUpgradeRequest { by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.finalize_upgrade(request).await }

@@ -88,15 +88,15 @@ impl Client {
 
     /// Returns all users, ordered by name.
     pub async fn users(&self) -> Result<Vec<NamedUser>, Error> {
-        let mut all: Vec<NamedUser> = Vec::new();
+        let mut users: Vec<NamedUser> = Vec::new();
         loop {
-            let after = all.last().map(|last| last.name.clone()).unwrap_or_default();
+            let after = users.last().map(|last| last.name.clone()).unwrap_or_default();
             let page = self.find_users(v1::find_users::Kind::After(after)).await;
             let page = page.map_err(|fault| Error::new("list", "the users", fault))?;
             if page.is_empty() {
-                return Ok(all);
+                return Ok(users);
             }
-            all.extend(page);
+            users.extend(page);
         }
     }
 
@@ -107,13 +107,13 @@ impl Client {
 
     async fn find_users(&self, kind: v1::find_users::Kind) -> Result<Vec<NamedUser>, Fault> {
         match self.0.metadata.call(Op::FindUsers(v1::FindUsers { kind: Some(kind) }), Scope::Read).await?.0 {
-            v1::reply::Result::Users(found) => found.users.into_iter().map(named).collect(),
+            v1::reply::Result::Users(found) => found.users.into_iter().map(decode_user).collect(),
             other => Err(Metadata::unexpected(&other)),
         }
     }
 }
 
-fn named(wire: v1::User) -> Result<NamedUser, Fault> {
+fn decode_user(wire: v1::User) -> Result<NamedUser, Fault> {
     let v1::Principal { uid, gid, groups, .. } =
         wire.principal.ok_or_else(|| error::protocol_fault("a user has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);

@@ -54,7 +54,8 @@ impl Admin {
     /// A drained volume receives no new replicas, and its replicas are copied to other volumes. Requires cluster
     /// level 3.
     pub async fn drain_volume(&self, storage: StorageId, drain: bool) -> Result<(), Error> {
-        let request = v1::DrainVolumeRequest { storage: storage.as_bytes().to_vec(), drain, by: self.by().to_owned() };
+        let request =
+            v1::DrainVolumeRequest { storage: storage.as_bytes().to_vec(), drain, by: self.operator().to_owned() };
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.drain_volume(request).await }

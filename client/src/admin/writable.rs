@@ -71,22 +71,22 @@ fn from_wire(reply: v1::WritableReply) -> Writable {
 /// Estimates the writable space for namenodes before version 0.3.0, which report only the volumes.
 fn estimate(datanodes: &[DatanodeReport], defaults: &Defaults, replication: Option<u8>) -> Writable {
     let replication = replication.unwrap_or(defaults.replication).max(1);
-    let least = usize::from(defaults.min_replicas.clamp(1, replication));
+    let min_replicas = usize::from(defaults.min_replicas.clamp(1, replication));
     let serving = || datanodes.iter().filter(|datanode| is_serving(datanode) && !datanode.storages.is_empty());
-    let has_room =
+    let has_capacity =
         |datanode: &&DatanodeReport| datanode.storages.iter().any(|volume| volume.free >= defaults.block_size);
-    let able = serving().filter(has_room).count();
+    let eligible = serving().filter(has_capacity).count();
     let volumes = || serving().flat_map(|datanode| &datanode.storages);
     Writable {
         replication,
         capacity: ByteSize::new(volumes().map(|volume| volume.capacity.get() / u64::from(replication)).sum()),
         free: ByteSize::new(volumes().map(|volume| volume.free.get() / u64::from(replication)).sum()),
         coded_free: None,
-        refusal: (able < least).then(|| WriteRefusal {
-            is_full: serving().count() >= least,
+        refusal: (eligible < min_replicas).then(|| WriteRefusal {
+            is_full: serving().count() >= min_replicas,
             reason: format!(
-                "{} can take a block, and a write needs {least}",
-                count(able as u64, "datanode", "datanodes")
+                "{} can take a block, and a write needs {min_replicas}",
+                count(eligible as u64, "datanode", "datanodes")
             ),
         }),
         is_safe_mode: false,

@@ -100,20 +100,24 @@ impl DataConnection {
     }
 
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> Result<(), LinkError> {
-        self.stream.write_all(bytes).await.map_err(lost)?;
-        self.stream.flush().await.map_err(lost)
+        self.stream.write_all(bytes).await.map_err(connection_lost)?;
+        self.stream.flush().await.map_err(connection_lost)
     }
 
     /// Reads the next frame. It is not cancel safe: after a cancelled call, the connection must be dropped.
     pub(crate) async fn frame(&mut self) -> Result<Frame, LinkError> {
         while self.undecoded.len() < HEADER {
             self.undecoded.reserve(HEADER_READ_BYTES);
-            let read = self.stream.read_buf(&mut (&mut self.undecoded).limit(HEADER_READ_BYTES)).await.map_err(lost)?;
+            let read = self
+                .stream
+                .read_buf(&mut (&mut self.undecoded).limit(HEADER_READ_BYTES))
+                .await
+                .map_err(connection_lost)?;
             if read == 0 {
                 return Err(LinkError::Lost("closed by the datanode".to_owned()));
             }
         }
-        let header = Header::decode(self.undecoded[..HEADER].try_into().expect("just read"))?;
+        let header = Header::decode(self.undecoded[..HEADER].try_into().expect("the slice has the header length"))?;
         let body = self.body(header.length).await?;
         Ok(decode_body(header, body)?)
     }
@@ -150,7 +154,7 @@ fn key_of(hop: &Hop) -> Option<PublicKey> {
     hop.key.map(|key| PublicKey::from_bytes(key.into()))
 }
 
-fn lost(error: std::io::Error) -> LinkError {
+fn connection_lost(error: std::io::Error) -> LinkError {
     LinkError::Lost(error.to_string())
 }
 
@@ -162,7 +166,7 @@ async fn fill<B: BufMut + AsRef<[u8]>>(
 ) -> Result<(), LinkError> {
     while target.as_ref().len() < length {
         let missing = length - target.as_ref().len();
-        if stream.read_buf(&mut (&mut *target).limit(missing)).await.map_err(lost)? == 0 {
+        if stream.read_buf(&mut (&mut *target).limit(missing)).await.map_err(connection_lost)? == 0 {
             return Err(LinkError::Lost("closed by the datanode within a frame".to_owned()));
         }
     }
@@ -232,12 +236,12 @@ impl DatanodePool {
     pub(crate) async fn connection(&self, hop: &Hop) -> Result<DataConnection, LinkError> {
         match self.take_idle(hop) {
             Some(connection) => Ok(connection),
-            None => self.fresh(hop).await,
+            None => self.connect_new(hop).await,
         }
     }
 
     /// Opens a new connection, bypassing the pool.
-    pub(crate) async fn fresh(&self, hop: &Hop) -> Result<DataConnection, LinkError> {
+    pub(crate) async fn connect_new(&self, hop: &Hop) -> Result<DataConnection, LinkError> {
         let dial = DataConnection::dial(&self.connector, hop, self.cluster, self.large_buffers.clone());
         tokio::time::timeout(self.connect_timeout, dial).await.unwrap_or(Err(LinkError::Silent(self.connect_timeout)))
     }

@@ -100,7 +100,7 @@ async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalRepli
                 if end.is_none_or(|end| end > i64::MAX as u64) || layout.words > i64::MAX as u64 / 2 {
                     return Err(LocalError::Protocol("the replica ends beyond the maximum offset"));
                 }
-                // Only files in memory have seals, as the copy of a record in a container does. They refuse the flag.
+                // Only in-memory files, such as the copy of a container record, support seals. They reject `NOWAIT`.
                 let is_in_memory = rustix::fs::fcntl_get_seals(&descriptor).is_ok();
                 let flags = if is_in_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
                 return Ok(LocalReplica { file: descriptor.into(), block, layout, flags });
@@ -144,10 +144,10 @@ impl LocalReplica {
         length: u64,
         buffers: &Buffers,
     ) -> Result<Bytes, LocalError> {
-        let wanted = offset.saturating_add(length);
+        let read_end = offset.saturating_add(length);
         let available = self.layout.length.get();
-        if wanted > available {
-            return Err(LocalError::Short { wanted, length: available });
+        if read_end > available {
+            return Err(LocalError::Short { wanted: read_end, length: available });
         }
         if length <= MAX_SHORT_READ
             && let Some(bytes) = self.read_cached(offset, length)?
@@ -156,17 +156,17 @@ impl LocalReplica {
         }
         let (first, end) = self.chunk_bounds(offset, length);
         let mut buffer = buffers.take_filled((end - first) as usize);
-        let mut words = vec![0; 4 * chunks_in(end - first) as usize];
+        let mut checksums = vec![0; 4 * chunks_in(end - first) as usize];
         // Reading from the page cache is faster than waking another thread.
-        let is_cached = self.fill_from_cache(&mut words, self.checksum_offset(first))?
+        let is_cached = self.fill_from_cache(&mut checksums, self.checksum_offset(first))?
             && self.fill_from_cache(buffer.as_mut(), self.layout.data + first)?;
         let replica = Arc::clone(self);
         let finish = move || {
             if !is_cached {
-                replica.file.read_exact_at(&mut words, replica.checksum_offset(first)).map_err(LocalError::Read)?;
+                replica.file.read_exact_at(&mut checksums, replica.checksum_offset(first)).map_err(LocalError::Read)?;
                 replica.file.read_exact_at(buffer.as_mut(), replica.layout.data + first).map_err(LocalError::Read)?;
             }
-            checksum::verify(replica.block, first / CHUNK as u64, buffer.as_ref(), &words)
+            checksum::verify(replica.block, first / CHUNK as u64, buffer.as_ref(), &checksums)
                 .map_err(LocalError::Corrupt)?;
             Ok(buffer.freeze().slice((offset - first) as usize..(offset - first + length) as usize))
         };
@@ -184,15 +184,15 @@ impl LocalReplica {
     /// Reads and verifies a short range from the page cache. Returns `None` if it would have to wait for the disk.
     fn read_cached(&self, offset: u64, length: u64) -> Result<Option<Bytes>, LocalError> {
         let (first, end) = self.chunk_bounds(offset, length);
-        let mut words = [0; 4 * (MAX_SHORT_READ as usize / CHUNK + 2)];
-        let words = &mut words[..4 * chunks_in(end - first) as usize];
+        let mut checksums = [0; 4 * (MAX_SHORT_READ as usize / CHUNK + 2)];
+        let checksums = &mut checksums[..4 * chunks_in(end - first) as usize];
         let mut data = vec![0; (end - first) as usize];
-        if !self.fill_from_cache(words, self.checksum_offset(first))?
+        if !self.fill_from_cache(checksums, self.checksum_offset(first))?
             || !self.fill_from_cache(&mut data, self.layout.data + first)?
         {
             return Ok(None);
         }
-        checksum::verify(self.block, first / CHUNK as u64, &data, words).map_err(LocalError::Corrupt)?;
+        checksum::verify(self.block, first / CHUNK as u64, &data, checksums).map_err(LocalError::Corrupt)?;
         Ok(Some(Bytes::from(data).slice((offset - first) as usize..(offset - first + length) as usize)))
     }
 

@@ -93,18 +93,18 @@ mod tests {
     fn cache_is_bounded_and_omits_defaults() {
         let place = |text: &str| Place::from(Path::parse(text.as_bytes()).expect("a path"));
         let default = Copies { replication: 3, spread: None };
-        let two = Copies { replication: 2, spread: None };
+        let custom = Copies { replication: 2, spread: None };
         let cache = DirectoryPolicyCache::default();
         cache.record_copies(&place("/d/f"), default, default);
         assert_eq!(cache.copies_at(&place("/d/f")), None);
-        cache.record_copies(&place("/d/f"), two, default);
-        assert_eq!(cache.copies_at(&place("/d/g")), Some(two));
+        cache.record_copies(&place("/d/f"), custom, default);
+        assert_eq!(cache.copies_at(&place("/d/g")), Some(custom));
         assert_eq!((cache.copies_at(&place("/d/in/g")), cache.copies_at(&place("/g"))), (None, None));
         assert_eq!(cache.copies_at(&Place::from(InodeId::ROOT)), None);
         cache.record_copies(&place("/d/g"), default, default);
         assert_eq!(cache.copies_at(&place("/d/f")), None);
         for number in 0..3 * MAX_DIRECTORIES {
-            cache.record_copies(&place(&format!("/{number}/f")), two, default);
+            cache.record_copies(&place(&format!("/{number}/f")), custom, default);
             assert!(cache.copies.map().len() <= MAX_DIRECTORIES);
         }
     }

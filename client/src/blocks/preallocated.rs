@@ -11,8 +11,8 @@ use types::SessionId;
 use crate::model::placement::Copies;
 use crate::model::wire::NewBlock;
 
-/// The blocks that concurrent atomic writes may hold uncommitted. A session may hold 1,024, including the 256 of the pool, and a
-/// write may need a second block to convert an inline file.
+/// The maximum number of uncommitted blocks of concurrent atomic writes. A session may hold 1,024, including the 256 of
+/// the pool, and a write may need a second block to convert an inline file.
 const MAX_RESERVED: usize = 384;
 
 /// The preallocated blocks of a client, and the limit on the uncommitted blocks of its atomic writes.
@@ -29,9 +29,10 @@ impl Default for SpareBlockPool {
 }
 
 impl SpareBlockPool {
-    /// Waits until the session has room for the blocks of an atomic write. A write that needs more than all the room runs alone.
+    /// Reserves capacity for the blocks of an atomic write, waiting if necessary. A write that exceeds [`MAX_RESERVED`]
+    /// reserves all of it.
     pub(crate) async fn reserve(&self, blocks: usize) -> SemaphorePermit<'_> {
-        let permits = u32::try_from(blocks.min(MAX_RESERVED)).expect("the maximum is small");
+        let permits = u32::try_from(blocks.min(MAX_RESERVED)).expect("MAX_RESERVED fits in u32");
         self.reserved.acquire_many(permits).await.expect("the semaphore is never closed")
     }
 }

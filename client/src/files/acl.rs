@@ -13,11 +13,11 @@ use crate::model::place::Place;
 
 impl Client {
     /// Returns the access control list of an inode, or the list equivalent to its mode if it has none.
-    pub async fn acl(&self, at: impl Into<Place>) -> Result<Acl, Error> {
-        let at = &at.into();
-        let attributes = self.lstat(at).await?;
+    pub async fn acl(&self, place: impl Into<Place>) -> Result<Acl, Error> {
+        let place = &place.into();
+        let attributes = self.lstat(place).await?;
         if attributes.access_acl
-            && let Some(acl) = self.stored_acl(at, ACCESS_ACL).await?
+            && let Some(acl) = self.stored_acl(place, ACCESS_ACL).await?
         {
             return Ok(acl);
         }
@@ -25,32 +25,32 @@ impl Client {
     }
 
     /// Returns the default access control list of a directory, which new entries inherit, if it has one.
-    pub async fn default_acl(&self, at: impl Into<Place>) -> Result<Option<Acl>, Error> {
-        self.stored_acl(&at.into(), DEFAULT_ACL).await
+    pub async fn default_acl(&self, place: impl Into<Place>) -> Result<Option<Acl>, Error> {
+        self.stored_acl(&place.into(), DEFAULT_ACL).await
     }
 
-    async fn stored_acl(&self, at: &Place, name: &[u8]) -> Result<Option<Acl>, Error> {
-        let value = match self.xattr(at, name).await {
+    async fn stored_acl(&self, place: &Place, name: &[u8]) -> Result<Option<Acl>, Error> {
+        let value = match self.xattr(place, name).await {
             Ok(value) => value,
             Err(error) if error.code() == Code::NoAttribute => return Ok(None),
             Err(error) => return Err(error),
         };
         Acl::of_xattr(&value).map_err(|reason| {
             let message = format!("the namenode returned an invalid access control list: {reason}");
-            Error::new("read the access control list of", at, Fault::refused(Code::Incompatible, message))
+            Error::new("read the access control list of", place, Fault::refused(Code::Incompatible, message))
         })
     }
 
     /// Sets the access control list, which also updates the permission bits. Requires ownership of the inode.
-    pub async fn set_acl(&self, at: impl Into<Place>, acl: &Acl) -> Result<(), Error> {
-        self.set_xattr(at, ACCESS_ACL, &acl.to_xattr(), XattrMode::Any).await
+    pub async fn set_acl(&self, place: impl Into<Place>, acl: &Acl) -> Result<(), Error> {
+        self.set_xattr(place, ACCESS_ACL, &acl.to_xattr(), XattrMode::Any).await
     }
 
     /// Sets the default access control list of a directory, or removes it with `None`.
-    pub async fn set_default_acl(&self, at: impl Into<Place>, acl: Option<&Acl>) -> Result<(), Error> {
+    pub async fn set_default_acl(&self, place: impl Into<Place>, acl: Option<&Acl>) -> Result<(), Error> {
         match acl {
-            Some(acl) => self.set_xattr(at, DEFAULT_ACL, &acl.to_xattr(), XattrMode::Any).await,
-            None => self.remove_xattr(at, DEFAULT_ACL).await,
+            Some(acl) => self.set_xattr(place, DEFAULT_ACL, &acl.to_xattr(), XattrMode::Any).await,
+            None => self.remove_xattr(place, DEFAULT_ACL).await,
         }
     }
 

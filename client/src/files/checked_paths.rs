@@ -1,4 +1,4 @@
-//! Requests whose paths a kernel has checked, as those of a mount.
+//! Requests whose path permissions the kernel has already checked, such as those of a mount.
 
 use proto::v1;
 

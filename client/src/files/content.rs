@@ -127,15 +127,15 @@ impl Client {
     /// - [`Code::LeaseHeld`] if another client has the file open for writing.
     pub async fn commit(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         blocks: Vec<StoredBlock>,
         edits: &[Edit],
         append: bool,
         options: ContentOptions,
     ) -> Result<Written, Error> {
-        let at = &at.into();
-        let written = self.commit_blocks(at, blocks, edits, append, options).await;
-        written.map_err(|fault| Error::new("write", at, fault))
+        let place = &place.into();
+        let written = self.commit_blocks(place, blocks, edits, append, options).await;
+        written.map_err(|fault| Error::new("write", place, fault))
     }
 
     /// Atomically writes `data` at `offset`, overwriting existing content. No lease is needed.
@@ -149,14 +149,14 @@ impl Client {
     /// - [`Code::TooLarge`] if the data needs more than 1,024 blocks, or replaces more than 10,000 extents.
     pub async fn write_at(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         offset: u64,
         data: Bytes,
         options: ContentOptions,
     ) -> Result<Written, Error> {
-        let at = &at.into();
-        let written = self.write_atomically(at, WritePosition::At(offset), data, options).await;
-        written.map_err(|fault| Error::new("write", at, fault))
+        let place = &place.into();
+        let written = self.write_atomically(place, WritePosition::At(offset), data, options).await;
+        written.map_err(|fault| Error::new("write", place, fault))
     }
 
     /// Atomically appends `data` as one contiguous range, even if other clients append concurrently.
@@ -168,45 +168,45 @@ impl Client {
     /// Returns the same errors as [`Self::write_at`].
     pub async fn append_whole(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         data: Bytes,
         options: ContentOptions,
     ) -> Result<Written, Error> {
-        let at = &at.into();
-        self.write_atomically(at, WritePosition::End, data, options)
+        let place = &place.into();
+        self.write_atomically(place, WritePosition::End, data, options)
             .await
-            .map_err(|fault| Error::new("append to", at, fault))
+            .map_err(|fault| Error::new("append to", place, fault))
     }
 
     /// Sets the length of a file, discarding the bytes beyond it or extending the file with zeros.
     pub async fn truncate(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         length: u64,
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
-        let at = &at.into();
-        let written = self.truncate_to(at, length, options).await;
-        written.map(|written| written.attributes).map_err(|fault| Error::new("truncate", at, fault))
+        let place = &place.into();
+        let written = self.truncate_to(place, length, options).await;
+        written.map(|written| written.attributes).map_err(|fault| Error::new("truncate", place, fault))
     }
 
     /// Turns a range of a file into a hole, which reads as zeros. The length of the file is unchanged.
     pub async fn punch(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         offset: u64,
         length: u64,
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
-        let at = &at.into();
-        let punch = |at: &Place, next: Option<u64>| {
-            let offset_now = next.unwrap_or(offset);
-            let length = offset.saturating_add(length).saturating_sub(offset_now);
-            let place = Some(wire::place(at));
-            Op::Punch(v1::Punch { place, offset: offset_now, length, terms: Some(terms(options)) })
+        let place = &place.into();
+        let punch = |place: &Place, next: Option<u64>| {
+            let step_offset = next.unwrap_or(offset);
+            let length = offset.saturating_add(length).saturating_sub(step_offset);
+            let wire_place = Some(wire::place(place));
+            Op::Punch(v1::Punch { place: wire_place, offset: step_offset, length, terms: Some(terms(options)) })
         };
-        let written = self.in_steps(at, options, punch).await;
-        written.map(|written| written.attributes).map_err(|fault| Error::new("punch a hole into", at, fault))
+        let written = self.run_in_steps(place, options, punch).await;
+        written.map(|written| written.attributes).map_err(|fault| Error::new("punch a hole into", place, fault))
     }
 
     /// Atomically moves the content of the files in `from` to the end of `to`, in order.
@@ -240,49 +240,56 @@ impl Client {
     }
 
     /// Returns one page of the ranges of a file that hold data, starting at `offset`. The gaps are holes.
-    pub async fn extents(&self, at: impl Into<Place>, offset: u64) -> Result<ExtentMap, Error> {
-        self.extents_up_to(at, offset, u32::MAX).await
+    pub async fn extents(&self, place: impl Into<Place>, offset: u64) -> Result<ExtentMap, Error> {
+        self.extents_up_to(place, offset, u32::MAX).await
     }
 
     /// Like [`Self::extents`], but returns at most `limit` ranges; a limit of 0 counts as 1. A short page takes less time.
-    pub async fn extents_up_to(&self, at: impl Into<Place>, offset: u64, limit: u32) -> Result<ExtentMap, Error> {
-        let at = &at.into();
-        let op = Op::Extents(v1::Extents { place: Some(wire::place(at)), offset, limit: limit.max(1) });
+    pub async fn extents_up_to(&self, place: impl Into<Place>, offset: u64, limit: u32) -> Result<ExtentMap, Error> {
+        let place = &place.into();
+        let op = Op::Extents(v1::Extents { place: Some(wire::place(place)), offset, limit: limit.max(1) });
         let map = match self.0.metadata.call(op, Scope::Read).await {
             Ok((v1::reply::Result::ExtentMap(map), _)) => extent_map(map),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        map.map_err(|fault| Error::new("map", at, fault))
+        map.map_err(|fault| Error::new("map", place, fault))
     }
 
     /// Sets the length of a file like [`Self::truncate`], but returns the bare fault.
-    pub(crate) async fn truncate_to(&self, at: &Place, length: u64, options: ContentOptions) -> Result<Written, Fault> {
+    pub(crate) async fn truncate_to(
+        &self,
+        place: &Place,
+        length: u64,
+        options: ContentOptions,
+    ) -> Result<Written, Fault> {
         let terms = Some(terms(options));
-        self.in_steps(at, options, |at, _| Op::Truncate(v1::Truncate { place: Some(wire::place(at)), length, terms }))
-            .await
+        self.run_in_steps(place, options, |place, _| {
+            Op::Truncate(v1::Truncate { place: Some(wire::place(place)), length, terms })
+        })
+        .await
     }
 
     /// Repeats an operation until the namenode reports completion. Inline content that prevents it is converted to
     /// blocks.
     ///
     /// Only the first step resolves the path, so the others cannot reach a file that has replaced it.
-    pub(super) async fn in_steps(
+    pub(super) async fn run_in_steps(
         &self,
-        at: &Place,
+        place: &Place,
         options: ContentOptions,
         mut op: impl FnMut(&Place, Option<u64>) -> Op,
     ) -> Result<Written, Fault> {
-        let mut at = at.clone();
+        let mut place = place.clone();
         let mut next = None;
         let mut attempts = 0;
         loop {
-            match self.send_write(op(&at, next), Scope::Update).await {
+            match self.send_write(op(&place, next), Scope::Update).await {
                 Ok((written, None)) => return Ok(written),
-                Ok((written, more)) => (at, next) = (written.attributes.inode.into(), more),
+                Ok((written, more)) => (place, next) = (written.attributes.inode.into(), more),
                 Err(fault) if fault.code() == Code::StoredOtherwise && attempts < MAX_ATTEMPTS => {
                     attempts += 1;
-                    self.convert_to_blocks(&at, options).await?;
+                    self.convert_to_blocks(&place, options).await?;
                 }
                 Err(fault) => return Err(fault),
             }
@@ -291,23 +298,23 @@ impl Client {
 
     pub(crate) async fn put_at(
         &self,
-        at: &Place,
+        place: &Place,
         offset: u64,
         data: Bytes,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
-        self.write_atomically(at, WritePosition::At(offset), data, options).await
+        self.write_atomically(place, WritePosition::At(offset), data, options).await
     }
 
     #[boxed]
     async fn write_atomically(
         &self,
-        at: &Place,
+        place: &Place,
         position: WritePosition,
         data: Bytes,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
-        let (file, inline) = self.fetch_inline(at).await?;
+        let (file, inline) = self.fetch_inline(place).await?;
         let (offset, append) = match position {
             WritePosition::At(offset) => (offset, false),
             WritePosition::End => (0, true),
@@ -319,12 +326,12 @@ impl Client {
         let may_be_inline = inline.is_some() || file.length == ByteSize::ZERO;
         if may_be_inline && data.len() as u64 <= self.defaults().inline_max.get() {
             let edit = Edit::Bytes { offset, content: data.clone() };
-            match self.try_commit(at, &[], &[edit], append, None, options).await {
+            match self.try_commit(place, &[], &[edit], append, None, options).await {
                 Err(fault) if matches!(fault.code(), Code::StoredOtherwise | Code::TooLarge) => {}
                 result => return result,
             }
         }
-        let count = data.len().div_ceil(longest_block(&file));
+        let count = data.len().div_ceil(max_block_length(&file));
         if count > MAX_COMMIT_BLOCKS {
             let message =
                 format!("an atomic write has at most {MAX_COMMIT_BLOCKS} blocks, and this one needs {count}; split it");
@@ -332,23 +339,23 @@ impl Client {
         }
         let _reserved = self.0.spares.reserve(count).await;
         let (blocks, edits) = self.store_pieces(&file, offset, data, options).await?;
-        self.commit_blocks(at, blocks, &edits, append, options).await
+        self.commit_blocks(place, blocks, &edits, append, options).await
     }
 
     /// Commits edits. If they include blocks and the file is inline, the file is converted to blocks first.
     #[boxed]
     async fn commit_blocks(
         &self,
-        at: &Place,
+        place: &Place,
         blocks: Vec<StoredBlock>,
         edits: &[Edit],
         append: bool,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
         for _ in 0..MAX_ATTEMPTS {
-            match self.try_commit(at, &blocks, edits, append, None, options).await {
+            match self.try_commit(place, &blocks, edits, append, None, options).await {
                 Err(fault) if fault.code() == Code::StoredOtherwise && !blocks.is_empty() => {
-                    self.convert_to_blocks(at, options).await?;
+                    self.convert_to_blocks(place, options).await?;
                 }
                 Err(fault) => {
                     if let (Fault::SessionLost, Some(block)) = (&fault, blocks.first()) {
@@ -374,13 +381,13 @@ impl Client {
         mut data: Bytes,
         options: ContentOptions,
     ) -> Result<(Vec<StoredBlock>, Vec<Edit>), Fault> {
-        let longest = longest_block(file);
+        let max_length = max_block_length(file);
         let mut blocks = Vec::new();
         let mut edits = Vec::new();
         let client = self.for_blocks_of(file.inode);
         let mut offset = offset;
         while !data.is_empty() {
-            let piece = data.split_to(data.len().min(longest));
+            let piece = data.split_to(data.len().min(max_length));
             let length = piece.len() as u64;
             edits.push(Edit::Block { offset, length, block: blocks.len(), block_offset: 0 });
             blocks.push(store(&client, vec![piece], file.copies(), level(self, options.durability)).await?);
@@ -391,12 +398,12 @@ impl Client {
 
     /// Converts the inline content of a file to blocks. Does nothing if the content changes concurrently.
     #[boxed]
-    async fn convert_to_blocks(&self, at: &Place, options: ContentOptions) -> Result<(), Fault> {
-        let (file, inline) = self.fetch_inline(at).await?;
+    async fn convert_to_blocks(&self, place: &Place, options: ContentOptions) -> Result<(), Fault> {
+        let (file, inline) = self.fetch_inline(place).await?;
         let Some(content) = inline.filter(|content| !content.is_empty()) else { return Ok(()) };
         let (blocks, edits) = self.store_pieces(&file, 0, content.clone(), options).await?;
         let keep_mtime = ContentOptions { mtime: Some(file.mtime), ..options };
-        match self.try_commit(at, &blocks, &edits, false, Some(content), keep_mtime).await {
+        match self.try_commit(place, &blocks, &edits, false, Some(content), keep_mtime).await {
             Ok(_) => {
                 blocks.into_iter().for_each(|block| block.allocation.mark_committed());
                 Ok(())
@@ -419,8 +426,8 @@ impl Client {
 
     /// Returns the attributes of a file, and its content if it is inline.
     #[boxed(Sync)]
-    async fn fetch_inline(&self, at: &Place) -> Result<(Attributes, Option<Bytes>), Fault> {
-        let open = v1::Open { place: Some(wire::place(at)), offset: 0, length: 0, ..Default::default() };
+    async fn fetch_inline(&self, place: &Place) -> Result<(Attributes, Option<Bytes>), Fault> {
+        let open = v1::Open { place: Some(wire::place(place)), offset: 0, length: 0, ..Default::default() };
         match self.0.metadata.call(Op::Open(open), Scope::Read).await {
             Ok((v1::reply::Result::Opened(opened), _)) => {
                 let attributes = opened.attributes.ok_or_else(|| protocol_fault("an open file has no attributes"))?;
@@ -429,7 +436,7 @@ impl Client {
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             // A user with only write permission cannot fetch inline content, which a file in blocks does not need.
             Err(fault) if fault.code() == Code::Denied => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
+                let stat = Op::Stat(v1::Stat { place: Some(wire::place(place)), with_writers: false });
                 let attributes = self.0.metadata.attributes(stat, Scope::Read).await?;
                 match attributes.kind {
                     Kind::File => Ok((attributes, None)),
@@ -443,7 +450,7 @@ impl Client {
     #[boxed(Sync)]
     async fn try_commit(
         &self,
-        at: &Place,
+        place: &Place,
         blocks: &[StoredBlock],
         edits: &[Edit],
         append: bool,
@@ -458,7 +465,7 @@ impl Client {
             [..] => return Err(Fault::SessionLost),
         };
         let write =
-            v1::WriteExtents { append, inline: inline.map(Vec::from), ..write_extents(at, blocks, edits, options)? };
+            v1::WriteExtents { append, inline: inline.map(Vec::from), ..write_extents(place, blocks, edits, options)? };
         self.send_write(Op::WriteExtents(write), scope).await.map(|(written, _)| written)
     }
 
@@ -475,14 +482,14 @@ impl Client {
 }
 
 pub(crate) fn write_extents(
-    at: &Place,
+    place: &Place,
     blocks: &[StoredBlock],
     edits: &[Edit],
     options: ContentOptions,
 ) -> Result<v1::WriteExtents, Fault> {
     Ok(v1::WriteExtents {
-        place: Some(wire::place(at)),
-        blocks: blocks.iter().map(StoredBlock::done).collect(),
+        place: Some(wire::place(place)),
+        blocks: blocks.iter().map(StoredBlock::to_wire).collect(),
         edits: edits.iter().map(|edit| wire_edit(edit, blocks)).collect::<Result<_, _>>()?,
         terms: Some(terms(options)),
         ..Default::default()
@@ -525,7 +532,7 @@ fn extent_map(wire: v1::ExtentMap) -> Result<ExtentMap, Fault> {
     Ok(ExtentMap { attributes, data, count: wire.count, more })
 }
 
-pub(crate) fn longest_block(file: &Attributes) -> usize {
+pub(crate) fn max_block_length(file: &Attributes) -> usize {
     usize::try_from(file.block_size.min(MAX_BLOCK).get().max(1)).unwrap_or(usize::MAX)
 }
 

@@ -20,7 +20,7 @@ use crate::model::wire;
 /// The encoding of a handle. Gateways of different versions exchange it, so fields keep their numbers.
 #[derive(Clone, PartialEq, prost::Message)]
 struct ContentHandle {
-    /// The number in the cluster, also for a file in a snapshot.
+    /// The cluster-wide inode number, even for a file in a snapshot.
     #[prost(uint64, tag = "1")]
     inode: u64,
     #[prost(message, optional, tag = "2")]
@@ -31,12 +31,12 @@ struct ContentHandle {
     start: u64,
     #[prost(uint64, tag = "5")]
     end: u64,
-    /// Covers `start..end`.
+    /// The block map of `start..end`, if the handle includes it.
     #[prost(message, optional, tag = "6")]
     map: Option<v1::Opened>,
 }
 
-/// One content of one file, from which handles for [`Relay::open_content`](crate::Relay::open_content) are made.
+/// A pinned version of a file's content. It creates handles for [`Relay::open_content`](crate::Relay::open_content).
 #[derive(Debug)]
 pub struct LocatedContent {
     inode: InodeId,
@@ -47,18 +47,19 @@ pub struct LocatedContent {
 }
 
 impl LocatedContent {
-    /// Takes the reply for a range that begins at `from`.
+    /// Creates the content from the block map of a range that starts at offset `from`.
     pub(super) fn new(client: &Client, inode: InodeId, map: v1::Opened, from: u64) -> Result<Self, Fault> {
-        let past = is_in_snapshot(inode).then(|| client.0.metadata.snapshot_inodes().decode(inode)).transpose()?;
-        let (snapshot, real) = past.unzip();
+        let decoded = is_in_snapshot(inode).then(|| client.0.metadata.snapshot_inodes().decode(inode)).transpose()?;
+        let (snapshot, cluster_inode) = decoded.unzip();
         // The first and the last extent may reach beyond the range that was requested.
         let start = map.blocks.first().map_or(from, |first| first.offset.min(from));
         let end = map.blocks.last().map_or(0, end_of).max(map.known_to);
         let known = if map.inline.is_some() { 0..end } else { start..end };
-        Ok(Self { inode: real.unwrap_or(inode), snapshot, map, known })
+        Ok(Self { inode: cluster_inode.unwrap_or(inode), snapshot, map, known })
     }
 
-    /// Returns the number of the file in the cluster. Unlike that in its attributes, it is the same in all processes and snapshots.
+    /// Returns the cluster-wide inode number. Unlike the number in the attributes, it is the same in all processes and
+    /// snapshots.
     pub const fn inode(&self) -> InodeId {
         self.inode
     }
@@ -73,7 +74,7 @@ impl LocatedContent {
         let map = self.map_of(&range, map_limit);
         let inode = self.inode.get();
         let snapshot = self.snapshot;
-        let pin = ContentPin::of(&self.map);
+        let pin = ContentPin::from_opened(&self.map);
         ContentHandle { inode, snapshot, pin, start: range.start, end: range.end, map }.encode_to_vec()
     }
 
@@ -103,7 +104,8 @@ const fn end_of(block: &v1::LocatedBlock) -> u64 {
     block.offset.saturating_add(block.length)
 }
 
-/// Opens the content of a handle as its user, or else with the rights of the gateway, or else by its own block map.
+/// Opens the content of a handle. It tries the user's permissions, then the gateway's, and finally the block map in the
+/// handle.
 #[boxed(Sync)]
 pub(super) async fn open(user: &Client, gateway: &Client, handle: &[u8]) -> Result<FileReader, Fault> {
     let malformed = |error| Fault::refused(Code::InvalidArgument, format!("the content handle is malformed: {error}"));
@@ -113,17 +115,19 @@ pub(super) async fn open(user: &Client, gateway: &Client, handle: &[u8]) -> Resu
         None => InodeId::new(inode),
     };
     let reader = |client: &Client, opened, from| {
-        FileReader::of_page(client.clone(), &inode.into(), FirstPage { opened, from, flushed: end }, Some(pin))
+        FileReader::from_page(client.clone(), &inode.into(), FirstPage { opened, from, flushed: end }, Some(pin))
     };
     // The namenode returns the open block only for a range with committed bytes.
     let from = start.min(pin.length.saturating_sub(1));
     let fault = match fetch_block_map(user, wire::inode(inode), from..end, true).await {
-        Ok(opened) if pin.is_readable_in(&ContentPin::of(&opened)) => return reader(user, opened, from),
+        Ok(opened) if pin.is_readable_in(&ContentPin::from_opened(&opened)) => return reader(user, opened, from),
         Ok(_) => Fault::Changed,
         Err(fault) if matches!(fault.code(), Code::Denied | Code::NotFound) => {
             match fetch_block_map(gateway, wire::inode(inode), from..end, true).await {
-                // The user must not get a byte that was written after its right ended.
-                Ok(opened) if pin.is_kept_in(&ContentPin::of(&opened)) => return reader(gateway, opened, from),
+                // The user must not read data that was written after their access was revoked.
+                Ok(opened) if pin.is_kept_in(&ContentPin::from_opened(&opened)) => {
+                    return reader(gateway, opened, from);
+                }
                 Ok(_) | Err(_) => fault,
             }
         }
@@ -138,7 +142,7 @@ pub(super) async fn open(user: &Client, gateway: &Client, handle: &[u8]) -> Resu
 mod tests {
     use super::*;
 
-    /// Extents at 100..200 and 300..400, of which 100..400 was located.
+    /// Returns content with extents at 100..200 and 300..400, located for the range 100..400.
     fn content() -> LocatedContent {
         let blocks = [100, 300].map(|offset| v1::LocatedBlock { offset, length: 100, ..Default::default() }).into();
         let map = v1::Opened { blocks, known_to: 400, changes: Some(3), rewrites: Some(1), ..Default::default() };
@@ -146,14 +150,14 @@ mod tests {
     }
 
     #[test]
-    fn handle_has_a_map_only_if_it_is_complete_and_short() {
+    fn handle_omits_incomplete_or_oversized_map() {
         let extents = |range, limit| content().map_of(&range, limit).map(|map| map.blocks.len());
         assert_eq!([extents(100..400, 99), extents(200..300, 99), extents(250..301, 99)], [Some(2), Some(0), Some(1)]);
         assert_eq!([extents(99..400, 99), extents(100..401, 99), extents(100..400, 12)], [None; 3]);
     }
 
     #[test]
-    fn handle_keeps_its_bytes() {
+    fn handle_encoding_is_stable() {
         assert_eq!(hex::encode(content().handle(100..200, 99)), "08071a0408031001206428c80132091a041864206420c801");
     }
 }

@@ -1,7 +1,7 @@
 //! Copies and clones, which share the blocks of their source.
 //!
-//! Each attempt resolves the source once. An attempt of several steps counts only if the source has kept its content, so a result never
-//! mixes two contents.
+//! Each attempt resolves the source once. A multi-step attempt succeeds only if the source is unchanged, so a result
+//! never mixes two versions.
 
 use bytes::Bytes;
 use proto::v1;
@@ -22,7 +22,7 @@ use crate::model::options::{ContentOptions, CreateOptions};
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// The attempts at a source that keeps changing.
+/// The maximum number of attempts to copy a source that changes concurrently.
 const MAX_ATTEMPTS: usize = 4;
 
 /// The source of one attempt.
@@ -30,7 +30,7 @@ struct CloneSource {
     inode: InodeId,
     pin: ContentPin,
     inline: Option<Bytes>,
-    is_written: bool,
+    has_writer: bool,
 }
 
 /// The arguments of a clone, apart from its files.
@@ -40,7 +40,7 @@ struct CloneRequest {
     length: u64,
     to_offset: u64,
     options: ContentOptions,
-    /// Asks for one large step, which delays other clients but cannot be overtaken by a writer.
+    /// Whether this is a retry. A retry uses one large step, which delays other clients but cannot race with a writer.
     is_retry: bool,
 }
 
@@ -99,13 +99,13 @@ impl Client {
                 Ok(CloneOutcome::Done(copy)) => return Ok(*copy),
                 Ok(CloneOutcome::SourceChanged) => {}
                 // An open block cannot be shared.
-                Err(fault) if fault.code() == Code::InvalidArgument && source.is_written => {
+                Err(fault) if fault.code() == Code::InvalidArgument && source.has_writer => {
                     return self.copy_bytes(from, to, options).await;
                 }
                 Err(fault) => return Err(failed(fault)),
             }
         }
-        Err(failed(keeps_changing()))
+        Err(failed(source_changed_fault()))
     }
 
     async fn copy_once(
@@ -149,7 +149,7 @@ impl Client {
         for attempt in 0..MAX_ATTEMPTS {
             let source = self.clone_source(from).await?;
             let length = request.length_in(&source);
-            // A shorter attempt would leave bytes of an earlier one.
+            // If the source has shrunk, this attempt would not overwrite all the bytes of the previous one.
             if length < covered {
                 break;
             }
@@ -160,7 +160,7 @@ impl Client {
                 return Ok(*target);
             }
         }
-        Err(keeps_changing())
+        Err(source_changed_fault())
     }
 
     #[boxed]
@@ -174,22 +174,22 @@ impl Client {
         let mut steps = 1;
         let step = |to: &Place, next: Option<u64>| {
             steps += u64::from(next.is_some());
-            let done = next.map_or(0, |next| next.saturating_sub(to_offset));
+            let copied = next.map_or(0, |next| next.saturating_sub(to_offset));
             Op::CloneRange(v1::CloneRange {
                 from: Some(wire::inode(source.inode)),
-                offset: offset.saturating_add(done),
+                offset: offset.saturating_add(copied),
                 // The first step finds the end of the source itself, so it is atomic if it is the only one.
-                length: if next.is_none() && length > 0 { request.length } else { length.saturating_sub(done) },
+                length: if next.is_none() && length > 0 { request.length } else { length.saturating_sub(copied) },
                 to: Some(wire::place(to)),
-                to_offset: to_offset + done,
+                to_offset: to_offset + copied,
                 terms: Some(terms(options)),
                 snapshot: None,
                 large_step: request.is_retry,
             })
         };
-        let target = match self.in_steps(to, options, step).await {
+        let target = match self.run_in_steps(to, options, step).await {
             Ok(written) => written.attributes,
-            Err(fault) if fault.code() == Code::NotFound && self.pin_of(source.inode).await?.is_none() => {
+            Err(fault) if fault.code() == Code::NotFound && self.current_pin(source.inode).await?.is_none() => {
                 return Ok(CloneOutcome::SourceChanged);
             }
             Err(fault) => return Err(fault),
@@ -197,28 +197,37 @@ impl Client {
         if steps == 1 {
             return Ok(CloneOutcome::Done(target.into()));
         }
-        let Some(now) = self.pin_of(source.inode).await? else { return Ok(CloneOutcome::SourceChanged) };
+        let Some(current) = self.current_pin(source.inode).await? else { return Ok(CloneOutcome::SourceChanged) };
         if target.inode == source.inode {
             // Each step has changed the source, so another attempt would clone something else.
-            let is_alone = source.pin.changes.zip(now.changes).is_none_or(|(before, after)| before + steps == after);
-            return if is_alone { Ok(CloneOutcome::Done(target.into())) } else { Err(keeps_changing()) };
+            let has_only_own_changes =
+                source.pin.changes.zip(current.changes).is_none_or(|(before, after)| before + steps == after);
+            return if has_only_own_changes {
+                Ok(CloneOutcome::Done(target.into()))
+            } else {
+                Err(source_changed_fault())
+            };
         }
-        Ok(if source.pin.is_kept_in(&now) { CloneOutcome::Done(target.into()) } else { CloneOutcome::SourceChanged })
+        Ok(if source.pin.is_kept_in(&current) {
+            CloneOutcome::Done(target.into())
+        } else {
+            CloneOutcome::SourceChanged
+        })
     }
 
-    async fn clone_source(&self, at: &Place) -> Result<CloneSource, Fault> {
-        let opened = fetch_block_map(self, wire::place(at), 0..0, false).await?;
-        let pin = ContentPin::of(&opened);
+    async fn clone_source(&self, place: &Place) -> Result<CloneSource, Fault> {
+        let opened = fetch_block_map(self, wire::place(place), 0..0, false).await?;
+        let pin = ContentPin::from_opened(&opened);
         let file = opened.attributes.ok_or_else(|| protocol_fault("an open file has no attributes"))?;
         if opened.inline.as_ref().is_some_and(|content| content.len() as u64 != file.length) {
             return Err(protocol_fault("the length of the inline content differs from the file length"));
         }
         let inline = opened.inline.map(Bytes::from);
-        Ok(CloneSource { inode: InodeId::new(file.inode), pin, inline, is_written: file.writing })
+        Ok(CloneSource { inode: InodeId::new(file.inode), pin, inline, has_writer: file.writing })
     }
 
-    /// Returns the present state of a file, or `None` if it has been removed.
-    async fn pin_of(&self, inode: InodeId) -> Result<Option<ContentPin>, Fault> {
+    /// Returns the pin of a file's current content, or `None` if the file has been removed.
+    async fn current_pin(&self, inode: InodeId) -> Result<Option<ContentPin>, Fault> {
         match self.clone_source(&inode.into()).await {
             Err(fault) if fault.code() == Code::NotFound => Ok(None),
             found => found.map(|source| Some(source.pin)),
@@ -233,6 +242,6 @@ impl CloneRequest {
     }
 }
 
-fn keeps_changing() -> Fault {
+fn source_changed_fault() -> Fault {
     Fault::refused(Code::SourceChanged, "the source keeps changing; stop its writer, or copy it from a snapshot")
 }

@@ -47,7 +47,7 @@ pub struct SnapshotDifference {
     client: Client,
     from: Snapshot,
     to: Option<Snapshot>,
-    /// `None` after the last page.
+    /// The cursor of the next page; `None` after the last page.
     position: Option<Vec<u8>>,
     with_versions: bool,
 }
@@ -55,7 +55,7 @@ pub struct SnapshotDifference {
 /// One entry that differs, with the attributes that each snapshot shows.
 #[derive(Debug)]
 pub(crate) struct EntryChange {
-    /// The directory of the entry by its present number, or `None` if an inode was modified.
+    /// The live inode number of the entry's directory, or `None` if an inode was modified.
     pub(crate) directory: Option<InodeId>,
     pub(crate) before: Option<ChangedEntry>,
     pub(crate) after: Option<ChangedEntry>,
@@ -76,10 +76,11 @@ impl ChangedEntry {
 }
 
 impl Client {
-    /// Starts to list the changes from one snapshot to another of the same directory, or to the present. Requires its owner.
+    /// Starts listing the changes from a snapshot to another of the same directory, or to the live state. Requires
+    /// ownership of the directory.
     ///
-    /// The time depends on the number of changes and not on the size of the directory. Changes are in no particular order. Those to the
-    /// present are exact only if nothing changes during the listing.
+    /// The time depends on the number of changes and not on the size of the directory. Changes are in no particular
+    /// order. A comparison with the live state is exact only if nothing changes during the listing.
     pub fn snapshot_difference(&self, from: &Snapshot, to: Option<&Snapshot>) -> SnapshotDifference {
         SnapshotDifference {
             client: self.clone(),
@@ -146,11 +147,12 @@ impl SnapshotDifference {
         if let Some(snapshot) = snapshot {
             self.client.0.metadata.snapshot_inodes().renumber(snapshot.reference(), &mut attributes)?;
         }
-        Ok(ChangedEntry { path: wire.path, status: InodeStatus::of(attributes)?, renamed: wire.renamed })
+        Ok(ChangedEntry { path: wire.path, status: InodeStatus::from_wire(attributes)?, renamed: wire.renamed })
     }
 }
 
-/// A rename is reported for its new name, unless that lies in a new directory.
+/// Converts an entry change to its public form. A rename is reported at its new name, unless that is in a new
+/// directory.
 fn describe(EntryChange { directory, before, after }: EntryChange) -> Vec<SnapshotChange> {
     let mut changes = Vec::new();
     let mut add = |change, entry: &ChangedEntry, path: &[u8], from: Option<&[u8]>| {

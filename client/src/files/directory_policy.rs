@@ -24,29 +24,29 @@ impl Client {
     /// A new file takes each of the two values from its nearest ancestor that sets it.
     pub async fn set_directory_policy(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         setting: DirectorySetting,
     ) -> Result<Attributes, Error> {
         use v1::set_directory_policy::Setting;
-        let at = &at.into();
+        let place = &place.into();
         let setting = match setting {
             DirectorySetting::Replication(count) => Setting::Replication(count.map_or(0, u32::from)),
             DirectorySetting::Spread(spread) => Setting::Spread(to_wire(spread).into()),
         };
-        let op = v1::SetDirectoryPolicy { place: Some(wire::place(at)), setting: Some(setting) };
-        let changed = self.changed(Op::SetDirectoryPolicy(op), at).await;
-        changed.map_err(|fault| Error::new("set the policy of", at, fault))
+        let op = v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting: Some(setting) };
+        let changed = self.send_update(Op::SetDirectoryPolicy(op), place).await;
+        changed.map_err(|fault| Error::new("set the policy of", place, fault))
     }
 
     /// Returns the effective policy for new files in a directory.
-    pub async fn directory_policy(&self, at: impl Into<Place>) -> Result<InForce, Error> {
-        let at = &at.into();
-        let found = self.policy_in_force(at).await.and_then(|found| in_force(&found));
-        found.map_err(|fault| Error::new("show the policy of", at, fault))
+    pub async fn directory_policy(&self, place: impl Into<Place>) -> Result<InForce, Error> {
+        let place = &place.into();
+        let found = self.fetch_effective_policy(place).await.and_then(|found| in_force(&found));
+        found.map_err(|fault| Error::new("show the policy of", place, fault))
     }
 
-    pub(super) async fn policy_in_force(&self, at: &Place) -> Result<v1::InForce, Fault> {
-        let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(at)) });
+    pub(super) async fn fetch_effective_policy(&self, place: &Place) -> Result<v1::InForce, Fault> {
+        let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(place)) });
         match self.0.metadata.call(op, Scope::Read).await?.0 {
             v1::reply::Result::InForce(found) => Ok(found),
             other => Err(Metadata::unexpected(&other)),
@@ -78,7 +78,7 @@ mod tests {
             assert!(in_force(&invalid).is_err(), "{invalid:?}");
         }
         for text in ["two-racks", "spread"] {
-            assert_eq!(text.parse::<Spread>().expect("known").to_string(), text);
+            assert_eq!(text.parse::<Spread>().expect("a valid spread").to_string(), text);
         }
         assert!("wide".parse::<Spread>().is_err());
     }

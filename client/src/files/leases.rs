@@ -27,12 +27,13 @@ impl Client {
     /// Takes the lease of a file from its writer without waiting, and returns whether the file is closed.
     ///
     /// It requires write permission. If the writer is not a [`NamedWriter`](crate::NamedWriter), it also requires ownership.
-    pub async fn start_lease_recovery(&self, at: impl Into<Place>) -> Result<bool, Error> {
-        let at = &at.into();
-        writer::start_recovery(self, at, true).await.map_err(|fault| Error::new("recover", at, fault))
+    pub async fn start_lease_recovery(&self, place: impl Into<Place>) -> Result<bool, Error> {
+        let place = &place.into();
+        writer::start_recovery(self, place, true).await.map_err(|fault| Error::new("recover", place, fault))
     }
 
-    /// Returns the next files that are open for writing behind the inode `after`, or none at the end. Requires the superuser.
+    /// Returns one page of the files that are open for writing, starting after the inode `after`. The page is empty at
+    /// the end. Requires the superuser.
     pub async fn leased_files(&self, after: InodeId) -> Result<Vec<LeasedFile>, Error> {
         let list = Op::ListLeases(v1::ListLeases { after: after.get() });
         let file =

@@ -15,7 +15,7 @@ use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// A file with more extents than these pages hold is located only in part.
+/// The maximum number of block map pages to fetch. A file with more extents is located only partially.
 const MAX_PAGES: usize = 16;
 
 /// A range of a file, and the hosts of its replicas.
@@ -36,47 +36,48 @@ pub struct LocatedFile {
     pub attributes: Attributes,
     /// The locations of the extents in the range, in their order.
     pub extents: Vec<ExtentLocation>,
-    /// The content that these describe.
+    /// The version of the content that `attributes` and `extents` describe.
     pub content: LocatedContent,
 }
 
 impl Client {
     /// Returns the attributes of a file and the locations of the extents in a range, in their order.
     ///
-    /// Holes and inline content have no location. Of a very fragmented range, only the first thousands of extents are returned.
+    /// Holes and inline content have no location. For a very fragmented range, only the first few thousand extents are
+    /// returned.
     ///
     /// # Errors
     ///
     /// Returns the same errors as [`Self::open`].
     pub async fn locate(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         range: Range<u64>,
     ) -> Result<(Attributes, Vec<ExtentLocation>), Error> {
-        let LocatedFile { attributes, extents, .. } = self.locate_content(at, range).await?;
+        let LocatedFile { attributes, extents, .. } = self.locate_content(place, range).await?;
         Ok((attributes, extents))
     }
 
     /// Locates a range like [`Self::locate`], and pins the content for readers in other processes.
-    pub async fn locate_content(&self, at: impl Into<Place>, range: Range<u64>) -> Result<LocatedFile, Error> {
-        let at = &at.into();
-        locate(self, at, range).await.map_err(|fault| Error::new("locate", at, fault))
+    pub async fn locate_content(&self, place: impl Into<Place>, range: Range<u64>) -> Result<LocatedFile, Error> {
+        let place = &place.into();
+        locate(self, place, range).await.map_err(|fault| Error::new("locate", place, fault))
     }
 }
 
 #[boxed(Sync)]
-async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<LocatedFile, Fault> {
-    let mut map = page(client, wire::place(at), range.clone()).await?;
+async fn locate(client: &Client, place: &Place, range: Range<u64>) -> Result<LocatedFile, Fault> {
+    let mut map = fetch_page(client, wire::place(place), range.clone()).await?;
     let attributes =
         wire::attributes(map.attributes.clone().ok_or_else(|| protocol_fault("an open file has no attributes"))?)?;
-    let pin = ContentPin::of(&map);
+    let pin = ContentPin::from_opened(&map);
     let end = range.end.min(attributes.length.get());
     for _ in 1..MAX_PAGES {
         if map.inline.is_some() || map.known_to >= end {
             break;
         }
-        let next = page(client, wire::inode(attributes.inode), map.known_to..end).await?;
-        if !pin.is_kept_in(&ContentPin::of(&next)) {
+        let next = fetch_page(client, wire::inode(attributes.inode), map.known_to..end).await?;
+        if !pin.is_kept_in(&ContentPin::from_opened(&next)) {
             break;
         }
         map.blocks.extend(next.blocks);
@@ -91,7 +92,7 @@ async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<Locate
     Ok(LocatedFile { content: LocatedContent::new(client, attributes.inode, map, range.start)?, attributes, extents })
 }
 
-async fn page(client: &Client, place: v1::Where, range: Range<u64>) -> Result<v1::Opened, Fault> {
+async fn fetch_page(client: &Client, place: v1::Where, range: Range<u64>) -> Result<v1::Opened, Fault> {
     let length = range.end.saturating_sub(range.start);
     let open = v1::Open { place: Some(place), offset: range.start, length, ..Default::default() };
     match client.0.metadata.call(Op::Open(open), Scope::Read).await?.0 {

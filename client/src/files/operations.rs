@@ -42,9 +42,9 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn stat(&self, at: impl Into<Place>) -> Result<Attributes, Error> {
-        let at = &at.into();
-        self.0.metadata.stat(wire::place(at)).await.map_err(|fault| Error::new("stat", at, fault))
+    pub async fn stat(&self, place: impl Into<Place>) -> Result<Attributes, Error> {
+        let place = &place.into();
+        self.0.metadata.stat(wire::place(place)).await.map_err(|fault| Error::new("stat", place, fault))
     }
 
     /// Returns the attributes of a file or directory without following a final symbolic link.
@@ -52,10 +52,10 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as [`Self::stat`], except that a dangling link is not an error.
-    pub async fn lstat(&self, at: impl Into<Place>) -> Result<Attributes, Error> {
-        let at = &at.into();
-        let op = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
-        self.0.metadata.attributes(op, Scope::Read).await.map_err(|fault| Error::new("stat", at, fault))
+    pub async fn lstat(&self, place: impl Into<Place>) -> Result<Attributes, Error> {
+        let place = &place.into();
+        let op = Op::Stat(v1::Stat { place: Some(wire::place(place)), with_writers: false });
+        self.0.metadata.attributes(op, Scope::Read).await.map_err(|fault| Error::new("stat", place, fault))
     }
 
     /// Starts a paginated listing of a directory, in byte order of names. The first page is fetched immediately.
@@ -82,9 +82,9 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn list(&self, at: impl Into<Place>) -> Result<Listing, Error> {
-        let at = &at.into();
-        Listing::start(self.clone(), at.clone()).await
+    pub async fn list(&self, place: impl Into<Place>) -> Result<Listing, Error> {
+        let place = &place.into();
+        Listing::start(self.clone(), place.clone()).await
     }
 
     /// Returns one page of the entries that follow the name `after` in byte order, and whether more follow.
@@ -94,18 +94,18 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as [`Self::list`].
-    pub async fn list_page(&self, at: impl Into<Place>, after: &[u8]) -> Result<(Vec<Entry>, bool), Error> {
-        let at = &at.into();
-        listing::page(self, at, after.to_vec(), false).await.map_err(|fault| Error::new("list", at, fault))
+    pub async fn list_page(&self, place: impl Into<Place>, after: &[u8]) -> Result<(Vec<Entry>, bool), Error> {
+        let place = &place.into();
+        listing::page(self, place, after.to_vec(), false).await.map_err(|fault| Error::new("list", place, fault))
     }
 
     /// Returns one page of entries like [`Self::list_page`], but requires only read permission on the directory.
     ///
     /// This is for callers that check search permission themselves, such as the kernel for a mount. The caller must
     /// show only the names to a user who lacks search permission.
-    pub async fn list_readable(&self, at: impl Into<Place>, after: &[u8]) -> Result<(Vec<Entry>, bool), Error> {
-        let at = &at.into();
-        listing::page(self, at, after.to_vec(), true).await.map_err(|fault| Error::new("list", at, fault))
+    pub async fn list_readable(&self, place: impl Into<Place>, after: &[u8]) -> Result<(Vec<Entry>, bool), Error> {
+        let place = &place.into();
+        listing::page(self, place, after.to_vec(), true).await.map_err(|fault| Error::new("list", place, fault))
     }
 
     /// Creates a directory and returns its attributes.
@@ -116,13 +116,13 @@ impl Client {
     /// - [`Code::NotFound`] if the parent does not exist and `parents` is not set.
     /// - [`Code::Denied`] if the user lacks write permission on the parent.
     /// - [`Code::QuotaExceeded`] if the directory would exceed a quota.
-    pub async fn mkdir(&self, at: impl Into<Place>, options: MkdirOptions) -> Result<Attributes, Error> {
-        let at = &at.into();
+    pub async fn mkdir(&self, place: impl Into<Place>, options: MkdirOptions) -> Result<Attributes, Error> {
+        let place = &place.into();
         let ownership = wire::ownership(&self.0.config.user, options.mode, options.uid, options.gid);
         let ownership = v1::Ownership { umask: options.umask, ..ownership };
-        let place = Some(wire::place(at));
-        let op = Op::Mkdir(v1::Mkdir { place, ownership: Some(ownership), parents: options.parents });
-        self.changed(op, at).await.map_err(|fault| Error::new("make directory", at, fault))
+        let wire_place = Some(wire::place(place));
+        let op = Op::Mkdir(v1::Mkdir { place: wire_place, ownership: Some(ownership), parents: options.parents });
+        self.send_update(op, place).await.map_err(|fault| Error::new("make directory", place, fault))
     }
 
     /// Creates a hard link `to` for `from`. The source must not be a directory, and `to` must not exist.
@@ -130,19 +130,19 @@ impl Client {
         let from = &from.into();
         let to = &to.into();
         let op = Op::Link(v1::Link { from: Some(wire::place(from)), to: Some(wire::place(to)) });
-        let linked = self.changed(op, to).await;
+        let linked = self.send_update(op, to).await;
         linked.map_err(|fault| Error::new("link", format_args!("{from} as {to}"), fault))
     }
 
     /// Creates a symbolic link at a place that does not exist yet.
     ///
     /// The target has at most 4095 bytes and is not checked for existence.
-    pub async fn symlink(&self, target: &[u8], at: impl Into<Place>) -> Result<Attributes, Error> {
-        let at = &at.into();
-        let place = Some(wire::place(at));
+    pub async fn symlink(&self, target: &[u8], place: impl Into<Place>) -> Result<Attributes, Error> {
+        let place = &place.into();
+        let wire_place = Some(wire::place(place));
         let ownership = Some(wire::ownership(&self.0.config.user, 0o777, None, None));
-        let op = Op::MakeSymlink(v1::MakeSymlink { place, target: target.to_vec(), ownership });
-        self.changed(op, at).await.map_err(|fault| Error::new("make the symbolic link", at, fault))
+        let op = Op::MakeSymlink(v1::MakeSymlink { place: wire_place, target: target.to_vec(), ownership });
+        self.send_update(op, place).await.map_err(|fault| Error::new("make the symbolic link", place, fault))
     }
 
     /// Returns the target of a symbolic link.
@@ -150,24 +150,24 @@ impl Client {
     /// # Errors
     ///
     /// - [`Code::InvalidArgument`] if the place is not a symbolic link.
-    pub async fn read_link(&self, at: impl Into<Place>) -> Result<Vec<u8>, Error> {
-        let at = &at.into();
+    pub async fn read_link(&self, place: impl Into<Place>) -> Result<Vec<u8>, Error> {
+        let place = &place.into();
         let no_link = || {
             let message = "it is not a symbolic link; use stat to see what it is".to_owned();
-            Error::new("read the link", at, Fault::refused(Code::InvalidArgument, message))
+            Error::new("read the link", place, Fault::refused(Code::InvalidArgument, message))
         };
-        self.lstat(at).await?.target.ok_or_else(no_link)
+        self.lstat(place).await?.target.ok_or_else(no_link)
     }
 
     /// Creates a named pipe, a socket or a device file. Device files require the superuser.
-    pub async fn mknod(&self, at: impl Into<Place>, kind: Kind, options: NodeOptions) -> Result<Attributes, Error> {
-        let at = &at.into();
+    pub async fn mknod(&self, place: impl Into<Place>, kind: Kind, options: NodeOptions) -> Result<Attributes, Error> {
+        let place = &place.into();
         let NodeOptions { mode, umask, device } = options;
         let ownership = v1::Ownership { umask, ..wire::ownership(&self.0.config.user, mode, None, None) };
-        let place = Some(wire::place(at));
+        let wire_place = Some(wire::place(place));
         let kind = wire::kind(kind).into();
-        let op = Op::Mknod(v1::Mknod { place, kind, ownership: Some(ownership), device });
-        self.changed(op, at).await.map_err(|fault| Error::new("make the special file", at, fault))
+        let op = Op::Mknod(v1::Mknod { place: wire_place, kind, ownership: Some(ownership), device });
+        self.send_update(op, place).await.map_err(|fault| Error::new("make the special file", place, fault))
     }
 
     /// Atomically renames a file or directory.
@@ -211,8 +211,8 @@ impl Client {
     /// - [`Code::NotEmpty`] if the directory has entries and `recursive` is not set.
     /// - [`Code::Denied`] or [`Code::NotPermitted`] if permissions or the sticky bit forbid the removal.
     /// - [`Code::InvalidArgument`] if the place is the root directory.
-    pub async fn delete(&self, at: impl Into<Place>, recursive: bool) -> Result<(), Error> {
-        self.delete_if(&at.into(), recursive, None).await
+    pub async fn delete(&self, place: impl Into<Place>, recursive: bool) -> Result<(), Error> {
+        self.delete_if(&place.into(), recursive, None).await
     }
 
     /// Removes any entry except a directory, like unlink(2).
@@ -221,8 +221,8 @@ impl Client {
     ///
     /// Returns [`Code::IsDirectory`] for a directory, and otherwise the same errors as [`Self::delete`]. A cluster
     /// below level 3 does not check the file type.
-    pub async fn remove_file(&self, at: impl Into<Place>) -> Result<(), Error> {
-        self.delete_if(&at.into(), false, Some(false)).await
+    pub async fn remove_file(&self, place: impl Into<Place>) -> Result<(), Error> {
+        self.delete_if(&place.into(), false, Some(false)).await
     }
 
     /// Removes an empty directory, like rmdir(2).
@@ -231,8 +231,8 @@ impl Client {
     ///
     /// Returns [`Code::NotDirectory`] for any other file type, and otherwise the same errors as [`Self::delete`]. A
     /// cluster below level 3 does not check the file type.
-    pub async fn remove_directory(&self, at: impl Into<Place>) -> Result<(), Error> {
-        self.delete_if(&at.into(), false, Some(true)).await
+    pub async fn remove_directory(&self, place: impl Into<Place>) -> Result<(), Error> {
+        self.delete_if(&place.into(), false, Some(true)).await
     }
 
     /// Changes the attributes of a file or directory and returns the new attributes.
@@ -243,30 +243,30 @@ impl Client {
     /// - [`Code::NotPermitted`] if the change requires the owner or the superuser.
     /// - [`Code::InvalidArgument`] if the mode or the replication is out of range.
     /// - [`Code::IsDirectory`] if a replication is given for a directory.
-    pub async fn set_attr(&self, at: impl Into<Place>, change: AttrChange) -> Result<Attributes, Error> {
-        let at = &at.into();
-        let op = Op::SetAttr(wire::set_attr(at, &change));
-        self.changed(op, at).await.map_err(|fault| Error::new("change attributes of", at, fault))
+    pub async fn set_attr(&self, place: impl Into<Place>, change: AttrChange) -> Result<Attributes, Error> {
+        let place = &place.into();
+        let op = Op::SetAttr(wire::set_attr(place, &change));
+        self.send_update(op, place).await.map_err(|fault| Error::new("change attributes of", place, fault))
     }
 
     /// Replaces the quota of a directory. Requires the superuser.
-    pub async fn set_quota(&self, at: impl Into<Place>, quota: Quota) -> Result<Attributes, Error> {
-        let at = &at.into();
+    pub async fn set_quota(&self, place: impl Into<Place>, quota: Quota) -> Result<Attributes, Error> {
+        let place = &place.into();
         let Quota { raw_bytes, inodes } = quota;
         let quota = Some(v1::Quota { raw_bytes, inodes });
-        let op = Op::SetQuota(v1::SetQuota { place: Some(wire::place(at)), quota });
-        self.changed(op, at).await.map_err(|fault| Error::new("set the quota of", at, fault))
+        let op = Op::SetQuota(v1::SetQuota { place: Some(wire::place(place)), quota });
+        self.send_update(op, place).await.map_err(|fault| Error::new("set the quota of", place, fault))
     }
 
     /// Sets the time to live of a directory, at least one second, or clears it with `None`.
     ///
     /// A file is removed once its last modification is older than the time to live of its nearest ancestor that has
     /// one.
-    pub async fn set_ttl(&self, at: impl Into<Place>, ttl: Option<Duration>) -> Result<Attributes, Error> {
-        let at = &at.into();
+    pub async fn set_ttl(&self, place: impl Into<Place>, ttl: Option<Duration>) -> Result<Attributes, Error> {
+        let place = &place.into();
         let ttl = ttl.map(|ttl| u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX));
-        let op = Op::SetTtl(v1::SetTtl { place: Some(wire::place(at)), ttl });
-        self.changed(op, at).await.map_err(|fault| Error::new("set the time to live of", at, fault))
+        let op = Op::SetTtl(v1::SetTtl { place: Some(wire::place(place)), ttl });
+        self.send_update(op, place).await.map_err(|fault| Error::new("set the time to live of", place, fault))
     }
 
     /// Sets an extended attribute.
@@ -280,12 +280,12 @@ impl Client {
     /// - [`Code::TooLarge`] if the value is too long or the inode has too many attributes.
     pub async fn set_xattr(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         name: &[u8],
         value: &[u8],
         mode: XattrMode,
     ) -> Result<(), Error> {
-        let at = &at.into();
+        let place = &place.into();
         let mode = match mode {
             XattrMode::Any => v1::XattrMode::Any,
             XattrMode::Create => v1::XattrMode::Create,
@@ -293,9 +293,9 @@ impl Client {
         };
         let name = name.to_vec();
         let value = value.to_vec();
-        let op = Op::SetXattr(v1::SetXattr { place: Some(wire::place(at)), name, value, mode: mode.into() });
+        let op = Op::SetXattr(v1::SetXattr { place: Some(wire::place(place)), name, value, mode: mode.into() });
         let reply = self.0.metadata.call(op, Scope::Update).await;
-        reply.map(|_| ()).map_err(|fault| Error::new("set an attribute of", at, fault))
+        reply.map(|_| ()).map_err(|fault| Error::new("set an attribute of", place, fault))
     }
 
     /// Removes an extended attribute.
@@ -303,11 +303,11 @@ impl Client {
     /// # Errors
     ///
     /// - [`Code::NoAttribute`] if the attribute does not exist.
-    pub async fn remove_xattr(&self, at: impl Into<Place>, name: &[u8]) -> Result<(), Error> {
-        let at = &at.into();
-        let op = Op::RemoveXattr(v1::RemoveXattr { place: Some(wire::place(at)), name: name.to_vec() });
+    pub async fn remove_xattr(&self, place: impl Into<Place>, name: &[u8]) -> Result<(), Error> {
+        let place = &place.into();
+        let op = Op::RemoveXattr(v1::RemoveXattr { place: Some(wire::place(place)), name: name.to_vec() });
         let reply = self.0.metadata.call(op, Scope::Update).await;
-        reply.map(|_| ()).map_err(|fault| Error::new("remove an attribute of", at, fault))
+        reply.map(|_| ()).map_err(|fault| Error::new("remove an attribute of", place, fault))
     }
 
     /// Returns the value of an extended attribute.
@@ -315,15 +315,15 @@ impl Client {
     /// # Errors
     ///
     /// - [`Code::NoAttribute`] if the attribute does not exist.
-    pub async fn xattr(&self, at: impl Into<Place>, name: &[u8]) -> Result<Vec<u8>, Error> {
-        let at = &at.into();
-        let op = Op::GetXattr(v1::GetXattr { place: Some(wire::place(at)), name: name.to_vec() });
+    pub async fn xattr(&self, place: impl Into<Place>, name: &[u8]) -> Result<Vec<u8>, Error> {
+        let place = &place.into();
+        let op = Op::GetXattr(v1::GetXattr { place: Some(wire::place(place)), name: name.to_vec() });
         let value = match self.0.metadata.call(op, Scope::Read).await {
             Ok((v1::reply::Result::Xattr(v1::Xattr { value }), _)) => Ok(value),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        value.map_err(|fault| Error::new("read an attribute of", at, fault))
+        value.map_err(|fault| Error::new("read an attribute of", place, fault))
     }
 
     /// Checks that the client's user has all the permissions in `mask`, like access(2).
@@ -334,27 +334,27 @@ impl Client {
     ///
     /// - [`Code::NotFound`] if the place does not exist.
     /// - [`Code::Denied`] if a permission is missing.
-    pub async fn access(&self, at: impl Into<Place>, mask: u32) -> Result<(), Error> {
-        let at = &at.into();
-        let op = Op::Access(v1::Access { place: Some(wire::place(at)), mask });
+    pub async fn access(&self, place: impl Into<Place>, mask: u32) -> Result<(), Error> {
+        let place = &place.into();
+        let op = Op::Access(v1::Access { place: Some(wire::place(place)), mask });
         let reply = match self.0.metadata.call(op, Scope::Read).await {
             Ok((v1::reply::Result::Done(_), _)) => Ok(()),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        reply.map_err(|fault| Error::new("check access to", at, fault))
+        reply.map_err(|fault| Error::new("check access to", place, fault))
     }
 
     /// Returns the names of the extended attributes in byte order. Only the superuser sees `trusted.` names.
-    pub async fn xattr_names(&self, at: impl Into<Place>) -> Result<Vec<Vec<u8>>, Error> {
-        let at = &at.into();
-        let op = Op::ListXattrs(v1::ListXattrs { place: Some(wire::place(at)) });
+    pub async fn xattr_names(&self, place: impl Into<Place>) -> Result<Vec<Vec<u8>>, Error> {
+        let place = &place.into();
+        let op = Op::ListXattrs(v1::ListXattrs { place: Some(wire::place(place)) });
         let names = match self.0.metadata.call(op, Scope::Read).await {
             Ok((v1::reply::Result::XattrNames(v1::XattrNames { names }), _)) => Ok(names),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        names.map_err(|fault| Error::new("list the attributes of", at, fault))
+        names.map_err(|fault| Error::new("list the attributes of", place, fault))
     }
 
     /// Creates a file and opens it for writing.
@@ -387,9 +387,9 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn create(&self, at: impl Into<Place>, options: CreateOptions) -> Result<FileWriter, Error> {
-        let at = &at.into();
-        FileWriter::create(self.clone(), at.clone(), options).await
+    pub async fn create(&self, place: impl Into<Place>, options: CreateOptions) -> Result<FileWriter, Error> {
+        let place = &place.into();
+        FileWriter::create(self.clone(), place.clone(), options).await
     }
 
     /// Opens a closed file for writing at its end.
@@ -419,8 +419,8 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn append(&self, at: impl Into<Place>, options: AppendOptions) -> Result<FileWriter, Error> {
-        FileWriter::append(self.clone(), at.into(), options).await
+    pub async fn append(&self, place: impl Into<Place>, options: AppendOptions) -> Result<FileWriter, Error> {
+        FileWriter::append(self.clone(), place.into(), options).await
     }
 
     /// Recovers the lease of a file from a lost writer and waits until the file is closed.
@@ -431,9 +431,9 @@ impl Client {
     ///
     /// - [`Code::LeaseHeld`] if the soft limit has not passed and `force` is not set.
     /// - [`Code::TimedOut`] if recovery does not finish within the operation timeout.
-    pub async fn recover_lease(&self, at: impl Into<Place>, force: bool) -> Result<(), Error> {
-        let at = &at.into();
-        writer::recover(self, at, force).await.map_err(|fault| Error::new("recover", at, fault))
+    pub async fn recover_lease(&self, place: impl Into<Place>, force: bool) -> Result<(), Error> {
+        let place = &place.into();
+        writer::recover(self, place, force).await.map_err(|fault| Error::new("recover", place, fault))
     }
 
     /// Atomically creates a file with the given content.
@@ -443,19 +443,24 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as [`Self::create`] and [`FileWriter::close`].
-    pub async fn put(&self, at: impl Into<Place>, content: Bytes, options: CreateOptions) -> Result<Attributes, Error> {
-        let at = &at.into();
+    pub async fn put(
+        &self,
+        place: impl Into<Place>,
+        content: Bytes,
+        options: CreateOptions,
+    ) -> Result<Attributes, Error> {
+        let place = &place.into();
         let size_hint = Some(content.len() as u64);
         if content.len() as u64 <= self.defaults().inline_max.get() {
-            let stored = writer::put_inline(self, at, content, &options).await;
-            return stored.map_err(|fault| Error::new("put", at, fault));
+            let stored = writer::put_inline(self, place, content, &options).await;
+            return stored.map_err(|fault| Error::new("put", place, fault));
         }
-        let longest = options.block_size.unwrap_or(self.defaults().block_size).min(MAX_BLOCK);
-        if content.len() as u64 <= longest.get() {
-            let stored = writer::put_block(self, at, content, &options).await;
-            return stored.map_err(|fault| Error::new("put", at, fault));
+        let max_length = options.block_size.unwrap_or(self.defaults().block_size).min(MAX_BLOCK);
+        if content.len() as u64 <= max_length.get() {
+            let stored = writer::put_block(self, place, content, &options).await;
+            return stored.map_err(|fault| Error::new("put", place, fault));
         }
-        let mut writer = self.create(at, CreateOptions { atomic: true, size_hint, ..options }).await?;
+        let mut writer = self.create(place, CreateOptions { atomic: true, size_hint, ..options }).await?;
         writer.write(content).await?;
         writer.close().await
     }
@@ -483,34 +488,34 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn open(&self, at: impl Into<Place>) -> Result<FileReader, Error> {
-        let at = &at.into();
-        FileReader::open(self.clone(), at.clone()).await
+    pub async fn open(&self, place: impl Into<Place>) -> Result<FileReader, Error> {
+        let place = &place.into();
+        FileReader::open(self.clone(), place.clone()).await
     }
 
     /// Opens a file like [`Self::open`], for a reader that must not mix two contents, such as a download or a checksum.
     ///
     /// The reader returns the bytes that the file has now. If they are overwritten or truncated before it has located them, it fails with
     /// [`Code::SourceChanged`]. Appends do not disturb it. Below cluster level 4, it misses an overwrite if the file also grows.
-    pub async fn open_pinned(&self, at: impl Into<Place>) -> Result<FileReader, Error> {
-        FileReader::open_pinned(self.clone(), at.into(), 0).await
+    pub async fn open_pinned(&self, place: impl Into<Place>) -> Result<FileReader, Error> {
+        FileReader::open_pinned(self.clone(), place.into(), 0).await
     }
 
-    /// Sends an update and returns the new attributes of the inode at `at`.
-    pub(crate) async fn changed(&self, op: Op, at: &Place) -> Result<Attributes, Fault> {
+    /// Sends an update and returns the new attributes of the inode at `place`.
+    pub(crate) async fn send_update(&self, op: Op, place: &Place) -> Result<Attributes, Fault> {
         match self.0.metadata.call(op, Scope::Update).await?.0 {
             v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
             v1::reply::Result::Done(_) => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
+                let stat = Op::Stat(v1::Stat { place: Some(wire::place(place)), with_writers: false });
                 self.0.metadata.attributes(stat, Scope::Read).await
             }
             other => Err(Metadata::unexpected(&other)),
         }
     }
 
-    async fn delete_if(&self, at: &Place, recursive: bool, is_directory: Option<bool>) -> Result<(), Error> {
-        let op = Op::Delete(v1::Delete { place: Some(wire::place(at)), recursive, is_directory });
+    async fn delete_if(&self, place: &Place, recursive: bool, is_directory: Option<bool>) -> Result<(), Error> {
+        let op = Op::Delete(v1::Delete { place: Some(wire::place(place)), recursive, is_directory });
         let reply = self.0.metadata.call(op, Scope::Update).await;
-        reply.map(|_| ()).map_err(|fault| Error::new("delete", at, fault))
+        reply.map(|_| ()).map_err(|fault| Error::new("delete", place, fault))
     }
 }

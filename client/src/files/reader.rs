@@ -49,39 +49,39 @@ pub struct FileReader {
 impl FileReader {
     pub(crate) async fn open(client: Client, place: Place) -> Result<Self, Error> {
         let page = FirstPage::fetch(&client, &place, 0).await;
-        let reader = page.and_then(|page| Self::of_page(client, &place, page, None));
+        let reader = page.and_then(|page| Self::from_page(client, &place, page, None));
         reader.map_err(|fault| Error::new("open", &place, fault))
     }
 
-    /// Opens the present content of a file, which a writer may have flushed up to `length`.
+    /// Opens a file and pins its current content. `length` is the flushed length, which may exceed the committed one.
     pub(crate) async fn open_pinned(client: Client, place: Place, length: u64) -> Result<Self, Error> {
         let reader = FirstPage::fetch(&client, &place, length).await.and_then(|page| {
-            let pin = ContentPin::of(&page.opened);
-            Self::of_page(client, &place, page, Some(pin))
+            let pin = ContentPin::from_opened(&page.opened);
+            Self::from_page(client, &place, page, Some(pin))
         });
         reader.map_err(|fault| Error::new("open", &place, fault))
     }
 
-    pub(crate) fn of_page(
+    pub(crate) fn from_page(
         client: Client,
         place: &Place,
         page: FirstPage,
         pin: Option<ContentPin>,
     ) -> Result<Self, Fault> {
-        ReaderFileState::new(client, place.to_string(), page, pin).map(Self::of)
+        ReaderFileState::new(client, place.to_string(), page, pin).map(Self::new)
     }
 
     /// Creates a reader for an object from the namenode's reply, without another request.
-    pub(crate) fn of_object(
+    pub(crate) fn from_object(
         client: Client,
         subject: String,
         attributes: Attributes,
         opened: v1::Opened,
     ) -> Result<Self, Fault> {
-        ReaderFileState::object(client, subject, attributes, opened).map(Self::of)
+        ReaderFileState::object(client, subject, attributes, opened).map(Self::new)
     }
 
-    fn of(file: ReaderFileState) -> Self {
+    fn new(file: ReaderFileState) -> Self {
         let end = file.length();
         Self { file: Arc::new(file), position: 0, end, buffered: Bytes::new(), ahead: None }
     }
@@ -112,7 +112,7 @@ impl FileReader {
     /// Returns `None` if the map cannot be kept: the file was inline or empty, or this reader may have been opened after the commit. Open
     /// the file again in that case.
     pub fn after_commit(&self, attributes: &Attributes, written: impl IntoIterator<Item = Range<u64>>) -> Option<Self> {
-        self.file.after_commit(attributes, written).map(Self::of)
+        self.file.after_commit(attributes, written).map(Self::new)
     }
 
     /// Returns the offset at which [`Self::read`] and [`Self::next_chunk`] continue.
@@ -199,9 +199,10 @@ impl FileReader {
         gather::read_bytes(&self.file, offset.min(end), end).await.map_err(|fault| self.read_error(fault))
     }
 
-    /// Returns the concatenation of ranges within a file in blocks. Those that lie close together in a block take one request.
+    /// Reads and concatenates ranges of a file that is stored in blocks. Nearby ranges of one block share a request.
     ///
-    /// `known` are results of [`Self::extent_at`] in their order. The reader caches only a part of a long block map.
+    /// `known` holds results of [`Self::extent_at`], sorted by offset. It saves lookups, because the reader caches only
+    /// part of a long block map.
     pub(crate) async fn read_ranges(
         &self,
         ranges: &[Range<u64>],
@@ -216,7 +217,8 @@ impl FileReader {
         self.file.inline()
     }
 
-    /// Returns the extent of a byte of a file in blocks, or `None` in a hole, and the end of that extent or hole.
+    /// Returns the extent that contains `offset`, or `None` in a hole, and the end of that extent or hole. The file
+    /// must not be inline.
     pub(crate) async fn extent_at(&self, offset: u64) -> Result<(Option<Arc<LocatedExtent>>, u64), Error> {
         let piece = self.file.locate(offset).await.map_err(|fault| self.read_error(fault))?;
         let end = piece.end().min(self.file.length());

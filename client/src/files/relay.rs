@@ -1,4 +1,4 @@
-//! Operations of gateways whose own clients may continue at another gateway.
+//! Operations for gateways whose clients can fail over to another gateway.
 
 use bytes::Bytes;
 use proto::v1;
@@ -19,7 +19,7 @@ use crate::model::options::{AppendOptions, ContentOptions, CreateOptions};
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// The number that stands for any grant under which nothing has been written.
+/// The wildcard grant number, which matches any grant under which nothing has been written.
 const UNWRITTEN: u64 = 0;
 
 /// The identity of a call that a gateway has received, which is the same in each attempt.
@@ -41,7 +41,7 @@ impl From<CallId> for v1::CallId {
 #[derive(Debug, Clone)]
 pub struct Relay {
     client: Client,
-    /// Has the gateway's own rights.
+    /// The client with the gateway's own permissions.
     gateway: Client,
     call: Option<CallId>,
 }
@@ -91,7 +91,7 @@ impl Relay {
     /// - [`Code::Io`] if none of these replicas responds.
     pub async fn flushed_length(&self, file: &Attributes) -> Result<u64, Error> {
         let length = match flushed_length(&self.client, file).await {
-            // The length is not a secret of the file.
+            // The length does not require read permission, so query it as the gateway.
             Err(fault) if fault.code() == Code::Denied => flushed_length(&self.gateway, file).await,
             length => length,
         };
@@ -101,8 +101,8 @@ impl Relay {
     /// Opens a file as [`Client::open_pinned`] does, with at least the `length` that [`Self::flushed_length`] has returned for it.
     ///
     /// The length does not apply to a file that has been closed since.
-    pub async fn open_flushed(&self, at: impl Into<Place>, length: u64) -> Result<FileReader, Error> {
-        FileReader::open_pinned(self.client.clone(), at.into(), length).await
+    pub async fn open_flushed(&self, place: impl Into<Place>, length: u64) -> Result<FileReader, Error> {
+        FileReader::open_pinned(self.client.clone(), place.into(), length).await
     }
 
     /// Opens the range that a handle from [`LocatedContent::handle`](crate::LocatedContent::handle) names.
@@ -181,7 +181,7 @@ impl Relay {
 
     /// Returns a writer for a stream that does not know its grant, because it has written nothing.
     ///
-    /// Its changes fail with [`Code::LeaseLost`] once any stream has written under the present grant.
+    /// Its changes fail with [`Code::LeaseLost`] once any stream has written under the current grant.
     pub fn unwritten_writer(&self, name: &str, inode: InodeId) -> NamedWriter {
         NamedWriter { grant: None, ..self.granted_writer(name, inode, UNWRITTEN) }
     }
@@ -209,7 +209,7 @@ pub struct NamedWriter {
     gateway: Client,
     metadata: Metadata,
     name: String,
-    /// The number of the only grant under which it acts.
+    /// The grant to which this writer is restricted, if any.
     grant: Option<u64>,
 }
 
@@ -236,17 +236,17 @@ impl NamedWriter {
     /// # Errors
     ///
     /// Returns the same errors as [`Client::create`].
-    pub async fn create(&self, at: impl Into<Place>, options: &CreateOptions) -> Result<Attributes, Error> {
-        let at = &at.into();
+    pub async fn create(&self, place: impl Into<Place>, options: &CreateOptions) -> Result<Attributes, Error> {
+        let place = &place.into();
         let create = v1::Create {
-            destination: Some(wire::destination(at, options)),
+            destination: Some(wire::destination(place, options)),
             ownership: Some(wire::file_ownership(&self.client.0.config.user, options)),
             layout: Some(wire::layout(options, self.client.wire_class())),
             ..v1::Create::default()
         };
         let created = self.open(Op::Create(create)).await;
         let created = created.and_then(|file| file.ok_or_else(|| protocol_fault("a new file is being recovered")));
-        created.map_err(|fault| Error::new("create", at, fault))
+        created.map_err(|fault| Error::new("create", place, fault))
     }
 
     /// Takes the lease of an existing file. Returns `None` while the file of a lost writer is being recovered.
@@ -254,10 +254,10 @@ impl NamedWriter {
     /// # Errors
     ///
     /// Returns the same errors as [`Client::append`].
-    pub async fn append(&self, at: impl Into<Place>) -> Result<Option<Attributes>, Error> {
-        let at = &at.into();
-        let append = Op::Append(v1::Append { place: Some(wire::place(at)) });
-        self.open(append).await.map_err(|fault| Error::new("append to", at, fault))
+    pub async fn append(&self, place: impl Into<Place>) -> Result<Option<Attributes>, Error> {
+        let place = &place.into();
+        let append = Op::Append(v1::Append { place: Some(wire::place(place)) });
+        self.open(append).await.map_err(|fault| Error::new("append to", place, fault))
     }
 
     async fn open(&self, op: Op) -> Result<Option<Attributes>, Fault> {
@@ -330,7 +330,7 @@ impl NamedWriter {
     /// earlier stream of the file.
     pub async fn stream(&self, inode: InodeId) -> Result<FileWriter, Error> {
         let take = Op::TakeLease(v1::TakeLease { inode: inode.get() });
-        FileWriter::at_end(
+        FileWriter::open_at_end(
             &self.client,
             (&self.metadata, Some(&self.gateway)),
             take,

@@ -33,10 +33,10 @@ impl Client {
     /// [`SessionId`], those of the earlier session are lost.
     pub async fn open_handle(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         options: HandleOptions,
     ) -> Result<(Attributes, SessionId), Error> {
-        let at = &at.into();
+        let place = &place.into();
         let create = options.create.map(|new| v1::NewOpenFile {
             ownership: Some(v1::Ownership {
                 umask: new.umask,
@@ -51,7 +51,7 @@ impl Client {
         });
         let read = options.read;
         let write = options.write;
-        self.send_open(at, v1::OpenHandle { place: None, read, write, create, is_writer: write }).await
+        self.send_open(place, v1::OpenHandle { place: None, read, write, create, is_writer: write }).await
     }
 
     /// Opens a handle of an existing file that counts as a writer, for a caller that has checked the permissions of its own user.
@@ -68,14 +68,16 @@ impl Client {
         self.send_open(&inode.into(), v1::OpenHandle { is_writer: true, ..v1::OpenHandle::default() }).await
     }
 
-    async fn send_open(&self, at: &Place, open: v1::OpenHandle) -> Result<(Attributes, SessionId), Error> {
-        let op = Op::OpenHandle(v1::OpenHandle { place: Some(wire::place(at)), ..open });
+    async fn send_open(&self, place: &Place, open: v1::OpenHandle) -> Result<(Attributes, SessionId), Error> {
+        let op = Op::OpenHandle(v1::OpenHandle { place: Some(wire::place(place)), ..open });
         let opened = match self.0.metadata.call(op, Scope::Update).await {
-            Ok((v1::reply::Result::Attributes(row), session)) => wire::attributes(row).map(|row| (row, session)),
+            Ok((v1::reply::Result::Attributes(attributes), session)) => {
+                wire::attributes(attributes).map(|attributes| (attributes, session))
+            }
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        opened.map_err(|fault| Error::new("open", at, fault))
+        opened.map_err(|fault| Error::new("open", place, fault))
     }
 
     /// Closes handles that were opened under `session`, given as pairs of an inode and a number of handles.

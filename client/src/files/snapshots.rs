@@ -24,22 +24,22 @@ impl Snapshot {
 }
 
 impl Client {
-    /// Sets the most snapshots that a directory may have, at most 1,024. Zero disallows them. Requires the superuser.
+    /// Sets the maximum number of snapshots of a directory, up to 1,024. Zero disallows them. Requires the superuser.
     ///
     /// # Errors
     ///
     /// - [`Code::Exists`] if the directory has an entry named `.snapshot`.
     /// - [`Code::InvalidArgument`] if its snapshots or schedules need a higher limit.
     /// - [`Code::NotSupported`] below cluster level 3.
-    pub async fn allow_snapshots(&self, at: impl Into<Place>, limit: u32) -> Result<(), Error> {
-        let at = &at.into();
-        let op = Op::AllowSnapshots(v1::AllowSnapshots { place: Some(wire::place(at)), limit });
+    pub async fn allow_snapshots(&self, place: impl Into<Place>, limit: u32) -> Result<(), Error> {
+        let place = &place.into();
+        let op = Op::AllowSnapshots(v1::AllowSnapshots { place: Some(wire::place(place)), limit });
         self.0
             .metadata
             .call(op, Scope::Update)
             .await
             .map(drop)
-            .map_err(|fault| Error::new("allow snapshots of", at, fault))
+            .map_err(|fault| Error::new("allow snapshots of", place, fault))
     }
 
     /// Takes a snapshot of a directory, in a time that does not depend on its size. Requires the owner of the directory.
@@ -65,13 +65,13 @@ impl Client {
     /// # Ok(())
     /// # }
     /// ```
-    pub async fn create_snapshot(&self, at: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
-        self.create_snapshot_of(&at.into(), name, None).await
+    pub async fn create_snapshot(&self, place: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
+        self.create_snapshot_with_origin(&place.into(), name, None).await
     }
 
-    pub(crate) async fn create_snapshot_of(
+    pub(crate) async fn create_snapshot_with_origin(
         &self,
-        at: &Place,
+        place: &Place,
         name: &str,
         origin: Option<SnapshotOrigin>,
     ) -> Result<Snapshot, Error> {
@@ -81,25 +81,26 @@ impl Client {
             created: origin.created.nanos(),
             every: origin.every.map(nanos),
         });
-        let op = Op::CreateSnapshot(v1::CreateSnapshot { place: Some(wire::place(at)), name: name.to_owned(), origin });
+        let op =
+            Op::CreateSnapshot(v1::CreateSnapshot { place: Some(wire::place(place)), name: name.to_owned(), origin });
         let created = self.0.metadata.call(op, Scope::Update).await.and_then(|(reply, _)| match reply {
-            Reply::Snapshot(snapshot) => self.read_snapshot(snapshot),
+            Reply::Snapshot(snapshot) => self.decode_snapshot(snapshot),
             other => Err(Metadata::unexpected(&other)),
         });
-        created.map_err(|fault| Error::new("take a snapshot of", at, fault))
+        created.map_err(|fault| Error::new("take a snapshot of", place, fault))
     }
 
-    /// Renames a snapshot. A scheduled one leaves its schedule, which then does not delete it.
+    /// Renames a snapshot. A scheduled snapshot is detached from its schedule and no longer expires.
     ///
     /// # Errors
     ///
     /// - [`Code::Exists`] if another snapshot has the new name.
     /// - The errors of [`Self::delete_snapshot`].
-    pub async fn rename_snapshot(&self, at: impl Into<Place>, from: &str, to: &str) -> Result<(), Error> {
-        let at = &at.into();
-        let rename = v1::RenameSnapshot { place: Some(wire::place(at)), from: from.to_owned(), to: to.to_owned() };
+    pub async fn rename_snapshot(&self, place: impl Into<Place>, from: &str, to: &str) -> Result<(), Error> {
+        let place = &place.into();
+        let rename = v1::RenameSnapshot { place: Some(wire::place(place)), from: from.to_owned(), to: to.to_owned() };
         let renamed = self.0.metadata.call(Op::RenameSnapshot(rename), Scope::Update).await;
-        renamed.map(drop).map_err(|fault| Error::new("rename a snapshot of", at, fault))
+        renamed.map(drop).map_err(|fault| Error::new("rename a snapshot of", place, fault))
     }
 
     /// Deletes a snapshot. Its space is freed in the background.
@@ -108,54 +109,56 @@ impl Client {
     ///
     /// - [`Code::NotFound`] if there is no such snapshot.
     /// - [`Code::NotPermitted`] if the user does not own the directory, or the snapshot [is protected](Snapshot::is_protected).
-    pub async fn delete_snapshot(&self, at: impl Into<Place>, name: &str) -> Result<(), Error> {
-        let at = &at.into();
-        let op = Op::DeleteSnapshot(v1::DeleteSnapshot { place: Some(wire::place(at)), name: name.to_owned() });
+    pub async fn delete_snapshot(&self, place: impl Into<Place>, name: &str) -> Result<(), Error> {
+        let place = &place.into();
+        let op = Op::DeleteSnapshot(v1::DeleteSnapshot { place: Some(wire::place(place)), name: name.to_owned() });
         self.0
             .metadata
             .call(op, Scope::Update)
             .await
             .map(drop)
-            .map_err(|fault| Error::new("delete a snapshot of", at, fault))
+            .map_err(|fault| Error::new("delete a snapshot of", place, fault))
     }
 
-    /// Has the cluster take a snapshot of a directory at an interval of whole seconds, and retain the newest `keep` of them.
+    /// Schedules periodic snapshots of a directory, retaining the newest `keep`. The interval must be a whole number of
+    /// seconds.
     ///
     /// It replaces the schedule with the same interval. A `keep` of zero removes that schedule and leaves its snapshots.
-    pub async fn schedule_snapshots(&self, at: impl Into<Place>, every: Duration, keep: u32) -> Result<(), Error> {
-        let at = &at.into();
+    pub async fn schedule_snapshots(&self, place: impl Into<Place>, every: Duration, keep: u32) -> Result<(), Error> {
+        let place = &place.into();
         let op =
-            Op::ScheduleSnapshots(v1::ScheduleSnapshots { place: Some(wire::place(at)), every: nanos(every), keep });
+            Op::ScheduleSnapshots(v1::ScheduleSnapshots { place: Some(wire::place(place)), every: nanos(every), keep });
         self.0
             .metadata
             .call(op, Scope::Update)
             .await
             .map(drop)
-            .map_err(|fault| Error::new("schedule snapshots of", at, fault))
+            .map_err(|fault| Error::new("schedule snapshots of", place, fault))
     }
 
     /// Returns the snapshots and schedules of a directory, or `None` if it does not allow snapshots.
-    pub async fn snapshots(&self, at: impl Into<Place>) -> Result<Option<SnapshotDirectory>, Error> {
-        let at = &at.into();
-        let found = self.find_snapshots(v1::FindSnapshots { place: Some(wire::place(at)), name: None, after: 0 }).await;
+    pub async fn snapshots(&self, place: impl Into<Place>) -> Result<Option<SnapshotDirectory>, Error> {
+        let place = &place.into();
+        let found =
+            self.find_snapshots(v1::FindSnapshots { place: Some(wire::place(place)), name: None, after: 0 }).await;
         found
             .map(|(summary, _)| summary.directories.into_iter().next())
-            .map_err(|fault| Error::new("list the snapshots of", at, fault))
+            .map_err(|fault| Error::new("list the snapshots of", place, fault))
     }
 
-    /// Returns the snapshot of a name.
+    /// Returns the snapshot with the given name.
     ///
     /// # Errors
     ///
     /// - [`Code::NotFound`] if there is no such snapshot.
-    pub async fn snapshot(&self, at: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
-        let at = &at.into();
-        let find = v1::FindSnapshots { place: Some(wire::place(at)), name: Some(name.to_owned()), after: 0 };
+    pub async fn snapshot(&self, place: impl Into<Place>, name: &str) -> Result<Snapshot, Error> {
+        let place = &place.into();
+        let find = v1::FindSnapshots { place: Some(wire::place(place)), name: Some(name.to_owned()), after: 0 };
         let missing = || Fault::refused(Code::NotFound, format!("it has no snapshot named {name:?}"));
         let found = self.find_snapshots(find).await.and_then(|(summary, _)| {
             summary.directories.into_iter().flat_map(|directory| directory.snapshots).next().ok_or_else(missing)
         });
-        found.map_err(|fault| Error::new("find a snapshot of", at, fault))
+        found.map_err(|fault| Error::new("find a snapshot of", place, fault))
     }
 
     /// Returns the totals of all snapshots of the cluster, and the directories that allow them.
@@ -205,14 +208,17 @@ impl Client {
             Reply::SnapshotDirectories(found) => found,
             other => return Err(Metadata::unexpected(&other)),
         };
-        let directories =
-            found.directories.into_iter().map(|directory| self.read_directory(directory)).collect::<Result<_, _>>()?;
+        let directories = found
+            .directories
+            .into_iter()
+            .map(|directory| self.decode_snapshot_directory(directory))
+            .collect::<Result<_, _>>()?;
         let space = ByteSize::new(found.raw_bytes);
         let now = Timestamp::from_nanos(found.now);
         Ok((SnapshotSummary { count: found.count, space, directories, now }, found.resume))
     }
 
-    fn read_directory(&self, wire: v1::SnapshotDirectory) -> Result<SnapshotDirectory, Fault> {
+    fn decode_snapshot_directory(&self, wire: v1::SnapshotDirectory) -> Result<SnapshotDirectory, Fault> {
         let schedule = |wire: v1::SnapshotSchedule| SnapshotSchedule {
             every: Duration::from_nanos(wire.every),
             keep: wire.keep,
@@ -233,12 +239,12 @@ impl Client {
             snapshots: wire
                 .snapshots
                 .into_iter()
-                .map(|snapshot| self.read_snapshot(snapshot))
+                .map(|snapshot| self.decode_snapshot(snapshot))
                 .collect::<Result<_, _>>()?,
         })
     }
 
-    fn read_snapshot(&self, wire: v1::TreeSnapshot) -> Result<Snapshot, Fault> {
+    fn decode_snapshot(&self, wire: v1::TreeSnapshot) -> Result<Snapshot, Fault> {
         let origin = |wire: v1::SnapshotOrigin| {
             let cluster = proto::cluster_id(&wire.cluster, "SnapshotOrigin.cluster")?;
             let snapshot = SnapshotId::new(wire.snapshot);

@@ -1,4 +1,4 @@
-//! Attributes together with the properties that [`Attributes`] cannot gain without breaking its users.
+//! The extended status of an inode, for properties that cannot be added to [`Attributes`] without breaking the API.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -26,20 +26,20 @@ pub struct InodeStatus {
     /// The storage class of a file, or the one that a directory itself sets for new files; `None` if it names none.
     pub storage_class: Option<String>,
     pub(crate) object: ObjectState,
-    /// Unlike the attributes, it has those of a directory in a snapshot too.
+    /// The limits of a directory. Unlike those in `attributes`, they are also set for a directory in a snapshot.
     pub(crate) limits: DirectoryLimits,
 }
 
 impl InodeStatus {
-    pub(crate) fn of(mut wire: v1::Attributes) -> Result<Self, Fault> {
+    pub(crate) fn from_wire(mut wire: v1::Attributes) -> Result<Self, Fault> {
         let storage_class =
             class_name(wire.policy.as_ref().map_or(&wire.storage_class, |policy| &policy.storage_class));
-        let object = wire.object.take().map(|state| ObjectState::of(*state)).transpose()?.unwrap_or_default();
+        let object = wire.object.take().map(|state| ObjectState::from_wire(*state)).transpose()?.unwrap_or_default();
         Ok(Self {
             allows_snapshots: wire.allows_snapshots,
             storage_class,
             object,
-            limits: DirectoryLimits::of(&wire),
+            limits: DirectoryLimits::from_wire(&wire),
             attributes: wire::attributes(wire)?,
         })
     }
@@ -47,42 +47,42 @@ impl InodeStatus {
 
 impl Client {
     /// Returns the status of a file or directory, with the errors of [`Self::stat`].
-    pub async fn status(&self, at: impl Into<Place>) -> Result<InodeStatus, Error> {
-        let at = &at.into();
-        let found = self.0.metadata.wire_stat(wire::place(at)).await;
-        found.and_then(InodeStatus::of).map_err(|fault| Error::new("stat", at, fault))
+    pub async fn status(&self, place: impl Into<Place>) -> Result<InodeStatus, Error> {
+        let place = &place.into();
+        let found = self.0.metadata.wire_stat(wire::place(place)).await;
+        found.and_then(InodeStatus::from_wire).map_err(|fault| Error::new("stat", place, fault))
     }
 
     /// Returns the status without following a final symbolic link, with the errors of [`Self::lstat`].
-    pub async fn link_status(&self, at: impl Into<Place>) -> Result<InodeStatus, Error> {
-        let at = &at.into();
+    pub async fn link_status(&self, place: impl Into<Place>) -> Result<InodeStatus, Error> {
+        let place = &place.into();
         let found = self
             .0
             .metadata
-            .call(Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false }), Scope::Read)
+            .call(Op::Stat(v1::Stat { place: Some(wire::place(place)), with_writers: false }), Scope::Read)
             .await;
         let status = found.and_then(|(reply, _)| match reply {
-            Reply::Attributes(attributes) => InodeStatus::of(attributes),
+            Reply::Attributes(attributes) => InodeStatus::from_wire(attributes),
             other => Err(Metadata::unexpected(&other)),
         });
-        status.map_err(|fault| Error::new("stat", at, fault))
+        status.map_err(|fault| Error::new("stat", place, fault))
     }
 
     /// Returns one page of a directory as [`Self::list_page`] does, with the status of each entry.
     pub async fn status_page(
         &self,
-        at: impl Into<Place>,
+        place: impl Into<Place>,
         after: &[u8],
     ) -> Result<(Vec<(Name, InodeStatus)>, bool), Error> {
-        let at = &at.into();
+        let place = &place.into();
         let entry = |entry: v1::Entry| {
             let status =
-                InodeStatus::of(entry.attributes.ok_or_else(|| protocol_fault("an entry has no attributes"))?)?;
+                InodeStatus::from_wire(entry.attributes.ok_or_else(|| protocol_fault("an entry has no attributes"))?)?;
             let name = Name::new(&entry.name).map_err(|_| protocol_fault("an entry has an invalid name"))?;
             Ok::<_, Fault>((name, status))
         };
-        let page = wire_page(self, at, after.to_vec(), false).await;
+        let page = wire_page(self, place, after.to_vec(), false).await;
         page.and_then(|(entries, more)| Ok((entries.into_iter().map(entry).collect::<Result<_, _>>()?, more)))
-            .map_err(|fault| Error::new("list", at, fault))
+            .map_err(|fault| Error::new("list", place, fault))
     }
 }

@@ -32,7 +32,8 @@ impl Client {
     /// # }
     /// ```
     pub async fn with_storage_class(&self, class: &str) -> Result<Self, Error> {
-        let class = self.checked_class(Some(class)).await.map_err(|fault| Error::new("use", "storage class", fault))?;
+        let class =
+            self.validate_class(Some(class)).await.map_err(|fault| Error::new("use", "storage class", fault))?;
         Ok(self.storing_in(Some(class.into())))
     }
 
@@ -53,20 +54,20 @@ impl Client {
     ///
     /// - `Code::InvalidArgument` if there is no such class.
     /// - `Code::NotSupported` below cluster level 3.
-    pub async fn set_storage_class(&self, at: impl Into<Place>, class: Option<&str>) -> Result<(), Error> {
-        let at = &at.into();
-        self.change_class(at, class).await.map_err(|fault| Error::new("set the storage class of", at, fault))
+    pub async fn set_storage_class(&self, place: impl Into<Place>, class: Option<&str>) -> Result<(), Error> {
+        let place = &place.into();
+        self.change_class(place, class).await.map_err(|fault| Error::new("set the storage class of", place, fault))
     }
 
-    async fn change_class(&self, at: &Place, class: Option<&str>) -> Result<(), Fault> {
-        let storage_class = self.checked_class(class).await?;
-        let mut op = v1::SetFileClass { place: Some(wire::place(at)), storage_class, offset: 0 };
+    async fn change_class(&self, place: &Place, class: Option<&str>) -> Result<(), Fault> {
+        let storage_class = self.validate_class(class).await?;
+        let mut op = v1::SetFileClass { place: Some(wire::place(place)), storage_class, offset: 0 };
         loop {
             let written = match self.0.metadata.call(Op::SetFileClass(op.clone()), Scope::Update).await?.0 {
                 Reply::Written(written) => written,
                 other => return Err(Metadata::unexpected(&other)),
             };
-            let Some(next) = advance(op.offset, written.next)? else { return Ok(()) };
+            let Some(next) = next_offset(op.offset, written.next)? else { return Ok(()) };
             // The path may name another file by the next step.
             let file = written.attributes.ok_or_else(|| protocol_fault("a changed file has no attributes"))?;
             op.place = Some(v1::Where { base: file.inode, path: Vec::new() });
@@ -80,24 +81,24 @@ impl Client {
     ///
     /// - `Code::NotSupported` below cluster level 3.
     /// - `Code::NotPermitted` for a file in a snapshot.
-    pub async fn class_progress(&self, at: impl Into<Place>) -> Result<ClassProgress, Error> {
-        let at = &at.into();
-        self.sum_progress(at).await.map_err(|fault| Error::new("get the class progress of", at, fault))
+    pub async fn class_progress(&self, place: impl Into<Place>) -> Result<ClassProgress, Error> {
+        let place = &place.into();
+        self.sum_progress(place).await.map_err(|fault| Error::new("get the class progress of", place, fault))
     }
 
-    async fn sum_progress(&self, at: &Place) -> Result<ClassProgress, Fault> {
+    async fn sum_progress(&self, place: &Place) -> Result<ClassProgress, Fault> {
         self.0.metadata.require_classes().await?;
         let mut total = ClassProgress::default();
         let mut next = Some(0);
         while let Some(offset) = next {
-            let op = Op::FindClassProgress(v1::FindClassProgress { place: Some(wire::place(at)), offset });
+            let op = Op::FindClassProgress(v1::FindClassProgress { place: Some(wire::place(place)), offset });
             let page = match self.0.metadata.call(op, Scope::Read).await?.0 {
                 Reply::ClassProgress(page) => page,
                 other => return Err(Metadata::unexpected(&other)),
             };
             let v1::ClassProgress { bytes, coded_bytes, waiting_bytes, .. } = page;
             total += ClassProgress { bytes, coded_bytes, waiting_bytes };
-            next = advance(offset, page.next)?;
+            next = next_offset(offset, page.next)?;
         }
         Ok(total)
     }
@@ -107,36 +108,39 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as [`Self::set_storage_class`].
-    pub async fn set_directory_class(&self, at: impl Into<Place>, class: Option<&str>) -> Result<(), Error> {
-        let at = &at.into();
+    pub async fn set_directory_class(&self, place: impl Into<Place>, class: Option<&str>) -> Result<(), Error> {
+        let place = &place.into();
         let changed = async {
-            let setting = Some(v1::set_directory_policy::Setting::StorageClass(self.checked_class(class).await?));
-            self.changed(Op::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: Some(wire::place(at)), setting }), at)
-                .await
+            let setting = Some(v1::set_directory_policy::Setting::StorageClass(self.validate_class(class).await?));
+            self.send_update(
+                Op::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting }),
+                place,
+            )
+            .await
         };
-        changed.await.map(drop).map_err(|fault| Error::new("set the policy of", at, fault))
+        changed.await.map(drop).map_err(|fault| Error::new("set the policy of", place, fault))
     }
 
     /// Returns the class of new files in a directory, and the directory that sets it; `None` if the cluster's default applies.
-    pub async fn directory_class(&self, at: impl Into<Place>) -> Result<Option<(String, Path)>, Error> {
-        let at = &at.into();
-        let found = self.policy_in_force(at).await.and_then(|found| {
+    pub async fn directory_class(&self, place: impl Into<Place>) -> Result<Option<(String, Path)>, Error> {
+        let place = &place.into();
+        let found = self.fetch_effective_policy(place).await.and_then(|found| {
             let Some(class) = class_name(&found.storage_class) else { return Ok(None) };
             let from = Path::parse(&found.storage_class_from);
             Ok(Some((class, from.map_err(|error| protocol_fault(format!("invalid path: {error}")))?)))
         });
-        found.map_err(|fault| Error::new("show the policy of", at, fault))
+        found.map_err(|fault| Error::new("show the policy of", place, fault))
     }
 
-    /// Returns the name of a class as a request carries it.
-    async fn checked_class(&self, class: Option<&str>) -> Result<String, Fault> {
+    /// Normalizes a class name for a request, and checks that the cluster supports storage classes.
+    async fn validate_class(&self, class: Option<&str>) -> Result<String, Fault> {
         let name = class.map(normalize).transpose()?.unwrap_or_default();
         self.0.metadata.require_classes().await.map(|()| name)
     }
 }
 
 /// Checks that the next page lies beyond the last one, so that a loop over pages ends.
-fn advance(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
+fn next_offset(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
     match next {
         Some(next) if next <= offset => Err(protocol_fault("the pages of a file do not advance")),
         next => Ok(next),
@@ -148,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn class_names_ignore_case_and_refuse_rubbish() {
+    fn class_names_are_normalized_and_validated() {
         assert_eq!(normalize("Standard_ia").expect("valid"), "STANDARD_IA");
         for name in ["", "a b", "é", "a\0", &"A".repeat(33)] {
             assert_eq!(normalize(name).expect_err(name).code(), types::Code::InvalidArgument);

@@ -57,9 +57,9 @@ impl Client {
     /// # Errors
     ///
     /// Returns the same errors as [`Self::delete`].
-    pub async fn trash(&self, at: impl Into<Place>, recursive: bool) -> Result<Option<Trashed>, Error> {
-        let at = &at.into();
-        let op = Op::Trash(v1::Trash { place: Some(wire::place(at)), recursive });
+    pub async fn trash(&self, place: impl Into<Place>, recursive: bool) -> Result<Option<Trashed>, Error> {
+        let place = &place.into();
+        let op = Op::Trash(v1::Trash { place: Some(wire::place(place)), recursive });
         let trashed = match self.0.metadata.call(op, Scope::Update).await {
             Ok((Reply::Trashed(v1::Trashed { item, due }), _)) => {
                 Ok(Some(Trashed { item: TrashId::new(item), due: Timestamp::from_nanos(due) }))
@@ -68,7 +68,7 @@ impl Client {
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        trashed.map_err(|fault| Error::new("move to the trash", at, fault))
+        trashed.map_err(|fault| Error::new("move to the trash", place, fault))
     }
 
     /// Returns one page of the trash items that follow `after`, and whether more follow.

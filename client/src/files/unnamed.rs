@@ -98,7 +98,7 @@ impl UnnamedFile {
             return Ok(published);
         }
         let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
-        self.client.changed(Op::SetAttr(wire::set_attr(&self.place(), &change)), &self.place()).await
+        self.client.send_update(Op::SetAttr(wire::set_attr(&self.place(), &change)), &self.place()).await
     }
 
     /// Publishes the file as an object, and abandons the file on failure.
@@ -136,8 +136,8 @@ pub struct SparseWriter {
 
 impl Client {
     /// Creates a file that can be written at any offset. The options `atomic` and `size_hint` are ignored.
-    pub async fn create_sparse(&self, at: impl Into<Place>, options: CreateOptions) -> Result<SparseWriter, Error> {
-        let to = at.into();
+    pub async fn create_sparse(&self, place: impl Into<Place>, options: CreateOptions) -> Result<SparseWriter, Error> {
+        let to = place.into();
         match UnnamedFile::create(self, IntendedPath::Place(wire::place(&to)), &options).await {
             Ok(file) => Ok(SparseWriter { file, to }),
             Err(fault) => Err(Error::new("create", to, fault)),

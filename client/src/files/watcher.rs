@@ -118,7 +118,7 @@ impl Watcher {
                 WatcherPoll::Event(event) => return Some(event),
                 WatcherPoll::NewStream { stream, inodes } => {
                     // After any other failure, the loop retries on the current stream.
-                    if let Err(Fault::Closed) = self.watch_again(stream, inodes).await {
+                    if let Err(Fault::Closed) = self.restore_watches(stream, inodes).await {
                         return None;
                     }
                 }
@@ -133,7 +133,7 @@ impl Watcher {
     /// Registers all watches on a new stream (invariant 2). If this is cancelled or the stream is replaced, it starts
     /// over.
     #[boxed(Sync)]
-    async fn watch_again(&self, number: u64, inodes: Vec<InodeId>) -> Result<(), Fault> {
+    async fn restore_watches(&self, number: u64, inodes: Vec<InodeId>) -> Result<(), Fault> {
         let replies =
             stream::iter(inodes).map(|inode| async move { (inode, send_watch(self.metadata(), inode).await) });
         let mut replies = std::pin::pin!(replies.buffer_unordered(MAX_CONCURRENT_WATCHES));
@@ -148,7 +148,7 @@ impl Watcher {
                 Err(fault) => return Err(fault),
             }
         }
-        watching.watched_again(self.number, number);
+        watching.mark_restored(self.number, number);
         Ok(())
     }
 }
@@ -178,8 +178,8 @@ const MAX_CONCURRENT_WATCHES: usize = 256;
 
 async fn send_watch(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
     let principal = metadata.watching().principal(inode);
-    let of_user = principal.map(|principal| metadata.acting_for(principal));
-    of_user.as_ref().unwrap_or(metadata).call_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
+    let user_metadata = principal.map(|principal| metadata.acting_for(principal));
+    user_metadata.as_ref().unwrap_or(metadata).call_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
 }
 
 /// Removes a watch that has no watchers left. The request may overtake that of a new watcher, so the watch is then

@@ -123,11 +123,12 @@ impl FileWriter {
 
     pub(crate) async fn append(client: Client, place: Place, options: AppendOptions) -> Result<Self, Error> {
         let append = Op::Append(v1::Append { place: Some(wire::place(&place)) });
-        Self::at_end(&client, (&client.0.metadata, None), append, place, options).await
+        Self::open_at_end(&client, (&client.0.metadata, None), append, place, options).await
     }
 
-    /// Continues a file whose lease `op` gives to the session. A relayed stream has the gateway's own client beside `metadata`.
-    pub(crate) async fn at_end(
+    /// Opens a file for appending by sending `op`, which acquires its lease. `gateway` is the gateway's own client, for
+    /// a relayed stream.
+    pub(crate) async fn open_at_end(
         client: &Client,
         (metadata, gateway): (&Metadata, Option<&Client>),
         op: Op,
@@ -160,7 +161,7 @@ impl FileWriter {
     /// - [`Code::SessionExpired`] if the session has ended, which also ended the lease.
     /// - For an atomic file, the errors of [`Client::create`].
     pub async fn write(&mut self, mut data: Bytes) -> Result<(), Error> {
-        let running = self.running(data.len()).await?;
+        let running = self.ensure_task(data.len()).await?;
         let Some(running) = running else {
             self.buffer_inline(&data);
             return Ok(());
@@ -188,7 +189,7 @@ impl FileWriter {
     /// Returns the same errors as [`Self::write`].
     pub async fn write_all(&mut self, mut data: &[u8]) -> Result<(), Error> {
         let length = data.len();
-        let running = self.running(length).await?;
+        let running = self.ensure_task(length).await?;
         let Some(running) = running else {
             self.buffer_inline(data);
             return Ok(());
@@ -296,7 +297,7 @@ impl FileWriter {
 
     /// Returns the task, and starts it if `more` bytes exceed the inline limit. Returns `None` if they should be
     /// buffered.
-    async fn running(&mut self, more: usize) -> Result<Option<&mut WriterTaskHandle>, Error> {
+    async fn ensure_task(&mut self, more: usize) -> Result<Option<&mut WriterTaskHandle>, Error> {
         let inline_max = self.client.defaults().inline_max.get();
         if let FileWriterState::Buffered(buffered) = &mut self.state
             && (buffered.len() + more) as u64 > inline_max
@@ -418,7 +419,7 @@ pub(crate) async fn put_block(
         destination: Some(wire::destination(place, options)),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
         layout: Some(wire::layout(options, client.wire_class())),
-        blocks: vec![block.done()],
+        blocks: vec![block.to_wire()],
         mtime: options.mtime.map(types::Timestamp::signed_nanos),
     };
     let stored = client.0.metadata.attributes(Op::PutBlocks(put), Scope::Lease(block.allocation.session)).await?;

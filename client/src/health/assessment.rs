@@ -82,11 +82,11 @@ pub struct Assessment {
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) protection: ProtectionSummary,
-    /// The position of each of `volumes`, as they were reported.
+    /// The index in `volumes` of each storage id.
     pub(super) volume_positions: BTreeMap<StorageId, usize>,
     pub(super) absences: BTreeMap<NodeId, Absence>,
     pub(super) tasks: Vec<BackgroundTask>,
-    /// The storage classes, which are queried only if some blocks do not follow theirs.
+    /// The storage classes. They are fetched only if some blocks are misplaced or waiting to be coded.
     pub(super) classes: Vec<StorageClass>,
     /// The reason why a leader that supports snapshots did not report them.
     pub(super) snapshot_error: Option<String>,
@@ -164,7 +164,7 @@ impl Assessment {
                 cluster.facts.datanodes = Ok(datanodes);
                 cluster.removed = removed;
                 cluster.volume_positions =
-                    volumes.iter().zip(0..).filter_map(|(volume, at)| Some((volume.storage?, at))).collect();
+                    volumes.iter().zip(0..).filter_map(|(volume, index)| Some((volume.storage?, index))).collect();
                 cluster.volumes = volumes;
                 cluster.duplicates = duplicates;
                 cluster.absences = absences;
@@ -185,8 +185,8 @@ impl Assessment {
         cluster
     }
 
-    pub(super) fn record_snapshots(&mut self, answer: Result<SnapshotSummary, Error>) {
-        match answer {
+    pub(super) fn record_snapshots(&mut self, result: Result<SnapshotSummary, Error>) {
+        match result {
             Ok(summary) => self.snapshots = Some(summary),
             // Namenodes before version 0.3.0 have no snapshots.
             Err(error) if error.code() == Code::NotSupported => self.snapshots = Some(SnapshotSummary::default()),
@@ -196,8 +196,9 @@ impl Assessment {
 
     /// Returns the configuration with the namenodes that have answered, the leader first.
     pub(super) fn responding(&self, config: &Config) -> Config {
-        let namenodes = self.facts.namenodes.iter().filter(|answer| answer.status.is_ok());
-        let config = Config { namenodes: namenodes.map(|answer| answer.address.clone()).collect(), ..config.clone() };
+        let namenodes = self.facts.namenodes.iter().filter(|namenode| namenode.status.is_ok());
+        let config =
+            Config { namenodes: namenodes.map(|namenode| namenode.address.clone()).collect(), ..config.clone() };
         leader_first(&config, self.facts.leader_address())
     }
 
@@ -216,13 +217,13 @@ impl Assessment {
             .datanodes
             .as_ref()
             .ok()
-            .map(|datanodes| Space::of(datanodes, |volume| self.details(volume)?.disk));
+            .map(|datanodes| Space::sum(datanodes, |volume| self.details(volume)?.disk));
         Overview { health, reasons, space, ..Overview::of(&self.facts) }
     }
 }
 
-pub(super) fn successes<T>(answers: Vec<(String, Result<T, Error>)>) -> BTreeMap<String, T> {
-    answers.into_iter().filter_map(|(address, answer)| Some((address, answer.ok()?))).collect()
+pub(super) fn successes<T>(results: Vec<(String, Result<T, Error>)>) -> BTreeMap<String, T> {
+    results.into_iter().filter_map(|(address, result)| Some((address, result.ok()?))).collect()
 }
 
 async fn fetch_classes(admin: &Admin, stripes: Option<&StripeSummary>) -> Vec<StorageClass> {

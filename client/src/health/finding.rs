@@ -1,10 +1,10 @@
-//! One thing that is wrong with a cluster.
+//! A health finding, with its cause, severity and remedy.
 
 use serde::Serialize;
 
 use super::Health;
 
-/// The most findings or names of one kind that are listed in full. Of more, only examples are.
+/// The maximum number of findings or names of one kind that are listed in full. A longer list is cut to [`EXAMPLES`].
 pub(super) const MAX_SEPARATE: usize = 6;
 pub(super) const EXAMPLES: usize = 2;
 
@@ -234,7 +234,8 @@ pub enum CommandKind {
 }
 
 impl HealthFinding {
-    /// Returns findings for a screen: a long run with one cause and severity becomes a few examples, and a count of the others.
+    /// Shortens findings for display: a long run with one cause and severity becomes a few examples and a count of the
+    /// rest.
     pub fn abridge(findings: &[Self]) -> Vec<Self> {
         let abridged = |run: &[Self]| {
             if run.len() <= MAX_SEPARATE {
@@ -277,17 +278,17 @@ impl HealthFinding {
         Self { severity: Severity::Unavailable, ..Self::notice(cause, what, way_out) }
     }
 
-    pub(super) fn run(self, command: impl Into<String>) -> Self {
-        self.run_as(CommandKind::Client, command)
+    pub(super) fn with_command(self, command: impl Into<String>) -> Self {
+        self.with_command_kind(CommandKind::Client, command)
     }
 
-    pub(super) fn run_as(mut self, kind: CommandKind, command: impl Into<String>) -> Self {
+    pub(super) fn with_command_kind(mut self, kind: CommandKind, command: impl Into<String>) -> Self {
         self.command_kinds.push(kind);
         self.commands.push(command.into());
         self
     }
 
-    pub(super) fn so(mut self, consequence: impl Into<String>) -> Self {
+    pub(super) fn with_consequence(mut self, consequence: impl Into<String>) -> Self {
         self.explains.push(consequence.into());
         self
     }

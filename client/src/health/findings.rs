@@ -1,4 +1,4 @@
-//! The one judgement of a cluster: a pure function from an [`Assessment`] to findings.
+//! Evaluates the health of a cluster, as a pure function from an [`Assessment`] to findings.
 //!
 //! `status`, `doctor`, `/healthz`, the web page and the metrics all show its result, so they cannot disagree.
 
@@ -30,76 +30,76 @@ use crate::admin::examine::{DatanodeSigns, Examined};
 use crate::admin::status::{DatanodeReport, MemberStatus};
 
 /// A disk with a smaller share of free space counts as full.
-const LOW_PERCENT: u64 = 5;
+const MIN_FREE_PERCENT: u64 = 5;
 
 impl Assessment {
     /// Returns the health and the evidence of all findings above a notice, most severe first.
     ///
     /// The most severe finding determines the health. Many findings of one cause are [abridged](HealthFinding::abridge).
     pub fn health(&self) -> (Health, Vec<String>) {
-        let mut found = self.causes_and_symptoms();
-        found.retain(|finding| finding.severity > Severity::Notice);
-        let mut found = HealthFinding::abridge(&found);
-        found.sort_by_key(|finding| Reverse(finding.severity));
-        let worst = found.first().map_or(Health::Healthy, |finding| finding.severity.into());
-        (worst, found.into_iter().map(|finding| finding.what).collect())
+        let mut findings = self.causes_and_symptoms();
+        findings.retain(|finding| finding.severity > Severity::Notice);
+        let mut findings = HealthFinding::abridge(&findings);
+        findings.sort_by_key(|finding| Reverse(finding.severity));
+        let worst = findings.first().map_or(Health::Healthy, |finding| finding.severity.into());
+        (worst, findings.into_iter().map(|finding| finding.what).collect())
     }
 
     /// Returns all findings, with causes before their consequences and notices last.
     ///
     /// A symptom is listed under the finding that explains it, if there is one, or under each lost datanode and disk.
     pub fn findings(&self) -> Vec<HealthFinding> {
-        let mut found: Vec<HealthFinding> = Vec::new();
+        let mut findings: Vec<HealthFinding> = Vec::new();
         for finding in self.causes_and_symptoms() {
-            let is_found = |cause: &Cause| found.iter().any(|other| other.cause == *cause);
+            let is_found = |cause: &Cause| findings.iter().any(|other| other.cause == *cause);
             let Some(cause) = finding.caused_by.iter().copied().find(is_found) else {
-                found.push(finding);
+                findings.push(finding);
                 continue;
             };
-            // Any of several losses may be the one that a block needs.
+            // It is unknown which lost datanode or disk caused the symptom, so list it under all of them.
             let is_loss = |cause: &Cause| symptoms::LOSSES.contains(cause);
             let count = if is_loss(&cause) || cause == Cause::DamagedReplicas { usize::MAX } else { 1 };
             let explains =
                 |other: &&mut HealthFinding| other.cause == cause || (is_loss(&cause) && is_loss(&other.cause));
-            for other in found.iter_mut().filter(explains).take(count) {
+            for other in findings.iter_mut().filter(explains).take(count) {
                 other.severity = other.severity.max(finding.severity);
                 other.explains.push(finding.what.clone());
             }
         }
-        found.sort_by_key(|finding| finding.severity == Severity::Notice);
-        found
+        findings.sort_by_key(|finding| finding.severity == Severity::Notice);
+        findings
     }
 
     fn causes_and_symptoms(&self) -> Vec<HealthFinding> {
-        let mut found = Vec::new();
-        self.check_namenodes(&mut found);
-        self.check_addresses(&mut found);
-        self.check_orders(&mut found);
-        self.check_clocks(&mut found);
-        self.check_versions(&mut found);
-        self.check_settings(&mut found);
-        self.check_datanodes(&mut found);
-        self.check_number_of_datanodes(&mut found);
-        self.check_refused_hosts(&mut found);
-        self.check_links(&mut found);
-        self.check_links_to_namenodes(&mut found);
-        self.check_certificates(&mut found);
-        self.check_gateways(&mut found);
-        self.check_space(&mut found);
-        self.check_racks(&mut found);
-        self.check_files(&mut found);
-        self.check_kept_writes(&mut found);
-        self.check_snapshots(&mut found);
-        self.check_lifecycle(&mut found);
-        self.check_incidents(&mut found);
-        self.check_reconciliation(&mut found);
-        self.check_writes(&mut found);
-        self.check_blocks(&mut found);
-        self.check_stripes(&mut found);
-        self.check_media(&mut found);
-        self.check_classes(&mut found);
-        found.sort_by_key(|finding| finding.cause);
-        found
+        let mut findings = Vec::new();
+        self.check_namenodes(&mut findings);
+        self.check_addresses(&mut findings);
+        self.check_operator_restrictions(&mut findings);
+        self.check_clocks(&mut findings);
+        self.check_versions(&mut findings);
+        self.check_settings(&mut findings);
+        self.check_datanodes(&mut findings);
+        self.check_number_of_datanodes(&mut findings);
+        self.check_refused_hosts(&mut findings);
+        self.check_links(&mut findings);
+        self.check_links_to_namenodes(&mut findings);
+        self.check_certificates(&mut findings);
+        self.check_gateways(&mut findings);
+        self.check_space(&mut findings);
+        self.check_racks(&mut findings);
+        self.check_files(&mut findings);
+        self.check_kept_writes(&mut findings);
+        self.check_snapshots(&mut findings);
+        self.check_lifecycle(&mut findings);
+        self.check_incidents(&mut findings);
+        self.check_reconciliation(&mut findings);
+        self.check_writes(&mut findings);
+        self.check_blocks(&mut findings);
+        self.check_stripes(&mut findings);
+        self.check_media(&mut findings);
+        self.check_classes(&mut findings);
+        findings.sort_by_key(|finding| finding.cause);
+        findings
     }
 
     pub(super) fn datanodes(&self) -> impl Iterator<Item = &DatanodeReport> {
@@ -108,7 +108,10 @@ impl Assessment {
 
     /// Returns the namenodes that answered, with their addresses.
     fn members(&self) -> impl Iterator<Item = (&str, &MemberStatus)> {
-        self.facts.namenodes.iter().filter_map(|answer| Some((answer.address.as_str(), answer.status.as_ref().ok()?)))
+        self.facts
+            .namenodes
+            .iter()
+            .filter_map(|namenode| Some((namenode.address.as_str(), namenode.status.as_ref().ok()?)))
     }
 
     /// Returns the view of the leader, or of another member while there is none.
@@ -117,62 +120,63 @@ impl Assessment {
         leader.or_else(|| self.examined.values().next())
     }
 
-    fn signs(&self, node: NodeId) -> Option<&DatanodeSigns> {
-        // Namenodes report them in the order of their ids.
-        let all = &self.observer()?.datanodes;
-        all.binary_search_by_key(&node, |signs| signs.node).ok().map(|at| &all[at])
+    fn observations(&self, node: NodeId) -> Option<&DatanodeSigns> {
+        // Namenodes report datanodes sorted by id.
+        let datanodes = &self.observer()?.datanodes;
+        datanodes.binary_search_by_key(&node, |datanode| datanode.node).ok().map(|index| &datanodes[index])
     }
 
     fn is_paused(&self, task: &str) -> bool {
         self.tasks.iter().any(|known| known.name == task && known.pause.is_some())
     }
 
-    /// Finds the orders of operators that keep the cluster from its work.
-    fn check_orders(&self, found: &mut Vec<HealthFinding>) {
+    /// Reports safe mode and paused background tasks.
+    fn check_operator_restrictions(&self, findings: &mut Vec<HealthFinding>) {
         if let Some(safe_mode) = self.facts.state().and_then(|member| member.safe_mode.as_ref()) {
-            let what = format!("{safe_mode}: nothing is changed or repaired; ashlar admin safemode leave ends it");
-            found.push(
-                HealthFinding::degraded(Cause::SafeMode, what, "leave safe mode when it is no longer needed")
-                    .run("ashlar admin safemode leave"),
+            let description =
+                format!("{safe_mode}: nothing is changed or repaired; ashlar admin safemode leave ends it");
+            findings.push(
+                HealthFinding::degraded(Cause::SafeMode, description, "leave safe mode when it is no longer needed")
+                    .with_command("ashlar admin safemode leave"),
             );
         }
-        // The finding for wrong parity has the steps that must precede a resumption.
+        // Skip a coding task that wrong parity has paused: that finding lists the steps to take before resuming.
         for task in self.tasks.iter().filter(|task| task.name != "coding" || self.wrong_parity().is_none()) {
             if let Some(pause) = &task.pause {
-                let what = format!("{} is paused since {} by {}", task.name, format_time(pause.since), pause.by);
+                let description = format!("{} is paused since {} by {}", task.name, format_time(pause.since), pause.by);
                 let finding = HealthFinding::notice(
                     Cause::PausedTask,
-                    what,
+                    description,
                     "resume the task when the pause is no longer needed",
                 );
-                found.push(finding.run(format!("ashlar admin job resume {}", task.name)));
+                findings.push(finding.with_command(format!("ashlar admin job resume {}", task.name)));
             }
         }
     }
 
-    fn check_lifecycle(&self, found: &mut Vec<HealthFinding>) {
+    fn check_lifecycle(&self, findings: &mut Vec<HealthFinding>) {
         for task in self.tasks.iter().filter(|task| task.name == "lifecycle" && !task.blocked.is_empty()) {
-            let what =
+            let description =
                 format!("lifecycle rules cannot remove expired objects in these buckets: {}", task.blocked.join(", "));
-            let way_out =
+            let remedy =
                 "rules act with the rights of the bucket's owner; let that user write to all directories of the bucket";
-            found.push(HealthFinding::notice(Cause::StuckLifecycle, what, way_out));
+            findings.push(HealthFinding::notice(Cause::StuckLifecycle, description, remedy));
         }
     }
 
-    fn check_gateways(&self, found: &mut Vec<HealthFinding>) {
+    fn check_gateways(&self, findings: &mut Vec<HealthFinding>) {
         for GatewayStatus { name: gateway, problem } in self.gateways().unwrap_or_default() {
             if let Some((problem, remedy)) = problem {
-                found.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), remedy));
+                findings.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), remedy));
             }
         }
     }
 
-    fn check_certificates(&self, found: &mut Vec<HealthFinding>) {
+    fn check_certificates(&self, findings: &mut Vec<HealthFinding>) {
         let warnings: BTreeMap<_, _> = self.network.values().flat_map(|report| &report.certificates).collect();
         for (server, problem) in warnings {
-            let way_out = "replace the files of the certificate and its key; the server needs no restart";
-            found.push(HealthFinding::notice(Cause::Certificate, format!("{server}: {problem}"), way_out));
+            let remedy = "replace the files of the certificate and its key; the server needs no restart";
+            findings.push(HealthFinding::notice(Cause::Certificate, format!("{server}: {problem}"), remedy));
         }
     }
 }
@@ -181,11 +185,11 @@ fn name(datanode: &DatanodeReport) -> String {
     format!("datanode {} ({})", datanode.node.get(), datanode.host)
 }
 
-/// Joins names, or the first of many.
+/// Joins names with commas. A long list is cut to a few examples and a count.
 fn list(names: &[String]) -> String {
     match names.len() {
         ..=MAX_SEPARATE => names.join(", "),
-        all => format!("{} and {} more", names[..EXAMPLES].join(", "), all - EXAMPLES),
+        total => format!("{} and {} more", names[..EXAMPLES].join(", "), total - EXAMPLES),
     }
 }
 

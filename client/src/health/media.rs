@@ -36,10 +36,10 @@ impl Assessment {
             DatanodeReport { storages: volumes.cloned().collect(), ..datanode.clone() }
         };
         let mut datanodes: Vec<_> =
-            self.datanodes().filter(|datanode| Space::counts(datanode)).map(restricted).collect();
+            self.datanodes().filter(|datanode| Space::is_counted(datanode)).map(restricted).collect();
         datanodes.retain(|datanode| !datanode.storages.is_empty());
         let hosts = datanodes.iter().map(|datanode| &datanode.host).collect::<BTreeSet<_>>().len() as u64;
-        MediumSpace { medium, hosts, space: Space::of(&datanodes, |volume| self.details(volume)?.disk) }
+        MediumSpace { medium, hosts, space: Space::sum(&datanodes, |volume| self.details(volume)?.disk) }
     }
 
     pub(super) fn medium_of(&self, volume: &StorageReport) -> Medium {

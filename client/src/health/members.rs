@@ -22,9 +22,9 @@ impl Facts {
 impl Assessment {
     /// Collects the parts of an assessment that the status replies of the namenodes contain.
     pub(super) async fn ask_namenodes(config: &Config) -> Self {
-        let answers = Admin::unconnected(config).status_of_all_members().await;
+        let replies = Admin::unconnected(config).status_of_all_members().await;
         let mut summaries = BTreeMap::new();
-        let namenodes = answers.into_iter().map(|(address, status)| {
+        let namenodes = replies.into_iter().map(|(address, status)| {
             let status = status.map_err(|error| error.without_subject());
             let status = status.map(|DetailedStatus { member, stripes, protection }| {
                 summaries.insert(member.node, (stripes, protection));
@@ -38,7 +38,7 @@ impl Assessment {
         let Some(leader) = facts.leader() else { return facts.into() };
         let (stripes, protection) = summaries.remove(&leader.node).unwrap_or_default();
         let members: Vec<String> = leader.members.iter().map(|member| member.address.clone()).collect();
-        let is_member = |answer: &Answer| answer.status.is_ok() || members.contains(&answer.address);
+        let is_member = |namenode: &Answer| namenode.status.is_ok() || members.contains(&namenode.address);
         let (namenodes, strangers) = std::mem::take(&mut facts.namenodes).into_iter().partition(is_member);
         facts.namenodes = namenodes;
         Self { strangers, stripes, protection, ..facts.into() }

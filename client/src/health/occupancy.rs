@@ -125,7 +125,8 @@ mod tests {
     #[test]
     fn json_keys_are_an_interface() {
         let mut cluster = Assessment::from(healthy());
-        let keys = |cluster: &Assessment| serde_json::to_value(cluster.detailed_overview()).expect("it is plain data");
+        let keys =
+            |cluster: &Assessment| serde_json::to_value(cluster.detailed_overview()).expect("the overview serializes");
         let json = keys(&cluster);
         assert!(json["occupancy"].is_null() && json["health"] == "healthy", "{json}");
         let until = Some(Timestamp::from_nanos(1_500_000_000_000_000_000));

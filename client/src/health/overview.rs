@@ -109,28 +109,28 @@ impl Overview {
     pub fn of(facts: &Facts) -> Self {
         let (health, reasons) = facts.health();
         let leader = facts.leader();
-        let answers = || facts.namenodes.iter().filter_map(|answer| answer.status.as_ref().ok());
+        let statuses = || facts.namenodes.iter().filter_map(|namenode| namenode.status.as_ref().ok());
         let state = facts.state();
-        let sum = |value: fn(&MemberStatus) -> u64| state.map_or(0, value);
-        let mut status = Self {
+        let counter = |value: fn(&MemberStatus) -> u64| state.map_or(0, value);
+        let mut overview = Self {
             health,
             reasons,
             cluster: state.and_then(|member| member.cluster).map(|cluster| cluster.to_string()),
             leader: leader.map(|leader| leader.node.get()),
-            term: answers().map(|member| member.term).max().unwrap_or(0),
-            commit: answers().map(|member| member.commit).max().unwrap_or(0),
+            term: statuses().map(|member| member.term).max().unwrap_or(0),
+            commit: statuses().map(|member| member.commit).max().unwrap_or(0),
             members: facts
                 .namenodes
                 .iter()
-                .map(|answer| MemberLine::of(answer, state, facts.claimed_leader()))
+                .map(|namenode| MemberLine::new(namenode, state, facts.claimed_leader()))
                 .collect(),
             datanodes: None,
             space: None,
-            files: sum(|member| member.files),
-            directories: sum(|member| member.directories),
-            bytes: sum(|member| member.bytes),
-            blocks: sum(|member| member.blocks),
-            sessions: sum(|member| member.sessions),
+            files: counter(|member| member.files),
+            directories: counter(|member| member.directories),
+            bytes: counter(|member| member.bytes),
+            blocks: counter(|member| member.blocks),
+            sessions: counter(|member| member.sessions),
             redundancy: leader.and_then(|leader| leader.redundancy).map(|redundancy| Blocks {
                 scanned_blocks: redundancy.scanned_blocks,
                 under_replicated: redundancy.under_replicated,
@@ -140,7 +140,7 @@ impl Overview {
                 scan_age_ms: redundancy.scan_age.as_millis() as u64,
             }),
         };
-        status.members.sort_by_key(|member| (member.node.is_none(), member.node));
+        overview.members.sort_by_key(|member| (member.node.is_none(), member.node));
         if let Ok(reports) = &facts.datanodes {
             let mut datanodes = Datanodes::default();
             for report in reports {
@@ -151,24 +151,25 @@ impl Overview {
                     Liveness::Dead => datanodes.dead += 1,
                 }
             }
-            status.datanodes = Some(datanodes);
-            status.space = Some(Space::of(reports, |_| None));
+            overview.datanodes = Some(datanodes);
+            overview.space = Some(Space::sum(reports, |_| None));
         }
-        status
+        overview
     }
 }
 
 impl Space {
     /// Returns whether the volumes of a datanode are part of the totals.
-    pub(super) fn counts(datanode: &DatanodeReport) -> bool {
+    pub(super) fn is_counted(datanode: &DatanodeReport) -> bool {
         datanode.liveness != Liveness::Dead && datanode.service != Service::Decommissioned
     }
 
     /// Sums the space of the datanodes. `disk` identifies the file system of a volume, so that each counts once.
-    pub(super) fn of(datanodes: &[DatanodeReport], disk: impl Fn(&StorageReport) -> Option<u64>) -> Self {
+    pub(super) fn sum(datanodes: &[DatanodeReport], disk: impl Fn(&StorageReport) -> Option<u64>) -> Self {
         let mut space = Self::default();
         let mut disks = BTreeSet::new();
-        for volume in datanodes.iter().filter(|datanode| Self::counts(datanode)).flat_map(|datanode| &datanode.storages)
+        for volume in
+            datanodes.iter().filter(|datanode| Self::is_counted(datanode)).flat_map(|datanode| &datanode.storages)
         {
             space.used += volume.used.get();
             if !volume.failed && disk(volume).is_none_or(|disk| disks.insert(disk)) {
@@ -181,9 +182,9 @@ impl Space {
 }
 
 impl MemberLine {
-    fn of(answer: &Answer, state: Option<&MemberStatus>, leader: Option<&MemberStatus>) -> Self {
-        let address = answer.address.clone();
-        match &answer.status {
+    fn new(namenode: &Answer, state: Option<&MemberStatus>, leader: Option<&MemberStatus>) -> Self {
+        let address = namenode.address.clone();
+        match &namenode.status {
             Ok(member) => Self {
                 node: Some(member.node.get()),
                 address,
@@ -221,7 +222,7 @@ mod tests {
 
     #[test]
     fn json_keys_are_an_interface() {
-        let json = serde_json::to_value(Overview::of(&healthy())).expect("it is plain data");
+        let json = serde_json::to_value(Overview::of(&healthy())).expect("the overview serializes");
         let keys: Vec<_> = json.as_object().expect("an object").keys().map(String::as_str).collect();
         let mut expected = vec![
             "health",

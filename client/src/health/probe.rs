@@ -16,9 +16,9 @@ use crate::client::Client;
 use crate::files::writer;
 use crate::model::config::Config;
 
-/// Longer than `slow_hop_after` is by default.
-const WRITE_DEADLINE: Duration = Duration::from_secs(15);
-const WRITES_AT_ONCE: usize = 32;
+/// The timeout of a test write. It exceeds the default of `slow_hop_after`.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_CONCURRENT_WRITES: usize = 32;
 
 impl Assessment {
     /// Runs active tests that no namenode can run on behalf of this machine, and adds their results.
@@ -29,7 +29,7 @@ impl Assessment {
         let config = self.responding(config);
         let addresses: Vec<_> = self.datanodes().filter_map(|datanode| datanode.transfer.parse().ok()).collect();
         let admin = Admin::unconnected(&config);
-        let (links, network) = tokio::join!(examine::links_from_here(&addresses), admin.network_reports(false));
+        let (links, network) = tokio::join!(examine::probe_datanodes(&addresses), admin.network_reports(false));
         self.links.extend(links);
         self.network.extend(successes(network));
         let is_safe_mode = self.facts.state().is_some_and(|member| member.safe_mode.is_some());
@@ -41,7 +41,7 @@ impl Assessment {
     #[boxed]
     async fn probe_writes(&mut self, config: Config) {
         let all: Vec<NodeId> = self.datanodes().map(|datanode| datanode.node).collect();
-        // A failure that another finding explains is not worth its timeout.
+        // Skip unreachable and stalled datanodes: they are already reported, and a write would only time out.
         let unreachable: BTreeSet<_> =
             self.links.iter().filter(|link| link.from.is_none()).map(|link| link.to.to_string()).collect();
         let stalled: BTreeSet<_> =
@@ -59,14 +59,15 @@ impl Assessment {
         };
         let write = async |node: NodeId| {
             let others: Vec<NodeId> = all.iter().copied().filter(|other| *other != node).collect();
-            match tokio::time::timeout(WRITE_DEADLINE, writer::probe(&client, node, &others)).await {
+            match tokio::time::timeout(WRITE_TIMEOUT, writer::probe(&client, node, &others)).await {
                 Ok(written) => written.err().map(|reason| (node, reason)),
                 Err(_) => {
-                    Some((node, Rejection::new(Code::TimedOut, format!("it took longer than {WRITE_DEADLINE:?}"))))
+                    Some((node, Rejection::new(Code::TimedOut, format!("it took longer than {WRITE_TIMEOUT:?}"))))
                 }
             }
         };
-        let failures: Vec<_> = stream::iter(targets).map(&write).buffer_unordered(WRITES_AT_ONCE).collect().await;
+        let failures: Vec<_> =
+            stream::iter(targets).map(&write).buffer_unordered(MAX_CONCURRENT_WRITES).collect().await;
         self.failed_writes.extend(failures.into_iter().flatten());
         if let Err(error) = client.close().await {
             tracing::debug!(%error, "cannot close the session");

@@ -85,7 +85,7 @@ pub fn healthy() -> Facts {
     Facts { namenodes: namenodes.collect(), datanodes: Ok((1..=3).map(datanode).collect()), replication: Some(3) }
 }
 
-/// Returns a healthy cluster with stripes of 6+3, given as pairs of a margin and a number.
+/// Returns a healthy cluster with 6+3 stripes. `margins` lists each margin with its number of stripes.
 pub fn coded(margins: &[(i32, u64)]) -> Assessment {
     let summary = StripeSummary {
         stripes: margins.iter().map(|&(margin, count)| StripeCount { data: 6, parity: 3, margin, count }).collect(),

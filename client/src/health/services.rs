@@ -9,7 +9,7 @@ use super::assessment::Assessment;
 use crate::admin::network::NetworkReport;
 use crate::model::snapshot::{SnapshotDirectory, SnapshotOrigin};
 
-/// A mirror is late after two of its intervals and this time.
+/// The lag that a mirror may have beyond two intervals before it counts as late.
 const MIRROR_TOLERANCE: Duration = Duration::from_secs(600);
 
 /// A gateway that has registered with a namenode in the last 15 seconds.
@@ -37,8 +37,8 @@ pub struct MirrorStatus {
 }
 
 impl MirrorStatus {
-    /// Returns the mirror into a directory of a snapshot summary, if it has one.
-    pub(super) fn of(directory: &SnapshotDirectory, now: Timestamp) -> Option<Self> {
+    /// Returns the status of the mirror that copies into `directory`, or `None` if there is none.
+    pub(super) fn from_directory(directory: &SnapshotDirectory, now: Timestamp) -> Option<Self> {
         let origin = directory.snapshots.first().and_then(|snapshot| snapshot.origin);
         (origin.is_some() || directory.standby.is_some()).then(|| Self {
             path: directory.path.clone(),
@@ -55,7 +55,7 @@ impl MirrorStatus {
 
     /// Returns whether the lag exceeds two intervals by more than ten minutes.
     pub fn is_late(&self) -> bool {
-        self.lag.zip(self.interval()).is_some_and(|(lag, every)| lag > every.saturating_mul(2) + MIRROR_TOLERANCE)
+        self.lag.zip(self.interval()).is_some_and(|(lag, interval)| lag > interval.saturating_mul(2) + MIRROR_TOLERANCE)
     }
 }
 
@@ -73,6 +73,12 @@ impl Assessment {
     /// Returns the mirrors into this cluster, or `None` if no leader reported its snapshots.
     pub fn mirrors(&self) -> Option<Vec<MirrorStatus>> {
         let summary = self.snapshots.as_ref()?;
-        Some(summary.directories.iter().filter_map(|directory| MirrorStatus::of(directory, summary.now)).collect())
+        Some(
+            summary
+                .directories
+                .iter()
+                .filter_map(|directory| MirrorStatus::from_directory(directory, summary.now))
+                .collect(),
+        )
     }
 }

@@ -9,8 +9,8 @@ use crate::admin::status::{Liveness, Service};
 use crate::model::config::Config;
 use crate::model::error::{Error, Fault};
 
-/// A leader without a complete replica index reads all blocks.
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(600);
+/// The timeout of the check. It is long because a leader without a complete replica index scans all blocks.
+const CHECK_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(600);
 
 impl Assessment {
     /// Returns the problems that stopping these nodes would cause, given the nodes that are already down.
@@ -32,7 +32,7 @@ impl Assessment {
         }
         let request = v1::CheckStopRequest { datanodes: datanodes.iter().map(|node| node.get()).collect() };
         let admin = Admin::unconnected(config);
-        let reply = admin.call_leader_within(PATIENCE, |mut leader| {
+        let reply = admin.call_leader_within(CHECK_TIMEOUT, |mut leader| {
             let request = request.clone();
             async move { leader.check_stop(request).await }
         });
@@ -56,7 +56,8 @@ impl Assessment {
         Ok(obstacles)
     }
 
-    /// Leaders before version 0.3.0 know only the blocks that depend on a single datanode.
+    /// Checks the stop of a single datanode against the last scan. This is the fallback for leaders before version
+    /// 0.3.0.
     fn check_with_last_scan(&self, datanodes: &[NodeId]) -> Result<v1::CheckStopReply, Fault> {
         let datanode = self.datanodes().find(|datanode| [datanode.node] == datanodes);
         let message = "the leader runs an older version, which checks only one datanode, and only after its first scan"
@@ -78,16 +79,17 @@ impl Assessment {
             });
         };
         let voters = || leader.members.iter().filter(|member| member.voter).map(|member| member.node);
-        let works = |node: &NodeId| {
-            self.facts.namenodes.iter().any(|answer| {
-                answer
+        let is_healthy = |node: &NodeId| {
+            self.facts.namenodes.iter().any(|namenode| {
+                namenode
                     .status
                     .as_ref()
-                    .is_ok_and(|member| member.node == *node && self.raft_problem(&answer.address, member).is_none())
+                    .is_ok_and(|member| member.node == *node && self.raft_problem(&namenode.address, member).is_none())
             })
         };
-        let all = voters().count();
-        let left = voters().filter(|node| !stopping.contains(node)).filter(works).count();
-        (left <= all / 2).then(|| format!("{left} of {all} namenodes would be left, which is not a majority"))
+        let total = voters().count();
+        let remaining = voters().filter(|node| !stopping.contains(node)).filter(is_healthy).count();
+        (remaining <= total / 2)
+            .then(|| format!("{remaining} of {total} namenodes would be left, which is not a majority"))
     }
 }

@@ -31,7 +31,7 @@ fn leader_needs_an_agreeing_majority() {
 }
 
 #[test]
-fn leader_that_answers_alone_is_shown_with_its_claim() {
+fn unconfirmed_leader_is_reported() {
     let mut facts = healthy();
     for position in [0, 2] {
         facts.namenodes[position].status = Err("its name does not resolve".into());
@@ -46,7 +46,7 @@ fn leader_that_answers_alone_is_shown_with_its_claim() {
 #[test]
 fn total_outage_has_one_reason_with_all_members() {
     let mut facts = healthy();
-    facts.namenodes.iter_mut().for_each(|answer| answer.status = Err("refused".into()));
+    facts.namenodes.iter_mut().for_each(|namenode| namenode.status = Err("refused".into()));
     facts.datanodes = Err("unavailable".into());
     let (health, reasons) = verdict(&facts);
     assert_eq!((health, reasons.len()), (Health::Unavailable, 1));
@@ -126,22 +126,22 @@ fn planned_absence_of_datanode_is_healthy() {
 #[test]
 fn safe_mode_reason_has_operator_and_remedy() {
     let mut facts = healthy();
-    let on = SafeMode { since: Some(Timestamp::from_nanos(1_000_000_000)), by: Some("ann".to_owned()) };
-    facts.namenodes[0].status.as_mut().expect("the namenode has a status").safe_mode = Some(on.clone());
+    let safe_mode = SafeMode { since: Some(Timestamp::from_nanos(1_000_000_000)), by: Some("ann".to_owned()) };
+    facts.namenodes[0].status.as_mut().expect("the namenode has a status").safe_mode = Some(safe_mode.clone());
     assert_eq!(verdict(&facts), (Health::Healthy, vec![]), "a follower may lag behind");
-    facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(on);
-    let rest = "nothing is changed or repaired; ashlar admin safemode leave ends it";
-    let reason = format!("safe mode is on since 1970-01-01 00:00:01 UTC, by ann: {rest}");
+    facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(safe_mode);
+    let remedy = "nothing is changed or repaired; ashlar admin safemode leave ends it";
+    let reason = format!("safe mode is on since 1970-01-01 00:00:01 UTC, by ann: {remedy}");
     assert_eq!(verdict(&facts), with_reason(Health::Degraded, &reason));
     let unknown = SafeMode { since: None, by: None };
     facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(unknown);
-    assert_eq!(verdict(&facts), with_reason(Health::Degraded, &format!("safe mode is on: {rest}")));
+    assert_eq!(verdict(&facts), with_reason(Health::Degraded, &format!("safe mode is on: {remedy}")));
 }
 
 #[test]
-fn datanode_whose_volumes_are_drained_does_not_count() {
+fn drained_datanode_does_not_count() {
     let mut cluster = Assessment::from(healthy());
-    let datanode = cluster.datanodes().next().expect("there are three").clone();
+    let datanode = cluster.datanodes().next().expect("the sample has datanodes").clone();
     let drain = Some(crate::VolumeDrain { left: Some(0), stuck: 0, complete: true });
     let node = datanode.node;
     let storage = Some(datanode.storages[0].storage);
@@ -162,7 +162,7 @@ fn datanode_whose_volumes_are_drained_does_not_count() {
 }
 
 #[test]
-fn volumes_are_named_by_their_directory_and_the_reason() {
+fn failed_volume_reports_path_and_reason() {
     let mut facts = healthy();
     let datanodes = facts.datanodes.as_mut().expect("the sample has datanodes");
     datanodes[2].storages[0].failed = true;

@@ -17,14 +17,16 @@ pub(super) const CLASS_LEVEL: u32 = 3;
 const LEVEL_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_FILES: usize = 16_384;
 
-/// The knowledge about storage classes that all clones of a client share.
+/// The storage class state that all clones of a client share.
 #[derive(Debug, Default)]
 pub(crate) struct ClassState {
     /// The highest level that a leader has reported.
     level: AtomicU32,
-    /// A panic cannot leave a time inconsistent, and the released `Client` is unwind safe.
+    /// The time of the last refresh of `level`. A panic cannot leave it inconsistent, and `Client` must stay unwind
+    /// safe.
     level_refreshed: AssertUnwindSafe<tokio::sync::Mutex<Option<Instant>>>,
-    /// Selects the medium of blocks that are written before they join a file. After a miss, the leader moves them.
+    /// The storage classes of recently used files. They select the medium of blocks that are written before they are
+    /// committed to a file. After a cache miss, the leader moves the blocks to the right medium.
     files: Mutex<HashMap<InodeId, Arc<str>>>,
 }
 

@@ -94,7 +94,7 @@ impl NamenodeConnection {
         requests: mpsc::Receiver<MetadataRequest>,
         leader_channels: Option<LeaderChannels>,
         stop: CancellationToken,
-        newest: Arc<LatestIndex>,
+        latest_index: Arc<LatestIndex>,
     ) -> Self {
         let now = Instant::now();
         let addresses = config.namenodes.clone();
@@ -111,7 +111,7 @@ impl NamenodeConnection {
             leader_channels,
             stop,
             started: now,
-            operations: OperationTracker::new(newest),
+            operations: OperationTracker::new(latest_index),
             link: NamenodeLink::Pause { until: now },
             cluster: Vec::new(),
             reply_timeout: REPLY_TIMEOUT.0,
@@ -123,7 +123,7 @@ impl NamenodeConnection {
     }
 
     /// Restricts the connection to members of `cluster`.
-    pub(super) fn of(mut self, cluster: ClusterId) -> Self {
+    pub(super) fn with_cluster(mut self, cluster: ClusterId) -> Self {
         self.cluster = cluster.as_bytes().to_vec();
         self
     }
@@ -134,13 +134,13 @@ impl NamenodeConnection {
 
     pub(super) async fn run(mut self) {
         loop {
-            match self.event().await {
+            match self.next_event().await {
                 ConnectionEvent::Stop => return self.operations.fail_all(),
                 // The last handle was dropped, so no caller is waiting.
                 ConnectionEvent::HandlesDropped => return,
                 ConnectionEvent::Request(request) => self.take(request),
                 ConnectionEvent::Redial => self.redial(),
-                ConnectionEvent::Dialed(address, Ok(live)) => self.handle_connected(address, live),
+                ConnectionEvent::Dialed(address, Ok(stream)) => self.handle_connected(address, stream),
                 ConnectionEvent::Dialed(address, Err(error)) => self.handle_dial_error(&address, error),
                 ConnectionEvent::Replies(Ok(Some(batch))) => self.handle_replies(batch),
                 ConnectionEvent::Replies(Ok(None)) => self.handle_stream_failure("closed the stream".to_owned()),
@@ -161,14 +161,14 @@ impl NamenodeConnection {
         }
     }
 
-    async fn event(&mut self) -> ConnectionEvent {
-        let sweeps = self.operations.len() > 0 || self.awaiting_since.is_some() || self.is_connecting();
-        let has_room = self.operations.len() < MAX_OPERATIONS;
+    async fn next_event(&mut self) -> ConnectionEvent {
+        let needs_sweep = self.operations.len() > 0 || self.awaiting_since.is_some() || self.is_connecting();
+        let has_capacity = self.operations.len() < MAX_OPERATIONS;
         let sendable = self.operations.has_sendable();
         let sweep_due = self.sweep_due;
         let keep_alive_due = self.keep_alive_due;
-        let to = match &self.link {
-            NamenodeLink::Live(live) if sendable => Some(live.to.clone()),
+        let sender = match &self.link {
+            NamenodeLink::Live(stream) if sendable => Some(stream.to.clone()),
             NamenodeLink::Live(_) | NamenodeLink::Pause { .. } | NamenodeLink::Dialing { .. } => None,
         };
         let link = async {
@@ -181,19 +181,19 @@ impl NamenodeConnection {
                     let (address, outcome) = attempt.await;
                     ConnectionEvent::Dialed(address, outcome)
                 }
-                NamenodeLink::Live(live) => ConnectionEvent::Replies(live.from.message().await),
+                NamenodeLink::Live(stream) => ConnectionEvent::Replies(stream.from.message().await),
             }
         };
         tokio::select! {
             () = self.stop.cancelled() => ConnectionEvent::Stop,
             event = link => event,
-            request = self.requests.recv(), if has_room => request.map_or(ConnectionEvent::HandlesDropped, ConnectionEvent::Request),
+            request = self.requests.recv(), if has_capacity => request.map_or(ConnectionEvent::HandlesDropped, ConnectionEvent::Request),
             // After `send`, something sendable is left only if the channel to the socket was full.
-            _ = async { to.as_ref().expect("checked by the guard").reserve().await.map(drop) },
-                if to.is_some() => ConnectionEvent::Writable,
+            _ = async { sender.as_ref().expect("checked by the guard").reserve().await.map(drop) },
+                if sender.is_some() => ConnectionEvent::Writable,
             () = async { tokio::time::sleep_until(keep_alive_due.expect("checked by the guard")).await },
                 if keep_alive_due.is_some() => ConnectionEvent::KeepAlive,
-            () = tokio::time::sleep_until(sweep_due), if sweeps => ConnectionEvent::Sweep,
+            () = tokio::time::sleep_until(sweep_due), if needs_sweep => ConnectionEvent::Sweep,
         }
     }
 
@@ -262,18 +262,18 @@ impl NamenodeConnection {
         }
     }
 
-    fn handle_connected(&mut self, address: String, live: Box<NamenodeStream>) {
-        let welcome = match decode_welcome(&address, &live.welcome) {
+    fn handle_connected(&mut self, address: String, stream: Box<NamenodeStream>) {
+        let welcome = match decode_welcome(&address, &stream.welcome) {
             Ok(decoded) => decoded,
             Err(fault) => return self.handle_dial_error(&address, DialError::Failed(fault.to_string())),
         };
-        if !self.cluster.is_empty() && live.welcome.cluster != self.cluster {
+        if !self.cluster.is_empty() && stream.welcome.cluster != self.cluster {
             return self.handle_dial_error(&address, DialError::Failed("belongs to another cluster".to_owned()));
         }
-        self.cluster.clone_from(&live.welcome.cluster);
+        self.cluster.clone_from(&stream.welcome.cluster);
         self.session_timeout = welcome.defaults.session_timeout;
         if let Some(leader_channels) = &mut self.leader_channels {
-            info!(%address, term = live.welcome.term, "connected to the leader");
+            info!(%address, term = stream.welcome.term, "connected to the leader");
             if let Some(handshake_sender) = leader_channels.handshake_sender.take() {
                 handshake_sender.send(Ok(welcome)).ok();
             }
@@ -282,7 +282,7 @@ impl NamenodeConnection {
         } else {
             info!(%address, "connected to a namenode, for reads");
         }
-        self.link = NamenodeLink::Live(live);
+        self.link = NamenodeLink::Live(stream);
         self.awaiting_since = None;
         // Renew the session at the new leader immediately.
         self.keep_alive_due = self.operations.session().map(|_| Instant::now());
@@ -291,8 +291,8 @@ impl NamenodeConnection {
     /// Drops a failed stream and schedules the next connection attempt.
     fn handle_stream_failure(&mut self, reason: String) {
         let now = Instant::now();
-        if let NamenodeLink::Live(live) = &self.link {
-            let address = live.address.clone();
+        if let NamenodeLink::Live(stream) = &self.link {
+            let address = stream.address.clone();
             info!(%address, %reason, reads_only = self.leader_channels.is_none(), "lost the connection to a namenode");
             self.search.failed(&address, reason, now);
         }
@@ -302,8 +302,8 @@ impl NamenodeConnection {
     /// Drops the stream to a member that is no longer the leader. `leader` is the address of its successor, or empty.
     fn redirect(&mut self, leader: &str) {
         let now = Instant::now();
-        if let NamenodeLink::Live(live) = &self.link {
-            let address = live.address.clone();
+        if let NamenodeLink::Live(stream) = &self.link {
+            let address = stream.address.clone();
             info!(%address, %leader, "the namenode is no longer the leader");
             self.search.not_leader(&address, leader, now);
         }
@@ -322,9 +322,9 @@ impl NamenodeConnection {
 
     fn send(&mut self) {
         while self.operations.has_sendable() {
-            let NamenodeLink::Live(live) = &self.link else { return };
+            let NamenodeLink::Live(stream) = &self.link else { return };
             // A closed channel is handled when the reply stream ends.
-            let Ok(permit) = live.to.try_reserve() else { return };
+            let Ok(permit) = stream.to.try_reserve() else { return };
             let host = &self.config.host;
             let describe =
                 || format!("{} pid {}", host.chars().take(MAX_HOST_CHARS).collect::<String>(), std::process::id());
@@ -341,9 +341,9 @@ impl NamenodeConnection {
 
     fn keep_alive(&mut self) {
         self.keep_alive_due = Some(Instant::now() + self.session_timeout / 4);
-        let NamenodeLink::Live(live) = &self.link else { return };
+        let NamenodeLink::Live(stream) = &self.link else { return };
         // If the channel is full, the queued operations keep the session alive.
-        let Ok(permit) = live.to.try_reserve() else { return };
+        let Ok(permit) = stream.to.try_reserve() else { return };
         let Some(op) = self.operations.keep_alive() else {
             self.keep_alive_due = None;
             return;

@@ -46,12 +46,13 @@ use cache::CacheMiss;
 use footprint::{CacheTarget, CommandTicket, Footprint};
 use state::DeferralState;
 
-/// The longest directory that is read when it is delegated. Longer ones are read in pages of this size as lookups miss.
+/// The number of entries in a page. A directory that fits in one page is read when it is delegated; a larger one is
+/// read page by page as lookups miss.
 const PAGE_ENTRIES: u32 = 1000;
 /// The number of lookups per read-ahead of entries, in a directory that is too long to be read completely.
 const LOOKUPS_PER_READ_AHEAD: u32 = 32;
-/// The maximum number of misses of one change: a delegation, room in the queue, and the two directories, names and
-/// files of a rename.
+/// The maximum number of cache misses of one change. A rename needs the most: the delegation, queue space, and two each
+/// of directories, names and files.
 const MAX_MISSES: usize = 8;
 
 /// The function that was passed to [`Client::set_inode_locator`](crate::Client::set_inode_locator).
@@ -75,8 +76,8 @@ pub(crate) struct Deferral {
     principal: Arc<v1::Principal>,
     /// Wakes the committer when it may have work earlier than scheduled.
     wake: Notify,
-    /// The number up to which all queued items are complete.
-    done: watch::Sender<u64>,
+    /// The sequence number up to which all queued items are complete.
+    completed: watch::Sender<u64>,
     lookups: AtomicU32,
     locator: OnceLock<InodeLocator>,
 }
@@ -88,7 +89,7 @@ impl Deferral {
             state,
             principal: Arc::new(principal),
             wake: Notify::new(),
-            done: watch::Sender::new(0),
+            completed: watch::Sender::new(0),
             lookups: AtomicU32::new(1),
             locator: OnceLock::new(),
         }
@@ -120,15 +121,15 @@ impl Deferral {
     /// Answers an operation, locally if possible.
     pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<SessionReply, Fault> {
         if metadata.watching().journals.forbids_deferral(&op) {
-            return Box::pin(self.direct(metadata, op, scope)).await;
+            return Box::pin(self.call_direct(metadata, op, scope)).await;
         }
         let principal = self.principal_of(metadata);
-        let mut tried = None;
+        let mut previous_miss = None;
         for _ in 0..MAX_MISSES {
             let now = (clock::now(), SystemTime::now().into());
-            let miss = match self.update(|state| state.answer(&op, scope, principal, now)) {
+            let miss = match self.update(|state| state.serve_locally(&op, scope, principal, now)) {
                 Ok(reply) => return reply,
-                Err(miss) if tried.as_ref() == Some(&miss) => break,
+                Err(miss) if previous_miss.as_ref() == Some(&miss) => break,
                 Err(miss) => miss,
             };
             match &miss {
@@ -142,25 +143,25 @@ impl Deferral {
                 CacheMiss::Attributes(target) => self.look_up(metadata, target).await?,
                 CacheMiss::Content(inode) => {
                     let place = CacheTarget::Inode(*inode).place();
-                    let open = v1::Open { place, length: changes::LONGEST_BLOCK, ..Default::default() };
+                    let open = v1::Open { place, length: changes::MAX_DEFERRED_BLOCK, ..Default::default() };
                     self.fetch(metadata, Op::Open(open)).await?;
                 }
-                CacheMiss::Room { oldest } => self.flush(metadata, *oldest).await?,
+                CacheMiss::QueueFull { oldest } => self.flush(metadata, *oldest).await?,
             }
-            tried = Some(miss);
+            previous_miss = Some(miss);
         }
-        Box::pin(self.direct(metadata, op, scope)).await
+        Box::pin(self.call_direct(metadata, op, scope)).await
     }
 
-    async fn direct(&self, metadata: &Metadata, mut op: Op, scope: Scope) -> Result<SessionReply, Fault> {
-        match Footprint::of(&mut op, scope) {
+    async fn call_direct(&self, metadata: &Metadata, mut op: Op, scope: Scope) -> Result<SessionReply, Fault> {
+        match Footprint::from_op(&mut op, scope) {
             Footprint::None => metadata.send(op, scope).await,
             Footprint::Reads(target) => {
                 let (barrier, ticket) = self.state().begin_query(&op, target.as_ref(), self.principal_of(metadata));
                 self.flush(metadata, barrier).await?;
                 let reply = metadata.send(op.clone(), scope).await;
                 if let Some(target) = target {
-                    self.update(|state| state.learn(ticket, &op, &target, &reply));
+                    self.update(|state| state.record_reply(ticket, &op, &target, &reply));
                 }
                 reply
             }
@@ -169,11 +170,11 @@ impl Deferral {
                 let mut command = DirectCommand { deferral: self, ticket, is_decided: false };
                 let reads = if let Op::NoteReads(noted) = &op { noted.reads.clone() } else { Vec::new() };
                 self.flush(metadata, barrier).await?;
-                let passed = self.state().reservation.passed();
+                let clock_floor = self.state().reservation.clock_floor();
                 let reply = metadata.send(op, scope).await;
                 if !reads.is_empty() {
                     let reader = reply.is_ok().then(|| self.principal_of(metadata));
-                    self.state().note_reads(&reads, reader, (barrier, passed));
+                    self.state().note_reads(&reads, reader, (barrier, clock_floor));
                 }
                 command.is_decided = !matches!(reply, Err(Fault::NoAnswer { .. }));
                 reply
@@ -183,7 +184,7 @@ impl Deferral {
 
     /// Sends a query to fill the cache. Only a timeout is returned; the original operation reports any refusal.
     async fn fetch(&self, metadata: &Metadata, query: Op) -> Result<(), Fault> {
-        match Box::pin(self.direct(metadata, query, Scope::Read)).await {
+        match Box::pin(self.call_direct(metadata, query, Scope::Read)).await {
             Err(fault @ Fault::NoAnswer { .. }) => Err(fault),
             _ => Ok(()),
         }
@@ -194,7 +195,7 @@ impl Deferral {
             if self.state().is_listing(*directory) {
                 self.list_next_page(metadata, *directory).await?;
             } else if self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(LOOKUPS_PER_READ_AHEAD) {
-                self.fetch(metadata, page(*directory, name.clone())).await?;
+                self.fetch(metadata, list_page_op(*directory, name.clone())).await?;
             }
         }
         self.fetch(metadata, Op::Stat(v1::Stat { place: target.place(), with_writers: false })).await
@@ -203,13 +204,13 @@ impl Deferral {
     /// Counts a lookup that the cache could not answer, and reads the next page of the directory if one is due.
     async fn list_next_page(&self, metadata: &Metadata, directory: InodeId) -> Result<(), Fault> {
         let Some(after) = self.state().count_miss(directory) else { return Ok(()) };
-        self.fetch(metadata, page(directory, after)).await
+        self.fetch(metadata, list_page_op(directory, after)).await
     }
 
     /// Tries to get a delegation that covers an inode. The locator may be wrong: the cache learns only from namenodes.
     async fn acquire_for(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
         let place = self.locator.get().and_then(|InodeLocator(AssertUnwindSafe(locate))| locate(inode));
-        let Some(target) = place.and_then(|place| CacheTarget::of(&wire::place(&place))) else { return Ok(()) };
+        let Some(target) = place.and_then(|place| CacheTarget::from_place(&wire::place(&place))) else { return Ok(()) };
         self.acquire(metadata, target.base()).await?;
         if self.state().is_unknown_name(&target) {
             self.look_up(metadata, &target).await?;
@@ -235,24 +236,24 @@ impl Deferral {
         };
         let entries =
             grant.attributes.as_ref().and_then(|attributes| attributes.usage).map_or(0, |usage| usage.entries);
-        self.state().granted(ticket, directory, grant, (session, principal.clone()), sent..clock::now());
+        self.state().record_grant(ticket, directory, grant, (session, principal.clone()), sent..clock::now());
         self.wake.notify_one();
         if (1..=PAGE_ENTRIES.into()).contains(&entries) {
-            self.fetch(metadata, page(directory, Vec::new())).await?;
+            self.fetch(metadata, list_page_op(directory, Vec::new())).await?;
         }
         Ok(())
     }
 
     /// Waits until all queued items up to `number` are complete.
     async fn flush(&self, metadata: &Metadata, number: u64) -> Result<(), Fault> {
-        if *self.done.borrow() >= number {
+        if *self.completed.borrow() >= number {
             return Ok(());
         }
         self.update(|state| state.queue.expedite(number));
-        let mut done = self.done.subscribe();
+        let mut completed = self.completed.subscribe();
         let after = metadata.op_timeout;
         tokio::select! {
-            _ = done.wait_for(|done| *done >= number) => Ok(()),
+            _ = completed.wait_for(|completed| *completed >= number) => Ok(()),
             () = metadata.closed() => Err(Fault::Closed),
             () = tokio::time::sleep(after) => {
                 Err(Fault::NoAnswer { after, reason: "earlier changes are not committed yet".to_owned() })
@@ -260,7 +261,8 @@ impl Deferral {
         }
     }
 
-    /// Commits all changes so far. Fails, once, if a change of this inode was lost, or another that no sync has reported.
+    /// Commits all queued changes. Fails if a change of this inode was lost, or if any other loss has not been reported
+    /// yet. The error is returned only once.
     #[boxed(Sync)]
     pub(crate) async fn sync(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
         let last = self.state().queue.last_change();
@@ -278,7 +280,7 @@ impl Deferral {
     }
 }
 
-fn page(directory: InodeId, after: Vec<u8>) -> Op {
+fn list_page_op(directory: InodeId, after: Vec<u8>) -> Op {
     Op::List(v1::List {
         place: CacheTarget::Inode(directory).place(),
         after,

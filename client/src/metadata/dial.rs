@@ -93,11 +93,11 @@ pub(super) async fn call_once(
     hello: v1::Hello,
     op: v1::op::Kind,
 ) -> Option<v1::reply::Result> {
-    let mut live = attempt(connector, address, hello).await.ok()?;
+    let mut stream = attempt(connector, address, hello).await.ok()?;
     let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op), relay: None }];
-    live.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
+    stream.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
     loop {
-        if let Some(reply) = live.from.message().await.ok()??.replies.pop() {
+        if let Some(reply) = stream.from.message().await.ok()??.replies.pop() {
             return reply.result;
         }
     }
@@ -139,7 +139,7 @@ async fn attempt(
 async fn handshake(address: String, channel: Channel, hello: v1::Hello) -> Result<Box<NamenodeStream>, DialError> {
     let failed = |text: String| DialError::Failed(text);
     let (to, batches) = mpsc::channel(OUTGOING_CAPACITY);
-    to.try_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).expect("a fresh channel has room");
+    to.try_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).expect("a new channel has capacity");
     let mut client = MetadataClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
     let stream =
         client.stream(ReceiverStream::new(batches)).await.map_err(|status| failed(status.message().to_owned()))?;
@@ -215,7 +215,7 @@ impl NamenodeSearch {
         let count = self.addresses.len();
         // During an election, skip hosts that have just failed: waiting for them would delay finding the new leader.
         if self.electing.is_some() {
-            let is_usable = |at: &usize| !self.has_just_failed(&self.addresses[at % count], now);
+            let is_usable = |index: &usize| !self.has_just_failed(&self.addresses[index % count], now);
             self.next = (self.next..self.next + count).find(is_usable).unwrap_or(self.next);
         }
         let address = self.addresses[self.next % count].clone();
@@ -398,7 +398,7 @@ mod tests {
         let now = Instant::now();
         let mut search = three_members();
         while !search.is_rejected_by_all() {
-            assert!(search.rounds <= KEY_ROUNDS, "it still waits");
+            assert!(search.rounds <= KEY_ROUNDS, "the search must end within KEY_ROUNDS");
             match search.address(now).as_str() {
                 "c:1" => search.failed("c:1", "is silent".to_owned(), now),
                 address => search.key_mismatch(address, "refuses this client".to_owned(), now),

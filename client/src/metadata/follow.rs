@@ -39,11 +39,11 @@ pub(super) async fn stat(metadata: &Metadata, place: v1::Where) -> Result<v1::At
         if attributes.kind() != v1::Kind::Symlink {
             return Ok(attributes);
         }
-        place = resolver.follow(&final_link(&found, attributes.target), &dangling()).await?;
+        place = resolver.follow(&final_link(&found, attributes.target), &dangling_link()).await?;
     }
 }
 
-fn dangling() -> Rejection {
+fn dangling_link() -> Rejection {
     Rejection::new(Code::SymbolicLink, "dangling symbolic link")
 }
 
@@ -88,7 +88,7 @@ impl LinkResolver<'_> {
             .checked_sub(1)
             .ok_or_else(|| refused("the link was addressed by its inode number"))?;
         let absolute = link.target.starts_with(b"/");
-        let mut at = v1::Where { base: if absolute { 0 } else { link.base }, path: Vec::new() };
+        let mut resolved = v1::Where { base: if absolute { 0 } else { link.base }, path: Vec::new() };
         // The namenode has traversed the components before the link, so they are directories.
         let mut known: Vec<Vec<u8>> = if absolute { Vec::new() } else { owned(names(&link.path).take(before)) };
         let mut unknown: Vec<Vec<u8>> = Vec::new();
@@ -99,25 +99,25 @@ impl LinkResolver<'_> {
             }
             if !unknown.is_empty() {
                 known.append(&mut unknown);
-                at.path = joined(&known);
-                at = Box::pin(self.directory(at)).await?;
-                known = owned(names(&at.path));
+                resolved.path = joined(&known);
+                resolved = Box::pin(self.directory(resolved)).await?;
+                known = owned(names(&resolved.path));
             }
-            if known.pop().is_none() && at.base > 1 {
+            if known.pop().is_none() && resolved.base > 1 {
                 return Err(refused("cannot resolve a path above a directory that is addressed by its inode number"));
             }
         }
         known.append(&mut unknown);
         known.extend(owned(names(&link.path).skip(before + 1)));
-        at.path = joined(&known);
-        Ok(at)
+        resolved.path = joined(&known);
+        Ok(resolved)
     }
 
     /// Resolves all links in a place, including the last component. Fails if it is not a directory.
     async fn directory(&mut self, place: v1::Where) -> Result<v1::Where, Fault> {
         let (mut place, mut found) = self.lstat(place).await?;
         while found.kind() == v1::Kind::Symlink {
-            let next = Box::pin(self.follow(&final_link(&place, found.target), &dangling())).await?;
+            let next = Box::pin(self.follow(&final_link(&place, found.target), &dangling_link())).await?;
             (place, found) = self.lstat(next).await?;
         }
         if found.kind() == v1::Kind::Directory {
@@ -154,7 +154,7 @@ fn replace(op: &mut Op, link: &v1::Symlink, resolved: &v1::Where) -> bool {
 
 /// Returns the places that an operation names.
 pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
-    fn of(destination: &mut Option<v1::Destination>) -> Option<&mut v1::Where> {
+    fn place_of(destination: &mut Option<v1::Destination>) -> Option<&mut v1::Where> {
         destination.as_mut()?.place.as_mut()
     }
     let places: [Option<&mut v1::Where>; 2] = match op {
@@ -164,10 +164,10 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
                 Some(v1::intended_path::Kind::Place(place)) => Some(place),
                 Some(v1::intended_path::Kind::Object(_)) | None => None,
             };
-            [of(&mut op.destination), meant_for]
+            [place_of(&mut op.destination), meant_for]
         }
-        Op::PutInline(op) => [of(&mut op.destination), None],
-        Op::Complete(op) => [of(&mut op.publish), None],
+        Op::PutInline(op) => [place_of(&mut op.destination), None],
+        Op::Complete(op) => [place_of(&mut op.publish), None],
         Op::Rename(op) => [op.from.as_mut(), op.to.as_mut()],
         Op::Exchange(op) => [op.first.as_mut(), op.second.as_mut()],
         Op::Link(op) => [op.from.as_mut(), op.to.as_mut()],
@@ -191,7 +191,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::Extents(op) => [op.place.as_mut(), None],
         Op::CloneRange(op) => [op.from.as_mut(), op.to.as_mut()],
         Op::Concat(op) => return op.to.iter_mut().chain(&mut op.from).collect(),
-        Op::PutBlocks(op) => [of(&mut op.destination), None],
+        Op::PutBlocks(op) => [place_of(&mut op.destination), None],
         Op::OpenHandle(op) => [op.place.as_mut(), None],
         Op::Append(op) => [op.place.as_mut(), None],
         Op::RecoverLease(op) => [op.place.as_mut(), None],

@@ -1,4 +1,4 @@
-//! The files for which this client has a write journal, and the recalls of these.
+//! Tracks the files for which this client has a write journal, and delivers recalls to their holders.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub(crate) struct JournalRegistry(Arc<Mutex<HashMap<InodeId, RegisteredFile>>>);
 
 #[derive(Debug, Default)]
 struct RegisteredFile {
-    /// An attempt to open a journal may overlap with an older journal of the file.
+    /// The number of registrations. It exceeds one if opening a journal overlaps with an older journal of the file.
     registrations: usize,
     recall: CancellationToken,
 }
@@ -66,7 +66,7 @@ impl JournalRegistration {
 impl Drop for JournalRegistration {
     fn drop(&mut self) {
         let mut files = self.registry.files();
-        let file = files.get_mut(&self.inode).expect("it is registered until now");
+        let file = files.get_mut(&self.inode).expect("the file is registered");
         file.registrations -= 1;
         if file.registrations == 0 {
             files.remove(&self.inode);

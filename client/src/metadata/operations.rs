@@ -25,7 +25,8 @@ const SEQUENCE_WINDOW: u64 = 1024;
 /// The target size of a batch, well below the limit of the protocol.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_OPS: usize = 512;
-/// The most bytes of one operation. The rest of a message is left for the fields that are set when it is sent.
+/// The maximum encoded size of an operation. The rest of a message is reserved for the fields that are set when it is
+/// sent.
 const MAX_OPERATION: usize = proto::MAX_MESSAGE - 64;
 /// The initial and the maximum delay before a retry after a transient error. It doubles with each retry.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
@@ -113,11 +114,11 @@ pub(super) struct OperationTracker {
     opening: Option<u64>,
     /// The tag of the `KeepAlive` request in flight on this stream.
     keeping_alive: Option<u64>,
-    newest: Arc<LatestIndex>,
+    latest_index: Arc<LatestIndex>,
 }
 
 impl OperationTracker {
-    pub(super) fn new(newest: Arc<LatestIndex>) -> Self {
+    pub(super) fn new(latest_index: Arc<LatestIndex>) -> Self {
         Self {
             session: SessionState::None,
             next_sequence: 1,
@@ -129,7 +130,7 @@ impl OperationTracker {
             sent: HashMap::new(),
             opening: None,
             keeping_alive: None,
-            newest,
+            latest_index,
         }
     }
 
@@ -215,7 +216,7 @@ impl OperationTracker {
             ops.push(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::OpenSession(open)), relay: None });
         }
         while ops.len() < BATCH_OPS && bytes < BATCH_BYTES {
-            // A large operation travels alone: a batch that exceeds a message would end the stream of all operations.
+            // Send a large operation in its own batch: an oversized message would break the stream for all operations.
             let max_size = if ops.is_empty() { MAX_OPERATION } else { BATCH_BYTES };
             let Some(pending) = self.next_sendable(max_size) else { break };
             let Some(op) = self.mark_sent(pending) else { continue };
@@ -257,7 +258,7 @@ impl OperationTracker {
             }
         };
         pending.sends += 1;
-        pending.applied = self.newest.get();
+        pending.applied = self.latest_index.get();
         let tag = self.tag();
         let principal = pending.principal.as_deref().cloned();
         let op = v1::Op { tag, sequence, principal, relay: pending.relay.clone(), kind: Some(pending.op.clone()) };
@@ -307,7 +308,7 @@ impl OperationTracker {
             return MemberFreshness::Behind;
         }
         // Record the index before waking the caller, whose next request may use another stream.
-        self.newest.observe(applied);
+        self.latest_index.observe(applied);
         match (result, code) {
             (Some(v1::reply::Result::Error(error)), Some(code)) => self.handle_refusal(pending, &error, code, now),
             (Some(result), _) => {

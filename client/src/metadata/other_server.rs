@@ -29,7 +29,7 @@ pub(crate) enum OtherServer {
 }
 
 impl OtherServer {
-    fn of(response: &[u8]) -> Option<Self> {
+    fn from_response(response: &[u8]) -> Option<Self> {
         match response {
             [b'A', b's', ..] => Some(Self::Datanode),
             http if http.starts_with(b"HTTP/1.") && http.trim_ascii_end().ends_with(b"\r\n\r\nalive") => {
@@ -54,7 +54,7 @@ pub(crate) async fn recognize(address: &str, has_key: bool) -> Option<OtherServe
     // Datanodes keep the connection open, so the bytes received before the timeout are used.
     let _ = tokio::time::timeout(PROBE_TIMEOUT, received).await;
     if !response.is_empty() {
-        return OtherServer::of(&response);
+        return OtherServer::from_response(&response);
     }
     (!has_key && requires_key(address).await).then_some(OtherServer::RequiresKey)
 }
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn servers_are_identified_by_response() {
         let refused = Failed::new(StorageId::from_bytes([0; 16]), Code::Incompatible, "no frame");
-        assert_eq!(OtherServer::of(&Control::Failed(refused).to_frame()), Some(OtherServer::Datanode));
+        assert_eq!(OtherServer::from_response(&Control::Failed(refused).to_frame()), Some(OtherServer::Datanode));
         for (response, server) in [
             ("HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nalive\n", Some(OtherServer::NodeHttp)),
             ("HTTP/1.1 403 Forbidden\r\n\r\n<Error/>", Some(OtherServer::Http)),
@@ -89,7 +89,7 @@ mod tests {
             ("\0\0\u{6}\u{4}\0\0\0\0\0", None),
             ("SSH-2.0-OpenSSH", None),
         ] {
-            assert_eq!(OtherServer::of(response.as_bytes()), server, "{response}");
+            assert_eq!(OtherServer::from_response(response.as_bytes()), server, "{response}");
         }
     }
 

@@ -1,8 +1,9 @@
 //! Resolves paths of the form `DIR/.snapshot/NAME`, and translates operations on them.
 //!
-//! Namenodes do not resolve these paths: an older mount would take a past file for the present one of the same number, and write to that.
+//! Namenodes do not resolve these paths, because an older mount would mistake a snapshot file for the live file with
+//! the same inode number, and write to it.
 //!
-//! 1. Every inode of a snapshot gets a number of its own, so an operation by inode cannot reach the present by mistake.
+//! 1. Every inode of a snapshot gets its own number, so an operation by inode cannot reach the live file by mistake.
 //! 2. Changes to a snapshot are refused here.
 //! 3. `.snapshot` is an ordinary name in a directory that does not allow snapshots.
 
@@ -22,26 +23,26 @@ use crate::model::error::{Fault, protocol_fault};
 use crate::model::snapshot::{LIST_BIT, SNAPSHOT_BIT, is_in_snapshot, snapshots_of};
 pub(crate) use numbers::SnapshotInodes;
 
-/// Snapshots whose attributes are requested at a time.
+/// The maximum number of concurrent requests for the attributes of snapshots.
 const CONCURRENT_STATS: usize = 64;
-/// The session of answers that no namenode gave.
+/// The session id of replies that the client generates itself.
 const NO_SESSION: SessionId = SessionId::new(0);
 
 enum ResolvedPlace {
-    Present,
+    Live,
     /// The `.snapshot` directory of this directory.
     List(Box<v1::SnapshotDirectory>),
     /// A name in a `.snapshot` directory that is not a snapshot.
     Missing(Fault),
-    Past(PastPlace),
+    InSnapshot(SnapshotPlace),
 }
 
 /// A place in a snapshot, and the place that the caller gave for it.
-struct PastPlace {
+struct SnapshotPlace {
     snapshot: v1::SnapshotRef,
     inside: v1::Where,
-    given: v1::Where,
-    /// The number of names in `given` that lead to the base of `inside`.
+    requested: v1::Where,
+    /// The number of components of `requested` that lead to the base of `inside`.
     skipped: usize,
 }
 
@@ -79,72 +80,73 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
         resolved.push(resolve(metadata, place).await?);
     }
     match (op, &resolved[..]) {
-        (op, all) if all.iter().all(|place| matches!(place, ResolvedPlace::Present)) => {
+        (op, all) if all.iter().all(|place| matches!(place, ResolvedPlace::Live)) => {
             metadata.call_untranslated(op, scope).await
         }
-        (Op::CloneRange(clone), [ResolvedPlace::Past(from), ResolvedPlace::Present]) => {
+        (Op::CloneRange(clone), [ResolvedPlace::InSnapshot(from), ResolvedPlace::Live]) => {
             let clone = v1::CloneRange { from: Some(from.inside.clone()), snapshot: Some(from.snapshot), ..clone };
             metadata.call_untranslated(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
         }
         (Op::FindSnapshots(_), _) => Ok((Reply::SnapshotDirectories(v1::SnapshotDirectories::default()), NO_SESSION)),
-        (Op::Access(access), [ResolvedPlace::Past(_) | ResolvedPlace::List(_)]) if access.mask & 2 != 0 => {
+        (Op::Access(access), [ResolvedPlace::InSnapshot(_) | ResolvedPlace::List(_)]) if access.mask & 2 != 0 => {
             Err(Fault::ReadOnly)
         }
-        (op, [ResolvedPlace::Past(place)]) if scope == Scope::Read => read(metadata, place, op).await,
+        (op, [ResolvedPlace::InSnapshot(place)]) if scope == Scope::Read => read(metadata, place, op).await,
         (op, [ResolvedPlace::List(directory)]) if scope == Scope::Read => read_list(metadata, directory, op).await,
         (_, [ResolvedPlace::Missing(fault)]) if scope == Scope::Read => Err(fault.clone()),
         _ => Err(Fault::ReadOnly),
     }
 }
 
-async fn resolve(metadata: &Metadata, given: v1::Where) -> Result<ResolvedPlace, Fault> {
-    let names: Vec<Vec<u8>> = follow::names(&given.path).map(<[u8]>::to_vec).collect();
-    let base = InodeId::new(given.base);
+async fn resolve(metadata: &Metadata, requested: v1::Where) -> Result<ResolvedPlace, Fault> {
+    let names: Vec<Vec<u8>> = follow::names(&requested.path).map(<[u8]>::to_vec).collect();
+    let base = InodeId::new(requested.base);
     if let Some(directory) = snapshots_of(base) {
         let parent = v1::Where { base: directory.get(), path: Vec::new() };
-        let found = enter(metadata, parent, &given, (&names, 0)).await?;
+        let found = enter(metadata, parent, &requested, (&names, 0)).await?;
         return found.ok_or_else(|| Fault::refused(Code::NotFound, "the directory no longer allows snapshots"));
     }
     if is_in_snapshot(base) {
         let (snapshot, inode) = metadata.snapshot_inodes().decode(base)?;
-        let inside = v1::Where { base: inode.get(), path: given.path.clone() };
-        return Ok(ResolvedPlace::Past(PastPlace { snapshot, inside, given, skipped: 0 }));
+        let inside = v1::Where { base: inode.get(), path: requested.path.clone() };
+        return Ok(ResolvedPlace::InSnapshot(SnapshotPlace { snapshot, inside, requested, skipped: 0 }));
     }
-    for at in (0..names.len()).filter(|at| is_snapshot_directory(&names[*at])) {
-        let parent = v1::Where { base: given.base, path: follow::joined(&names[..at]) };
-        match enter(metadata, parent, &given, (&names, at + 1)).await {
+    for index in (0..names.len()).filter(|index| is_snapshot_directory(&names[*index])) {
+        let parent = v1::Where { base: requested.base, path: follow::joined(&names[..index]) };
+        match enter(metadata, parent, &requested, (&names, index + 1)).await {
             Ok(Some(resolved)) => return Ok(resolved),
             Ok(None) => {}
-            // The operation meets the same obstacle, and reports it in its own terms. An older namenode refuses the query.
+            // The operation itself will hit the same error and report it. An older namenode also rejects this query.
             Err(Fault::Refused(_) | Fault::Symlink { .. }) => break,
             Err(fault) => return Err(fault),
         }
     }
-    Ok(ResolvedPlace::Present)
+    Ok(ResolvedPlace::Live)
 }
 
-/// Resolves `names[at..]` in the `.snapshot` directory of `parent`. Returns `None` if `parent` does not allow snapshots.
+/// Resolves `names[index..]` in the `.snapshot` directory of `parent`. Returns `None` if `parent` does not allow
+/// snapshots.
 async fn enter(
     metadata: &Metadata,
     parent: v1::Where,
-    given: &v1::Where,
-    (names, at): (&[Vec<u8>], usize),
+    requested: &v1::Where,
+    (names, index): (&[Vec<u8>], usize),
 ) -> Result<Option<ResolvedPlace>, Fault> {
-    let name = names.get(at).map(|name| String::from_utf8(name.clone()).unwrap_or_default());
+    let name = names.get(index).map(|name| String::from_utf8(name.clone()).unwrap_or_default());
     let Some(directory) = find(metadata, parent, name).await? else { return Ok(None) };
-    let Some(name) = names.get(at) else { return Ok(Some(ResolvedPlace::List(Box::new(directory)))) };
+    let Some(name) = names.get(index) else { return Ok(Some(ResolvedPlace::List(Box::new(directory)))) };
     let Some(found) = directory.snapshots.first() else {
         let path = String::from_utf8_lossy(&directory.path);
         let name = String::from_utf8_lossy(name);
         let missing = Rejection::new(Code::NotFound, format!("has no snapshot named {name:?}")).of(path);
         return Ok(Some(ResolvedPlace::Missing(missing.into())));
     };
-    let inside = v1::Where { base: found.directory, path: follow::joined(&names[at + 1..]) };
-    Ok(Some(ResolvedPlace::Past(PastPlace {
+    let inside = v1::Where { base: found.directory, path: follow::joined(&names[index + 1..]) };
+    Ok(Some(ResolvedPlace::InSnapshot(SnapshotPlace {
         snapshot: reference(found),
         inside,
-        given: given.clone(),
-        skipped: at + 1,
+        requested: requested.clone(),
+        skipped: index + 1,
     })))
 }
 
@@ -164,8 +166,8 @@ const fn reference(snapshot: &v1::TreeSnapshot) -> v1::SnapshotRef {
     v1::SnapshotRef { directory: snapshot.directory, snapshot: snapshot.id }
 }
 
-async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<SessionReply, Fault> {
-    let place = Some(past.inside.clone());
+async fn read(metadata: &Metadata, snapshot_place: &SnapshotPlace, op: Op) -> Result<SessionReply, Fault> {
+    let place = Some(snapshot_place.inside.clone());
     let query = match op {
         Op::Stat(_) => Query::Stat(v1::Stat { place, with_writers: false }),
         Op::List(op) => Query::List(v1::List { place, ..op }),
@@ -177,7 +179,7 @@ async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<SessionRe
         // The other queries concern files that are to be created.
         _ => return Err(Fault::ReadOnly),
     };
-    query_snapshot(metadata, past.snapshot, query).await.map_err(|fault| past.translate(fault))
+    query_snapshot(metadata, snapshot_place.snapshot, query).await.map_err(|fault| snapshot_place.translate(fault))
 }
 
 /// Sends a query to a snapshot, and gives the inodes of its reply their own numbers.
@@ -223,7 +225,8 @@ async fn read_list(metadata: &Metadata, directory: &v1::SnapshotDirectory, op: O
     Ok((reply, NO_SESSION))
 }
 
-/// Everybody who can search the parent may list its snapshots, and its owner takes and deletes them.
+/// Returns the attributes of a `.snapshot` directory. Any user who can search the parent may list it, and the owner may
+/// create and delete snapshots.
 fn list_attributes(directory: &v1::SnapshotDirectory) -> Result<v1::Attributes, Fault> {
     let parent = directory.attributes.as_ref().ok_or_else(|| protocol_fault("a directory has no attributes"))?;
     let time = directory.snapshots.last().map_or(parent.ctime, |newest| newest.created.cast_signed());
@@ -270,13 +273,13 @@ async fn listing(
     Ok(v1::Listing { entries: entries.into_iter().flatten().collect(), more })
 }
 
-impl PastPlace {
+impl SnapshotPlace {
     /// Rewrites a refusal so that it names the place as the caller gave it.
     fn translate(&self, fault: Fault) -> Fault {
         match fault {
             Fault::Symlink { link, rejection } if link.base == self.inside.base && link.path == self.inside.path => {
                 let names = link.names + self.skipped as u32;
-                let link = v1::Symlink { base: self.given.base, path: self.given.path.clone(), names, ..*link };
+                let link = v1::Symlink { base: self.requested.base, path: self.requested.path.clone(), names, ..*link };
                 Fault::Symlink { link: Box::new(link), rejection: self.relocate(rejection) }
             }
             Fault::Refused(rejection) => Fault::Refused(self.relocate(rejection)),
@@ -286,12 +289,12 @@ impl PastPlace {
 
     /// Replaces the base of the place in a refusal by the path of the snapshot.
     fn relocate(&self, mut rejection: Box<Rejection>) -> Box<Rejection> {
-        let is_absolute = self.skipped > 0 && self.given.base <= InodeId::ROOT.get();
+        let is_absolute = self.skipped > 0 && self.requested.base <= InodeId::ROOT.get();
         if let Some(place) = rejection.place.as_mut().filter(|_| is_absolute)
-            && let Some(below) = path_below(&place.name, InodeId::new(self.inside.base))
+            && let Some(relative) = path_below(&place.name, InodeId::new(self.inside.base))
         {
-            let names: Vec<_> = follow::names(&self.given.path).take(self.skipped).map(<[u8]>::to_vec).collect();
-            place.name = format!("{}{below}", String::from_utf8_lossy(&follow::joined(&names)));
+            let names: Vec<_> = follow::names(&self.requested.path).take(self.skipped).map(<[u8]>::to_vec).collect();
+            place.name = format!("{}{relative}", String::from_utf8_lossy(&follow::joined(&names)));
         }
         rejection
     }

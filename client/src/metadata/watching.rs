@@ -72,7 +72,8 @@ pub(crate) struct ClientWatches {
     pub(crate) wanted: LeaderRequests,
 }
 
-/// Directories that the leader has named. It repeats a request as long as it matters, so those beyond the bound are dropped.
+/// A bounded set of directories for which the leader has sent a request. Excess requests are dropped, because the
+/// leader repeats them.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderRequests {
     directories: Mutex<BTreeSet<InodeId>>,
@@ -84,9 +85,9 @@ impl LeaderRequests {
         self.directories.lock()
     }
 
-    fn add(&self, named: Vec<u64>) {
+    fn add(&self, inodes: Vec<u64>) {
         let mut directories = self.directories();
-        for directory in named.into_iter().take(MAX_PENDING - directories.len()) {
+        for directory in inodes.into_iter().take(MAX_PENDING - directories.len()) {
             directories.insert(InodeId::new(directory));
             self.added.notify_one();
         }
@@ -211,7 +212,7 @@ impl ClientWatches {
         self.state().for_each_watcher(inode, WatchedInodes::invalidate);
     }
 
-    pub(crate) fn watched_again(&self, watcher: u64, stream: u64) {
+    pub(crate) fn mark_restored(&self, watcher: u64, stream: u64) {
         let mut state = self.state();
         let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
         watched.stream = stream;

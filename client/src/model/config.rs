@@ -148,11 +148,14 @@ mod tests {
     #[test]
     fn fields_have_defaults_and_unknown_keys_are_rejected() {
         let text = "namenodes = [\"127.0.0.1:7000\"]\nop_timeout = \"5s\"\nread_from = \"any\"";
-        let config: Config = toml::from_str(text).expect("legal");
+        let config: Config = toml::from_str(text).expect("a valid configuration");
         assert_eq!((config.op_timeout, config.read_from), (Duration::from_secs(5), ReadFrom::Any));
         assert_eq!(Config::default().read_from, ReadFrom::Leader);
         assert_eq!(config.window, Config::default().window);
-        assert_eq!(toml::from_str::<Config>(&toml::to_string(&config).expect("writes")), Ok(config));
+        assert_eq!(
+            toml::from_str::<Config>(&toml::to_string(&config).expect("the configuration serializes")),
+            Ok(config)
+        );
         assert!(toml::from_str::<Config>("name_nodes = []").is_err());
     }
 }

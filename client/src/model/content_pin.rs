@@ -1,14 +1,14 @@
-//! Identifies the content that an operation of several steps began with.
+//! Detects changes to a file's content during a multi-step operation.
 
 use proto::v1;
 
 /// The counters of a file at the time when it was opened. Appends leave the pinned content intact; all other changes end it.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub(crate) struct ContentPin {
-    /// `None` if the namenode is too old to report it.
+    /// The number of content changes; `None` if the namenode is too old to report it.
     #[prost(uint64, optional, tag = "1")]
     pub(crate) changes: Option<u64>,
-    /// `None` below cluster level 4.
+    /// The number of content changes other than appends; `None` below cluster level 4.
     #[prost(uint64, optional, tag = "2")]
     pub(crate) rewrites: Option<u64>,
     /// The committed length.
@@ -17,12 +17,12 @@ pub(crate) struct ContentPin {
 }
 
 impl ContentPin {
-    pub(crate) fn of(opened: &v1::Opened) -> Self {
+    pub(crate) fn from_opened(opened: &v1::Opened) -> Self {
         let length = opened.attributes.as_ref().map_or(0, |attributes| attributes.length);
         Self { changes: opened.changes, rewrites: opened.rewrites, length }
     }
 
-    /// Returns a pin that an append ends, too.
+    /// Returns a stricter pin that an append also invalidates.
     pub(crate) const fn without_appends(self) -> Self {
         Self { rewrites: None, length: u64::MAX, ..self }
     }
@@ -35,7 +35,8 @@ impl ContentPin {
         }
     }
 
-    /// Like [`Self::is_kept_in`], but without a count of rewrites it takes growth for an append, so that logs stay readable.
+    /// Like [`Self::is_kept_in`], but without a rewrite count it treats growth as an append, so that logs stay
+    /// readable.
     pub(crate) fn is_readable_in(&self, later: &Self) -> bool {
         self.is_kept_in(later) || (self.rewrites.is_none() && later.length > self.length)
     }

@@ -105,7 +105,7 @@ impl Error {
     fn with_subject(&self, rejection: Rejection) -> String {
         match &rejection.place {
             Some(place) if place.name.starts_with('/') => rejection.to_string(),
-            // The caller gave this inode, and knows it by the subject.
+            // The caller addressed the file by inode, so show the subject in place of the number.
             Some(RejectedPlace { name, is_subject: false }) if is_inode(name) => {
                 rejection.at(&self.0.subject).to_string()
             }
@@ -287,14 +287,14 @@ mod tests {
     }
 
     #[test]
-    fn remedy_is_removed_from_a_path_with_a_semicolon() {
+    fn remedy_removal_keeps_semicolon_in_path() {
         let error = error("/a; b", Rejection::new(Code::Exists, "exists").of("/a; b").remedy("remove it"));
         assert_eq!(error.brief(), "/a; b exists; remove it");
         assert_eq!(error.brief_without_remedy(), "/a; b exists");
     }
 
     #[test]
-    fn lost_change_keeps_only_the_reason_of_a_quota() {
+    fn lost_change_keeps_only_quota_reason() {
         let lost = |reason: Reason| Fault::ChangeLost(Arc::new(Fault::refused(reason, "no"))).class();
         assert_eq!(lost(Reason::InodeQuota), Reason::InodeQuota.into());
         assert_eq!(lost(Reason::SafeMode), Code::LeaseLost.into());

@@ -9,13 +9,13 @@ use crate::model::error::Fault;
 /// The part of an inode that makes it a version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileVersion {
-    /// The null version has one too.
+    /// The version id, which is also set for the null version.
     pub(crate) id: VersionId,
     pub(crate) is_null: bool,
     pub(crate) lock: ObjectLock,
 }
 
-/// Namenodes before 0.4.0 report none of this.
+/// The object-related state of an inode. Namenodes before 0.4.0 do not report it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct ObjectState {
     pub(crate) version: Option<FileVersion>,
@@ -23,12 +23,12 @@ pub(crate) struct ObjectState {
     pub(crate) is_implicit: bool,
     /// Whether a directory is a bucket with versioning.
     pub(crate) is_versioned: bool,
-    /// Whether current versions of a bucket above lie below a directory.
+    /// Whether the subtree of a directory contains current versions of an enclosing bucket.
     pub(crate) has_versions: bool,
 }
 
 impl FileVersion {
-    pub(crate) fn of(wire: v1::FileVersion) -> Result<Self, Fault> {
+    pub(crate) fn from_wire(wire: v1::FileVersion) -> Result<Self, Fault> {
         let lock = wire.lock.map(ObjectLock::try_from).transpose()?.unwrap_or_default();
         Ok(Self { id: VersionId::new(wire.id), is_null: wire.is_null, lock })
     }
@@ -39,8 +39,8 @@ impl FileVersion {
 }
 
 impl ObjectState {
-    pub(crate) fn of(wire: v1::ObjectState) -> Result<Self, Fault> {
+    pub(crate) fn from_wire(wire: v1::ObjectState) -> Result<Self, Fault> {
         let v1::ObjectState { version, is_implicit, is_versioned, has_versions } = wire;
-        Ok(Self { version: version.map(FileVersion::of).transpose()?, is_implicit, is_versioned, has_versions })
+        Ok(Self { version: version.map(FileVersion::from_wire).transpose()?, is_implicit, is_versioned, has_versions })
     }
 }

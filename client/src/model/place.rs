@@ -48,7 +48,7 @@ impl From<InodeId> for Place {
 
 impl From<(InodeId, Name)> for Place {
     fn from((directory, name): (InodeId, Name)) -> Self {
-        Self { base: directory, path: Path::root().join(name).expect("a name is shorter than a path may be") }
+        Self { base: directory, path: Path::root().join(name).expect("one name fits in a path") }
     }
 }
 

@@ -11,8 +11,8 @@ pub(crate) const LIST_BIT: u64 = 1 << 62;
 
 /// Returns whether an inode is part of a snapshot, or is a `.snapshot` directory.
 ///
-/// Such inodes are read-only. Their numbers differ from those of the present files, and are valid only for the client that returned them
-/// and its clones.
+/// Such inodes are read-only. Their numbers differ from those of the live files, and are valid only for the client that
+/// returned them and its clones.
 pub const fn is_in_snapshot(inode: InodeId) -> bool {
     inode.get() & SNAPSHOT_BIT != 0
 }
@@ -31,7 +31,7 @@ pub struct Snapshot {
     pub id: SnapshotId,
     /// The name, which is unique in the directory.
     pub name: String,
-    /// The directory of the present.
+    /// The inode of the live directory.
     pub directory: InodeId,
     /// The directory in the snapshot. Use it as a [`Place`](crate::Place) to read the snapshot.
     pub root: InodeId,
@@ -61,7 +61,7 @@ pub struct SnapshotOrigin {
     pub every: Option<Duration>,
 }
 
-/// An order to take snapshots of a directory at regular times.
+/// A schedule of periodic snapshots of a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SnapshotSchedule {
@@ -81,9 +81,9 @@ pub struct SnapshotSchedule {
 pub struct SnapshotDirectory {
     /// The inode of the directory.
     pub inode: InodeId,
-    /// Its present path.
+    /// The current path of the directory.
     pub path: Vec<u8>,
-    /// The most snapshots that it may have.
+    /// The maximum number of snapshots.
     pub limit: u32,
     /// The number of its snapshots.
     pub count: u32,
@@ -103,7 +103,7 @@ pub struct Standby {
     pub is_receiving: bool,
     /// Whether the mirror copies storage classes.
     pub has_classes: bool,
-    /// Snapshots with a smaller id may lack settings, classes and versions.
+    /// The first snapshot id of this standby. Earlier snapshots may lack settings, classes and versions.
     pub(crate) since: SnapshotId,
 }
 
@@ -127,8 +127,8 @@ pub struct SnapshotSummary {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct SnapshotSpace {
-    /// The space of blocks that left the present between this snapshot and the next one. The sum over a directory's snapshots is the
-    /// space that only they hold.
+    /// The space of blocks that were removed from the live tree between this snapshot and the next one. The sum over a
+    /// directory's snapshots is the space that only they hold.
     pub held: ByteSize,
     /// The space that deleting this snapshot alone would free.
     pub exclusive: ByteSize,

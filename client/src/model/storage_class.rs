@@ -15,7 +15,7 @@ use crate::model::error::Fault;
 pub struct ClassCatalog {
     /// The classes, in the order in which they were first defined. None is ever removed.
     pub classes: Vec<StorageClass>,
-    /// The name of the class of all files that name none.
+    /// The name of the default class, which applies to files without an explicit one.
     pub default: String,
 }
 
@@ -47,7 +47,7 @@ pub struct ClassProgress {
     pub bytes: u64,
     /// The bytes that are erasure-coded.
     pub coded_bytes: u64,
-    /// The bytes that do not yet have the medium and the code that their class requests at their present age.
+    /// The bytes that do not yet have the medium and the code that their class requests at their current age.
     pub waiting_bytes: u64,
 }
 

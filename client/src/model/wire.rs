@@ -32,8 +32,8 @@ pub(crate) fn inode(inode: InodeId) -> v1::Where {
     v1::Where { base: inode.get(), path: Vec::new() }
 }
 
-pub(crate) fn destination(at: &Place, options: &CreateOptions) -> v1::Destination {
-    v1::Destination { place: Some(place(at)), overwrite: options.overwrite, parents: options.parents }
+pub(crate) fn destination(target: &Place, options: &CreateOptions) -> v1::Destination {
+    v1::Destination { place: Some(place(target)), overwrite: options.overwrite, parents: options.parents }
 }
 
 pub(crate) fn principal(user: &User) -> v1::Principal {
@@ -58,9 +58,9 @@ pub(crate) fn layout(options: &CreateOptions, storage_class: String) -> v1::Layo
     }
 }
 
-pub(crate) fn set_attr(at: &Place, change: &AttrChange) -> v1::SetAttr {
+pub(crate) fn set_attr(target: &Place, change: &AttrChange) -> v1::SetAttr {
     v1::SetAttr {
-        place: Some(place(at)),
+        place: Some(place(target)),
         mode: change.mode,
         uid: change.uid,
         gid: change.gid,
@@ -102,8 +102,11 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
     }
     let replication = u8::try_from(wire.replication).map_err(|_| protocol_fault("a replication is out of range"))?;
     // No quota or expiry applies in a snapshot.
-    let limits =
-        if is_in_snapshot(InodeId::new(wire.inode)) { DirectoryLimits::default() } else { DirectoryLimits::of(&wire) };
+    let limits = if is_in_snapshot(InodeId::new(wire.inode)) {
+        DirectoryLimits::default()
+    } else {
+        DirectoryLimits::from_wire(&wire)
+    };
     Ok(Attributes {
         inode: InodeId::new(wire.inode),
         kind,
@@ -236,9 +239,9 @@ pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedExtent, Fau
 }
 
 fn replica(wire: &v1::Location) -> Result<ReplicaSource, Fault> {
-    let is_here = |socket: &&v1::LocalSocket| machine::is_this_machine(&socket.boot);
+    let is_local = |socket: &&v1::LocalSocket| machine::is_this_machine(&socket.boot);
     let path = |socket: &v1::LocalSocket| Path::new(OsStr::from_bytes(&socket.path)).into();
-    let socket = wire.local.as_ref().filter(|socket| !wire.decodes && is_here(socket)).map(path);
+    let socket = wire.local.as_ref().filter(|socket| !wire.decodes && is_local(socket)).map(path);
     Ok(ReplicaSource { hop: hop(wire)?, distance: wire.distance, silent: wire.silent, socket, decodes: wire.decodes })
 }
 
@@ -296,10 +299,11 @@ pub(crate) fn block_done(
     }
 }
 
-/// The most datanodes that one request can exclude.
+/// The maximum number of datanodes that one request can exclude.
 const MAX_EXCLUDED: usize = 64;
 
-/// Returns the datanodes to exclude from a new block. Of too many, it returns the last ones, which have failed most recently.
+/// Returns the datanodes to exclude from a new block. If there are too many, it keeps the last ones, which failed most
+/// recently.
 pub(crate) fn excluded(nodes: impl ExactSizeIterator<Item = NodeId>) -> Vec<u64> {
     let surplus = nodes.len().saturating_sub(MAX_EXCLUDED);
     nodes.skip(surplus).map(NodeId::get).collect()
@@ -313,7 +317,7 @@ pub(crate) struct DirectoryLimits {
 }
 
 impl DirectoryLimits {
-    pub(crate) fn of(wire: &v1::Attributes) -> Self {
+    pub(crate) fn from_wire(wire: &v1::Attributes) -> Self {
         let quota = wire.quota.as_deref().copied().map(|v1::Quota { raw_bytes, inodes }| Quota { raw_bytes, inodes });
         Self { quota, ttl: wire.ttl.map(Duration::from_nanos) }
     }

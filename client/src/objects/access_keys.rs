@@ -71,15 +71,15 @@ impl Objects {
 
     /// Returns all access keys, ordered by id.
     pub async fn access_keys(&self) -> Result<Vec<AccessKey>, Error> {
-        let mut all: Vec<AccessKey> = Vec::new();
+        let mut keys: Vec<AccessKey> = Vec::new();
         loop {
-            let after = all.last().map(|last| last.id.clone()).unwrap_or_default();
+            let after = keys.last().map(|last| last.id.clone()).unwrap_or_default();
             let page = self.find_access_keys(v1::find_access_keys::Kind::After(after)).await;
             let page = page.map_err(|fault| Error::new("list", "the access keys", fault))?;
             if page.is_empty() {
-                return Ok(all);
+                return Ok(keys);
             }
-            all.extend(page);
+            keys.extend(page);
         }
     }
 

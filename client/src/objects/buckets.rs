@@ -35,7 +35,7 @@ pub enum BucketSetting {
 }
 
 impl BucketSetting {
-    fn of(kind: v1::BucketSettingKind) -> Option<Self> {
+    fn from_wire(kind: v1::BucketSettingKind) -> Option<Self> {
         use v1::BucketSettingKind as Kind;
         match kind {
             Kind::Unspecified => None,
@@ -114,16 +114,16 @@ impl Objects {
             let is_versioned = wire.versioning.is_some();
             Ok((bucket(wire)?, is_versioned))
         };
-        let mut all: Vec<(Bucket, bool)> = Vec::new();
+        let mut buckets: Vec<(Bucket, bool)> = Vec::new();
         loop {
-            let after = all.last().map(|(last, _)| last.name.clone()).unwrap_or_default();
+            let after = buckets.last().map(|(last, _)| last.name.clone()).unwrap_or_default();
             let page = self.find_buckets(v1::find_buckets::Kind::After(after)).await;
             let page = page.and_then(|page| page.into_iter().map(describe).collect::<Result<Vec<_>, Fault>>());
             let page = page.map_err(|fault| Error::new("list", "the buckets", fault))?;
             if page.is_empty() {
-                return Ok(all);
+                return Ok(buckets);
             }
-            all.extend(page);
+            buckets.extend(page);
         }
     }
 
@@ -140,7 +140,7 @@ pub(super) fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
     let attributes = wire.attributes.ok_or_else(|| error::protocol_fault("a bucket has no attributes"))?;
     let created = Timestamp::from_nanos(wire.created);
     // Settings of a kind from a newer version are skipped.
-    let setting = |setting: v1::BucketSetting| Some((BucketSetting::of(setting.kind())?, setting.value));
+    let setting = |setting: v1::BucketSetting| Some((BucketSetting::from_wire(setting.kind())?, setting.value));
     let settings = wire.settings.into_iter().filter_map(setting).collect();
     Ok(Bucket { name: wire.name, created, attributes: wire::attributes(attributes)?, settings })
 }

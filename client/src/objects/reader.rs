@@ -29,7 +29,7 @@ impl ObjectReader {
     }
 
     pub(super) fn new(client: Client, subject: String, (found, opened): (Found, v1::Opened)) -> Result<Self, Fault> {
-        let file = FileReader::of_object(client, subject, found.attributes.clone(), opened)?;
+        let file = FileReader::from_object(client, subject, found.attributes.clone(), opened)?;
         Ok(Self { found, file })
     }
 
@@ -62,7 +62,7 @@ pub(super) async fn fetch_object(
     key: &[u8],
     extent: (u64, bool),
 ) -> Result<(Found, v1::Opened), Fault> {
-    found(send_open(client, request(client, bucket, key, extent)).await?)
+    decode_object(send_open(client, request(client, bucket, key, extent)).await?)
 }
 
 pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_parts): (u64, bool)) -> v1::OpenKey {
@@ -79,7 +79,7 @@ pub(super) async fn send_open(client: &Client, request: v1::OpenKey) -> Result<v
     }
 }
 
-pub(super) fn found(object: v1::Object) -> Result<(Found, v1::Opened), Fault> {
+pub(super) fn decode_object(object: v1::Object) -> Result<(Found, v1::Opened), Fault> {
     let v1::Object { attributes, etag, as_given, properties, opened, tags, part_list, .. } = object;
     let attributes = attributes.ok_or_else(|| error::protocol_fault("an object has no attributes"))?;
     let attributes = wire::attributes(attributes)?;

@@ -1,4 +1,4 @@
-//! Finds and restores the earlier versions of objects, for people.
+//! Finds and restores earlier versions of objects.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::versioning::{ObjectLock, Versioning};
@@ -8,7 +8,7 @@ use super::{ListKeys, MAX_KEYS, Objects, Stored, VersionItem, VersionPage, Versi
 use crate::boxed;
 use crate::model::error::{Error, Fault};
 
-/// The locks that are looked up at a time.
+/// The maximum number of concurrent lock lookups.
 const CONCURRENT_LOOKUPS: usize = 32;
 
 impl Objects {
@@ -78,15 +78,15 @@ impl Objects {
         let mut after_version = None;
         loop {
             let page = self.list_versions(bucket, list.clone(), after_version).await?;
-            let own = page.items.iter().take_while(|item| item.key == key).filter_map(|item| item.version);
-            if let Some(found) = own.clone().find(|version| !version.is_latest && !version.is_delete_marker) {
+            let versions = page.items.iter().take_while(|item| item.key == key).filter_map(|item| item.version);
+            if let Some(found) = versions.clone().find(|version| !version.is_latest && !version.is_delete_marker) {
                 return Ok(Some(found.id));
             }
             if !page.more || page.items.last().is_none_or(|last| last.key != key) {
                 return Ok(None);
             }
             list.after = key.to_vec();
-            after_version = own.last().map(|version| version.id);
+            after_version = versions.last().map(|version| version.id);
         }
     }
 
@@ -104,8 +104,8 @@ impl Objects {
                 Ok(_) | Err(_) => break,
             };
             if let Some((bucket, _)) = buckets.iter().find(|(bucket, _)| bucket.attributes.inode == directory) {
-                let below: Vec<&[u8]> = names[depth..].iter().map(|name| name.as_bytes()).collect();
-                nearest = Some((bucket.name.clone(), key::from_path(&below.join(&b'/'))));
+                let components: Vec<&[u8]> = names[depth..].iter().map(|name| name.as_bytes()).collect();
+                nearest = Some((bucket.name.clone(), key::from_path(&components.join(&b'/'))));
             }
         }
         Ok(nearest)

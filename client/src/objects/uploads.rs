@@ -250,7 +250,7 @@ impl Objects {
         let content = Some(v1::put_part::Content::Shared(range));
         let put = v1::PutPart { upload: upload.wire(), number: number.into(), content, etag, properties };
         let stored = match self.client().0.metadata.call(Op::PutPart(put), Scope::Update).await {
-            Ok((v1::reply::Result::Part(part), _)) => Ok(StoredPart::of(&part)),
+            Ok((v1::reply::Result::Part(part), _)) => Ok(StoredPart::from_wire(&part)),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
@@ -293,7 +293,7 @@ impl Objects {
             part_list,
             lock: versions::wire_lock(lock),
         };
-        let stored = writer::stored(client, Op::CompleteUpload(op), lock).await;
+        let stored = writer::send_store(client, Op::CompleteUpload(op), lock).await;
         stored.map_err(|fault| Error::new("complete", upload.display_name(), fault))
     }
 

@@ -173,7 +173,11 @@ impl Objects {
         }
         let is_marker = version.is_some_and(|version| version.is_delete_marker);
         let storage_class = object.attributes.as_ref().and_then(|attributes| class_name(&attributes.storage_class));
-        Ok(Versioned { value: (!is_marker).then(|| reader::found(object)).transpose()?, version, storage_class })
+        Ok(Versioned {
+            value: (!is_marker).then(|| reader::decode_object(object)).transpose()?,
+            version,
+            storage_class,
+        })
     }
 
     /// Deletes an object like [`Self::delete`], and returns the delete marker that a bucket with versioning gets instead.
@@ -344,7 +348,7 @@ fn read_version(wire: v1::ObjectVersion) -> Result<ObjectVersion, Fault> {
 }
 
 /// Returns the result of a write. Fails if a lock was requested and an older namenode has ignored it.
-pub(super) fn written(
+pub(super) fn write_result(
     value: Stored,
     version: Option<v1::ObjectVersion>,
     lock: ObjectLock,

@@ -70,7 +70,7 @@ impl ObjectWriter {
         let publish = v1::Publish { lock: versions::wire_lock(lock), ..publish(&bucket, &key, None, options) };
         let stored = match file.close_as(publish).await {
             Ok(ClosedFile::Object { attributes, etag, version }) => {
-                versions::written(Stored { attributes, etag }, version, lock)
+                versions::write_result(Stored { attributes, etag }, version, lock)
             }
             Ok(ClosedFile::File(_) | ClosedFile::Part(_)) => {
                 Err(protocol_fault("the reply to storing an object describes a file or a part"))
@@ -101,7 +101,7 @@ pub(super) fn publish(bucket: &str, key: &[u8], content: Option<Content>, option
 }
 
 /// Sends an operation that stores an object, and decodes the reply.
-pub(super) async fn stored(client: &Client, op: Op, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
+pub(super) async fn send_store(client: &Client, op: Op, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
     object(client.0.metadata.call(op, Scope::Update).await?.0, lock)
 }
 
@@ -110,5 +110,5 @@ pub(super) fn object(reply: v1::reply::Result, lock: ObjectLock) -> Result<Versi
     let v1::Object { attributes, etag, version, .. } = *object;
     let attributes =
         wire::attributes(attributes.ok_or_else(|| protocol_fault("the stored object has no attributes"))?)?;
-    versions::written(Stored { attributes, etag }, version, lock)
+    versions::write_result(Stored { attributes, etag }, version, lock)
 }

@@ -1,4 +1,4 @@
-//! Gives a copy the state and the extended attributes of its original.
+//! Copies the attributes, settings and extended attributes of an inode.
 
 use types::acl::{ACCESS_ACL, DEFAULT_ACL};
 use types::{Code, InodeId, Reason};
@@ -28,7 +28,7 @@ pub(super) async fn make_writable(client: &Client, inode: &Attributes) -> Result
 }
 
 impl TransferPlan<'_> {
-    /// Changes what differs between a copy and its original.
+    /// Updates the attributes and settings of a copy to match its original.
     #[boxed]
     pub(super) async fn synchronize(
         &self,
@@ -38,13 +38,13 @@ impl TransferPlan<'_> {
     ) -> Result<(), Error> {
         let target = self.copier.target;
         let progress = self.copier.progress;
-        let wanted = InodeState::of(original, settings);
-        self.copy_settings(&wanted, &InodeState::of(&copy, settings), &copy.attributes).await?;
+        let desired = InodeState::from_status(original, settings);
+        self.copy_settings(&desired, &InodeState::from_status(&copy, settings), &copy.attributes).await?;
         let mut copy = copy.attributes;
         let inode = copy.inode;
-        // The check has found that only the time of another user's directory can differ.
+        // The check has ensured that a directory of another user differs at most in its modification time.
         if !self.target_user.owns(&copy) {
-            if copy.mtime != wanted.mtime {
+            if copy.mtime != desired.mtime {
                 progress.add_notice(
                     "directories of other users did not get their modification times; only the superuser can set them",
                 );
@@ -52,8 +52,8 @@ impl TransferPlan<'_> {
             return Ok(());
         }
         // A new owner clears the setuid bit and capabilities, so it comes first.
-        if (copy.uid, copy.gid) != wanted.owner {
-            let owner = AttrChange { uid: Some(wanted.owner.0), gid: Some(wanted.owner.1), ..AttrChange::default() };
+        if (copy.uid, copy.gid) != desired.owner {
+            let owner = AttrChange { uid: Some(desired.owner.0), gid: Some(desired.owner.1), ..AttrChange::default() };
             match target.set_attr(inode, owner).await {
                 Err(error) if matches!(error.reason(), Some(Reason::NotOwner | Reason::NotSuperuser)) => {
                     progress.add_owner_not_kept()
@@ -64,36 +64,37 @@ impl TransferPlan<'_> {
         if self.copy_xattrs(&original.attributes, &copy).await? {
             copy = target.lstat(inode).await?;
         }
-        // A program must not run with the privileges of a user who never chose that.
-        let keeps_privileges = (copy.uid, copy.gid) == wanted.owner || copy.is_directory();
-        let mode = if keeps_privileges { wanted.mode } else { wanted.mode & 0o1777 };
+        // Drop setuid and setgid if the owner was not preserved, so that the program does not run as a different user.
+        let keeps_privileges = (copy.uid, copy.gid) == desired.owner || copy.is_directory();
+        let mode = if keeps_privileges { desired.mode } else { desired.mode & 0o1777 };
         let mode = Some(mode).filter(|mode| *mode != copy.mode && copy.kind != Kind::Symlink);
-        let mtime = Some(wanted.mtime).filter(|mtime| *mtime != copy.mtime);
+        let mtime = Some(desired.mtime).filter(|mtime| *mtime != copy.mtime);
         if mode.is_some() || mtime.is_some() {
             target.set_attr(inode, AttrChange { mode, mtime, ..AttrChange::default() }).await?;
         }
         Ok(())
     }
 
-    /// Returns whether it has changed any.
+    /// Copies the extended attributes, and returns whether any changed.
     async fn copy_xattrs(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {
         let source = self.copier.source;
         let target = self.copier.target;
-        let mut wanted = read_xattrs(source, original).await?;
-        let present = read_xattrs(target, copy).await?;
-        if let Some(etag) = wanted.remove(ETAG) {
+        let mut desired = read_xattrs(source, original).await?;
+        let current = read_xattrs(target, copy).await?;
+        if let Some(etag) = desired.remove(ETAG) {
             let from = source.content_changes(original.inode).await?;
             let to = target.content_changes(copy.inode).await?;
-            wanted.extend(rebase_etag(&etag, from, to).map(|etag| (ETAG.to_vec(), etag)));
+            desired.extend(rebase_etag(&etag, from, to).map(|etag| (ETAG.to_vec(), etag)));
         }
-        if wanted == present {
+        if desired == current {
             return Ok(false);
         }
         make_writable(target, copy).await?;
-        for name in present.keys().filter(|name| !wanted.contains_key(*name)) {
+        for name in current.keys().filter(|name| !desired.contains_key(*name)) {
             target.remove_xattr(copy.inode, name).await?;
         }
-        let mut changed: Vec<_> = wanted.into_iter().filter(|(name, value)| present.get(name) != Some(value)).collect();
+        let mut changed: Vec<_> =
+            desired.into_iter().filter(|(name, value)| current.get(name) != Some(value)).collect();
         // An access control list sets the mode, which may then forbid the other changes.
         changed.sort_by_key(|(name, _)| [ACCESS_ACL, DEFAULT_ACL].contains(&name.as_slice()));
         for (name, value) in changed {
@@ -103,37 +104,41 @@ impl TransferPlan<'_> {
     }
 
     #[boxed]
-    async fn copy_settings(&self, wanted: &InodeState, present: &InodeState, copy: &Attributes) -> Result<(), Error> {
+    async fn copy_settings(&self, desired: &InodeState, current: &InodeState, copy: &Attributes) -> Result<(), Error> {
         let target = self.copier.target;
         let inode = copy.inode;
-        if wanted.is_implicit != present.is_implicit {
-            self.tolerate("the mark of an implicit directory", target.set_implicit(inode, wanted.is_implicit).await)?;
-        }
-        if wanted.quota != present.quota {
-            self.tolerate("a quota", target.set_quota(inode, wanted.quota.unwrap_or_default()).await)?;
-        }
-        if wanted.ttl != present.ttl {
-            self.tolerate("a time to live", target.set_ttl(inode, wanted.ttl).await)?;
-        }
-        if wanted.class != present.class {
-            self.tolerate(
-                "a storage class",
-                set_class(target, inode, copy.is_directory(), wanted.class.as_deref()).await,
+        if desired.is_implicit != current.is_implicit {
+            self.skip_if_refused(
+                "the mark of an implicit directory",
+                target.set_implicit(inode, desired.is_implicit).await,
             )?;
         }
-        if wanted.policy != present.policy {
+        if desired.quota != current.quota {
+            self.skip_if_refused("a quota", target.set_quota(inode, desired.quota.unwrap_or_default()).await)?;
+        }
+        if desired.ttl != current.ttl {
+            self.skip_if_refused("a time to live", target.set_ttl(inode, desired.ttl).await)?;
+        }
+        if desired.class != current.class {
+            self.skip_if_refused(
+                "a storage class",
+                set_class(target, inode, copy.is_directory(), desired.class.as_deref()).await,
+            )?;
+        }
+        if desired.policy != current.policy {
             for setting in [
-                DirectorySetting::Replication(wanted.policy.replication),
-                DirectorySetting::Spread(wanted.policy.spread),
+                DirectorySetting::Replication(desired.policy.replication),
+                DirectorySetting::Spread(desired.policy.spread),
             ] {
-                self.tolerate("a placement policy", target.set_directory_policy(inode, setting).await)?;
+                self.skip_if_refused("a placement policy", target.set_directory_policy(inode, setting).await)?;
             }
         }
         Ok(())
     }
 
-    /// Reports a setting that the user cannot make. The content is worth more than the setting, so the transfer continues.
-    fn tolerate<T>(&self, setting: &str, result: Result<T, Error>) -> Result<(), Error> {
+    /// Turns the refusal of a setting into a notice, so that the content is still transferred. Other errors are
+    /// returned.
+    fn skip_if_refused<T>(&self, setting: &str, result: Result<T, Error>) -> Result<(), Error> {
         let Err(error) = result else { return Ok(()) };
         let cause = match (error.reason(), error.code()) {
             (Some(Reason::UnknownClass), _) => "the target does not have that class",

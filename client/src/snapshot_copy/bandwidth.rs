@@ -6,7 +6,7 @@ use nonpoison::Mutex;
 use tokio::time::Instant;
 use types::ByteSize;
 
-/// The most bytes that are read and stored at once. Each concurrent copy holds this much in memory.
+/// The maximum number of bytes that are read and stored at once. Each concurrent copy holds this much in memory.
 const MAX_PIECE: u64 = 8 << 20;
 const MIN_PIECE: u64 = 64 << 10;
 
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn concurrent_copies_share_the_limit_and_save_no_credit() {
+    async fn limit_is_shared_and_idle_time_earns_no_credit() {
         let bandwidth = Bandwidth::new(Some(ByteSize::new(1000)));
         bandwidth.admit(1).await;
         tokio::time::advance(Duration::from_secs(60)).await;

@@ -1,4 +1,4 @@
-//! The buckets that a transfer meets, on both sides.
+//! The source and target buckets that a transfer involves.
 
 use types::InodeId;
 
@@ -47,7 +47,7 @@ impl BucketMap {
         nearest(&self.sources, path, |bucket| Some(&bucket.path)).map(|(directories, _)| directories)
     }
 
-    /// Returns the same for a version in the earlier snapshot, with its key.
+    /// Returns the directories of the linked bucket to which a version in the earlier snapshot belongs, and its key.
     pub(super) fn of_earlier_path<'p>(&self, path: &'p [u8]) -> Option<((InodeId, InodeId), &'p [u8])> {
         nearest(&self.sources, path, |bucket| bucket.earlier_path.as_ref())
     }
@@ -61,7 +61,7 @@ pub(super) fn nearest<'p>(
     let keys = buckets
         .iter()
         .filter(|bucket| bucket.is_versioned)
-        .filter_map(|bucket| Some((bucket, paths::below(path, path_of(bucket)?)?)));
+        .filter_map(|bucket| Some((bucket, paths::relative_to(path, path_of(bucket)?)?)));
     let (bucket, key) = keys.min_by_key(|(_, key)| key.len())?;
     Some(((bucket.source, bucket.target?), key))
 }

@@ -13,8 +13,8 @@ use crate::boxed;
 use crate::model::error::Error;
 use crate::objects::{ListKeys, MAX_KEYS};
 
-/// Turns the refusal to look into a directory into `None`. The check refuses a transfer that would have to enter it.
-fn visible<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+/// Maps a permission error to `None`. The check rejects a transfer that would have to enter such a directory.
+fn ignore_denied<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if error.code() == Code::Denied => Ok(None),
         other => other,
@@ -41,7 +41,7 @@ impl TransferPlan<'_> {
         let has_histories = self.has_standbys && source.0.metadata.has_level(STANDBY_LEVEL).await;
         for bucket in source.objects().buckets().await? {
             let directory = bucket.attributes.inode;
-            let Some(path) = visible(paths::path_in(source, self.to, directory).await)? else { continue };
+            let Some(path) = ignore_denied(paths::path_in(source, self.to, directory).await)? else { continue };
             let is_versioned = paths::lookup(source, self.to.root, &path).await?.object.is_versioned;
             let earlier_path = self.path_before(directory).await?;
             let mut copy = None;
@@ -69,7 +69,7 @@ impl TransferPlan<'_> {
     }
 
     async fn removed_bucket(&self, name: String, directory: InodeId) -> Result<Option<RemovedBucket>, Error> {
-        let Some(path) = visible(self.removed_path(directory).await)? else { return Ok(None) };
+        let Some(path) = ignore_denied(self.removed_path(directory).await)? else { return Ok(None) };
         let original =
             match self.from.filter(|_| matches!(self.purpose, TransferPurpose::Mirror { .. }) && self.has_standbys) {
                 Some(from) => paths::optional(paths::lookup(self.copier.source, from.root, &path).await)?,
@@ -79,10 +79,9 @@ impl TransferPlan<'_> {
         Ok(Some(RemovedBucket { name, path, directory, is_deleted_in_source }))
     }
 
-    /// Makes the directories of the source's buckets in the target buckets with the same settings. Returns whether one of them can now
-    /// receive versions.
+    /// Creates and configures a target bucket for each source bucket. Returns whether any of them gained versioning.
     ///
-    /// It follows the recovery point, because a failover could not remove a new bucket with versioning.
+    /// It must run after the recovery point is taken, because a failover could not remove a new bucket with versioning.
     #[boxed]
     pub(super) async fn configure_buckets(&self) -> Result<bool, Error> {
         if self.buckets.sources.is_empty() {
@@ -94,13 +93,13 @@ impl TransferPlan<'_> {
                 .add_notice("buckets are copied as plain directories, because the target is below cluster level 4");
             return Ok(false);
         }
-        let present = self.copier.target.objects().buckets().await?;
+        let existing = self.copier.target.objects().buckets().await?;
         let mut has_gained_versioning = false;
         for bucket in &self.buckets.sources {
             let directory =
                 paths::lookup(self.copier.target, self.base.directory, &bucket.path).await?.attributes.inode;
             let copies =
-                || present.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str());
+                || existing.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str());
             let name = copies().find(|name| *name == bucket.name).or_else(|| copies().next());
             match self.configure_bucket(bucket, name).await {
                 Ok(has_gained) => has_gained_versioning |= has_gained,

@@ -1,4 +1,4 @@
-//! Refuses a transfer that cannot finish, before its first change. It finds everything but a lack of space.
+//! Validates a transfer before its first change. It detects every obstacle except a lack of space.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::{Code, ErrorClass, InodeId, Reason};
@@ -22,8 +22,8 @@ impl TransferPlan<'_> {
     #[boxed]
     pub(super) async fn check(&self) -> Result<(), Error> {
         self.check_snapshots_and_buckets().await?;
-        let has_fixed_versions = !self.has_standbys && self.buckets.target_has_versions;
-        if self.source_user.is_superuser && self.target_user.is_superuser && !has_fixed_versions {
+        let has_immutable_versions = !self.has_standbys && self.buckets.target_has_versions;
+        if self.source_user.is_superuser && self.target_user.is_superuser && !has_immutable_versions {
             return Ok(());
         }
         let Some(from) = self.from else {
@@ -46,7 +46,7 @@ impl TransferPlan<'_> {
         for directory in self.copier.target.snapshot_summary().await?.directories {
             if directory.count > 0
                 && directory.inode != self.base.directory
-                && paths::below(&directory.path, self.path).is_some()
+                && paths::relative_to(&directory.path, self.path).is_some()
                 && let Some(path) = self.removed_path(directory.inode).await?
             {
                 let problem = "it would have to be removed, but has snapshots; delete them with `ashlar fs snapshot rm`, or move it away";
@@ -65,11 +65,11 @@ impl TransferPlan<'_> {
         }
     }
 
-    /// Returns the path of a present directory of the target in the base, if the transfer removes it.
+    /// Returns the path in the base snapshot of a live target directory, if the transfer removes that directory.
     pub(super) async fn removed_path(&self, directory: InodeId) -> Result<Option<Vec<u8>>, Error> {
         let source = self.copier.source;
         let Some(path) = paths::path_in(self.copier.target, self.base, directory).await? else { return Ok(None) };
-        let found = paths::optional(paths::lookup_present(source, self.from.unwrap_or(self.to), &path).await)?;
+        let found = paths::optional(paths::lookup_live(source, self.from.unwrap_or(self.to), &path).await)?;
         let remains = match found.filter(|found| found.attributes.is_directory()) {
             Some(original) => paths::path_in(source, self.to, original.attributes.inode).await?.is_some(),
             None => false,
@@ -121,11 +121,11 @@ impl TransferPlan<'_> {
             Treatment::Replace => self.check_detach(&old.path, &copy).await?,
             Treatment::Update => {
                 let content = |status| {
-                    let state = InodeState::of(status, self.settings());
+                    let state = InodeState::from_status(status, self.settings());
                     (state.length, state.mtime)
                 };
                 if content(&old.status) != content(&new.status) {
-                    self.check_not_fixed(&old.path, &copy)?;
+                    self.check_mutable(&old.path, &copy)?;
                 }
             }
         }
@@ -135,17 +135,17 @@ impl TransferPlan<'_> {
     /// Refuses unless the user can change the entries of a directory of the target. Returns that directory.
     async fn check_directory(&self, path: &[u8]) -> Result<Attributes, Error> {
         let directory = self.in_base(path).await?.attributes;
-        self.check_rights(path, &directory, WRITE | SEARCH).await?;
+        self.check_permissions(path, &directory, WRITE | SEARCH).await?;
         Ok(directory)
     }
 
     /// Refuses unless the user can move an entry of the target away.
     async fn check_detach(&self, path: &[u8], entry: &InodeStatus) -> Result<(), Error> {
-        self.check_not_fixed(path, entry)?;
+        self.check_mutable(path, entry)?;
         let parent = self.check_directory(paths::split(path).0).await?;
         self.check_sticky(path, &parent, &entry.attributes)?;
         match entry.attributes.is_directory() {
-            true => self.check_rights(path, &entry.attributes, WRITE).await,
+            true => self.check_permissions(path, &entry.attributes, WRITE).await,
             false => Ok(()),
         }
     }
@@ -153,7 +153,7 @@ impl TransferPlan<'_> {
     /// Refuses unless the user can remove everything in a directory of the target.
     async fn check_removable(&self, path: &[u8]) -> Result<(), Error> {
         let target = self.copier.target;
-        // The owner can open a directory of the present, but not one in a snapshot.
+        // The owner can make a live directory listable, but not one in a snapshot.
         let is_listable = |status: &InodeStatus| status.attributes.mode & 0o500 == 0o500;
         let top = paths::lookup(target, self.base.root, path).await?;
         if self.target_user.is_superuser || !is_listable(&top) {
@@ -161,14 +161,20 @@ impl TransferPlan<'_> {
         }
         let mut walk = TreeWalk::new(target, (path.to_vec(), top), is_listable);
         while let Some(page) = walk.next_page().await? {
-            for (below, status) in page.into_iter().filter(|(_, status)| !self.target_user.owns(&status.attributes)) {
+            for (entry_path, status) in
+                page.into_iter().filter(|(_, status)| !self.target_user.owns(&status.attributes))
+            {
                 let entry =
-                    Attributes { inode: paths::real_inode(target, status.attributes.inode)?, ..status.attributes };
+                    Attributes { inode: paths::live_inode(target, status.attributes.inode)?, ..status.attributes };
                 if entry.is_directory() {
-                    self.check_rights(&below, &entry, READ | WRITE | SEARCH).await?;
+                    self.check_permissions(&entry_path, &entry, READ | WRITE | SEARCH).await?;
                 }
-                if below != path {
-                    self.check_sticky(&below, &self.in_base(paths::split(&below).0).await?.attributes, &entry)?;
+                if entry_path != path {
+                    self.check_sticky(
+                        &entry_path,
+                        &self.in_base(paths::split(&entry_path).0).await?.attributes,
+                        &entry,
+                    )?;
                 }
             }
         }
@@ -186,7 +192,7 @@ impl TransferPlan<'_> {
             for (path, status) in page {
                 let entry = &status.attributes;
                 let mask = if entry.is_directory() { READ | SEARCH } else { READ };
-                if !matches!(entry.kind, Kind::File | Kind::Directory) || self.source_user.surely_has(entry, mask) {
+                if !matches!(entry.kind, Kind::File | Kind::Directory) || self.source_user.mode_grants(entry, mask) {
                     continue;
                 }
                 match source.access(entry.inode, mask).await {
@@ -206,7 +212,7 @@ impl TransferPlan<'_> {
     /// Returns whether the earlier snapshot has a file in the same state, so that it need not be read.
     async fn is_only_moved(&self, new: &InodeStatus) -> Result<bool, Error> {
         let source = self.copier.source;
-        let path = self.path_before(paths::real_inode(source, new.attributes.inode)?).await?;
+        let path = self.path_before(paths::live_inode(source, new.attributes.inode)?).await?;
         let Some((from, path)) = self.from.zip(path).filter(|_| !new.attributes.is_directory()) else {
             return Ok(false);
         };
@@ -214,9 +220,10 @@ impl TransferPlan<'_> {
         Ok(state::differs(source, &old, new, self.settings()).await? != Some(true))
     }
 
-    /// An owner needs no rights, because the transfer grants them.
-    async fn check_rights(&self, path: &[u8], directory: &Attributes, mask: u32) -> Result<(), Error> {
-        if self.target_user.owns(directory) || self.target_user.surely_has(directory, mask) {
+    /// Checks that the user has the permissions in `mask` on a directory. The owner always passes, because the transfer
+    /// adjusts the mode.
+    async fn check_permissions(&self, path: &[u8], directory: &Attributes, mask: u32) -> Result<(), Error> {
+        if self.target_user.owns(directory) || self.target_user.mode_grants(directory, mask) {
             return Ok(());
         }
         match self.copier.target.access(directory.inode, mask).await {
@@ -242,7 +249,7 @@ impl TransferPlan<'_> {
         ))
     }
 
-    fn check_not_fixed(&self, path: &[u8], entry: &InodeStatus) -> Result<(), Error> {
+    fn check_mutable(&self, path: &[u8], entry: &InodeStatus) -> Result<(), Error> {
         if self.has_standbys || (entry.object.version.is_none() && !entry.object.has_versions) {
             return Ok(());
         }

@@ -11,13 +11,13 @@ use super::progress::TransferProgress;
 use super::ranges::{ChangedRange, ChangedRanges, RangeBatch};
 use crate::boxed;
 use crate::client::Client;
-use crate::files::content::{Edit, longest_block};
+use crate::files::content::{Edit, max_block_length};
 use crate::files::reader::FileReader;
 use crate::model::attributes::Attributes;
 use crate::model::error::Error;
 use crate::model::options::{ContentOptions, CreateOptions};
 
-/// The batches of one file that are copied at a time. Each becomes one block and one commit.
+/// The maximum number of concurrent batches of one file. Each becomes one block and one commit.
 const CONCURRENT_BATCHES: usize = 4;
 
 /// The two ends of a copy.
@@ -112,9 +112,9 @@ impl ContentCopier<'_> {
             self.admit(content.len() as u64).await;
             return self.target.write_at(copy.inode, 0, content.clone(), ContentOptions::default()).await.map(drop);
         }
-        let limit = self.bandwidth.piece().min(longest_block(copy) as u64);
+        let limit = self.bandwidth.piece().min(max_block_length(copy) as u64);
         let mut changes = ChangedRanges::new(old, new).await?;
-        // The first batch goes alone, since it may convert an inline copy into blocks.
+        // Copy the first batch before the others, since it may convert an inline copy to blocks.
         let Some(first) = changes.next_batch(limit).await? else { return Ok(()) };
         self.copy_batch(new, first, copy).await?;
         let batches = stream::try_unfold(changes, |mut changes| async move {
@@ -187,7 +187,7 @@ impl ContentCopier<'_> {
     }
 }
 
-/// A block that was open in the snapshot cannot be shared until its writer has finished it.
+/// Returns whether sharing failed because a block that was open in the snapshot is still being written.
 fn is_still_written(error: &Error) -> bool {
     error.code() == Code::InvalidArgument
 }

@@ -13,15 +13,15 @@ use crate::model::error::Error;
 use crate::model::lock::{LockFamily, LockKind, LockRequest};
 use crate::model::options::AttrChange;
 
-/// A byte of the directory that programs do not lock.
+/// The offset of the byte that is locked, chosen to avoid the locks of applications.
 const LOCKED_BYTE: u64 = u64::MAX - 1;
-/// The lock of a killed process ends with its session. The wait is longer by this margin.
+/// The time to wait beyond the session timeout, after which the lock of a killed process is released.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(10);
 
 static NEXT_OWNER: AtomicU64 = AtomicU64::new(1 << 62);
 
 /// Runs `work` under the lock of a directory, with a client whose changes fail if the lock is lost.
-pub(super) async fn exclusively<T>(
+pub(super) async fn with_lock<T>(
     client: &Client,
     directory: InodeId,
     path: &[u8],
@@ -62,7 +62,8 @@ pub(super) async fn exclusively<T>(
     result.and_then(|value| released.map(|()| value))
 }
 
-/// Takes the lock without waiting. That needs the right to write, which the owner of a read-only directory grants itself for the moment.
+/// Takes the lock without waiting. This needs write permission, so a read-only directory that the user owns is made
+/// writable temporarily.
 async fn try_lock(client: &Client, directory: InodeId, request: LockRequest) -> Result<SessionId, Error> {
     let denied = match client.lock(directory, request).await {
         Err(error) if error.code() == Code::Denied => error,

@@ -25,15 +25,17 @@ use crate::model::error::Error;
 use crate::model::options::MkdirOptions;
 use crate::model::snapshot::{Snapshot, SnapshotDirectory, SnapshotOrigin};
 
-/// The names of all snapshots that mirrors take and delete begin with this.
+/// The name prefix of all snapshots that mirrors manage.
 const PREFIX: &str = "mirror-";
 const COPY_PREFIX: &str = "mirror-copy-";
 const DISCARDED_PREFIX: &str = "mirror-discarded-";
-/// The snapshot of a target's own changes, which `force` replaces. It is left to the user.
+/// The name prefix of the snapshot that preserves the target's own changes when `force` replaces them. The mirror never
+/// deletes it.
 const FORCED_PREFIX: &str = "before-mirror-";
 /// The limit that a directory gets if it does not allow snapshots yet.
 const DEFAULT_LIMIT: u32 = 16;
-/// The most transfers of a round: the rest of an interrupted first one, the changes since, and the versions of new buckets.
+/// The maximum number of transfers in a round: one to finish an interrupted first copy, one for the changes since, and
+/// one for the versions of new buckets.
 const MAX_TRANSFERS: usize = 3;
 
 /// The options of a [`Mirror`].
@@ -47,7 +49,7 @@ pub struct MirrorOptions {
     pub force: bool,
     /// Whether files and directories get the storage classes of their originals. Otherwise the target chooses them.
     pub classes: bool,
-    /// The most bytes of content that a round, or its verification, reads from the source in a second.
+    /// The maximum number of content bytes per second that a round, or its verification, reads from the source.
     pub bandwidth: Option<ByteSize>,
 }
 
@@ -169,7 +171,7 @@ impl Mirror {
     pub async fn round(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
         let round =
             async |target: &Client| Self { target: target.clone(), ..self.clone() }.run(options, progress).await;
-        Box::pin(lock::exclusively(&self.target, self.target_directory, &self.target_path, progress, round)).await
+        Box::pin(lock::with_lock(&self.target, self.target_directory, &self.target_path, progress, round)).await
     }
 
     #[boxed]
@@ -185,7 +187,8 @@ impl Mirror {
         Ok(MirrorRound { replaced, ..round })
     }
 
-    /// Makes a new recovery point. Returns also whether it has all that the source had at the start of the call.
+    /// Creates a new recovery point. Also returns whether it includes everything that the source had at the start of
+    /// the call.
     #[boxed]
     async fn transfer(
         &self,
@@ -214,13 +217,13 @@ impl Mirror {
         let bandwidth = &Bandwidth::new(options.bandwidth);
         let copier =
             ContentCopier { source: &self.source, target: &self.target, shares_blocks: false, bandwidth, progress };
-        // Each interrupted attempt leaves one. They must not use up the limit.
+        // Each interrupted attempt leaves a discarded snapshot, which counts against the snapshot limit.
         self.delete_discarded().await?;
-        let present = match old_copy {
+        let current = match old_copy {
             Some(_) => None,
             None => Some(timed_snapshot(&self.target, self.target_directory, DISCARDED_PREFIX, None).await?),
         };
-        let checked_base = old_copy.or(present.as_ref()).expect("one of them exists");
+        let checked_base = old_copy.or(current.as_ref()).expect("a base snapshot exists");
         let checked = self.checked_plan(copier, options, &start, &original, checked_base).await;
         self.delete_discarded().await?;
         if checked.is_err() && resumed.is_none() {
@@ -234,7 +237,7 @@ impl Mirror {
         delete(&self.target, self.target_directory, |snapshot| is_temporary(snapshot) && *snapshot != base).await?;
         let plan = TransferPlan { base: &base, ..plan };
         if let Err(error) = plan.apply().await {
-            // The next round would do the same, so a failure here changes nothing.
+            // Rollback errors are ignored, because the next round repeats the rollback.
             if permits_rollback(&error) && old_copy.is_some() {
                 let _ =
                     self.reset(&plan, &RoundStart { is_interrupted: true, is_changed: true, ..start }, options).await;
@@ -298,7 +301,7 @@ impl Mirror {
             let message = format!("{problem}; use --force to replace its content, which then remains in a snapshot");
             return Err(refusal("mirror to", &self.target_path, Code::PreconditionFailed, message));
         }
-        recovery_points::make_room(&self.target, target, &self.history, PREFIX).await?;
+        recovery_points::raise_limit(&self.target, target, &self.history, PREFIX).await?;
         // An interrupted round may have changed only the history of a bucket.
         Ok(RoundStart { target, pair, pending_prefix, is_interrupted, is_changed: changed.is_some() || is_interrupted })
     }
@@ -356,7 +359,7 @@ impl Mirror {
     ) -> Result<Option<Snapshot>, Error> {
         let is_interrupted = start.is_interrupted;
         let prefix = if is_interrupted { DISCARDED_PREFIX } else { FORCED_PREFIX };
-        let present = match start.is_changed {
+        let current = match start.is_changed {
             true => Some(timed_snapshot(&self.target, self.target_directory, prefix, None).await?),
             false => None,
         };
@@ -364,12 +367,12 @@ impl Mirror {
         let progress = &TransferProgress::default();
         let copier =
             ContentCopier { source: &self.target, target: &self.target, shares_blocks: true, bandwidth, progress };
-        let rollback = match present.as_ref().zip(start.pair) {
-            Some((present, (_, last))) => Some(
+        let rollback = match current.as_ref().zip(start.pair) {
+            Some((current, (_, last))) => Some(
                 restore::checked_plan(
                     copier,
                     TransferPurpose::Rollback { is_interrupted },
-                    (present, last),
+                    (current, last),
                     &self.target_path,
                 )
                 .await?,
@@ -384,7 +387,7 @@ impl Mirror {
         if let Some(rollback) = rollback {
             rollback.apply().await?;
         }
-        Ok(present.filter(|_| !is_interrupted))
+        Ok(current.filter(|_| !is_interrupted))
     }
 
     async fn delete_discarded(&self) -> Result<(), Error> {
@@ -411,7 +414,7 @@ impl Mirror {
                     continue;
                 }
                 let path = String::from_utf8_lossy(&entry.path).into_owned();
-                // An entry is a better example than the directory that it has changed.
+                // Prefer to report a changed entry rather than its parent directory.
                 if parent.is_some() || !entry.status.attributes.is_directory() {
                     return Ok(Some(path));
                 }
@@ -426,7 +429,7 @@ fn is_temporary(snapshot: &Snapshot) -> bool {
     snapshot.name.starts_with(PENDING_PREFIX) || snapshot.name.starts_with(DISCARDED_PREFIX)
 }
 
-/// Returns a directory, after it has allowed snapshots there if necessary.
+/// Returns the snapshot state of a directory, first allowing snapshots there if necessary.
 async fn prepare(client: &Client, path: &Path) -> Result<SnapshotDirectory, Error> {
     if let Some(directory) = client.snapshots(path).await? {
         return Ok(directory);

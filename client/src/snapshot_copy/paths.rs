@@ -11,7 +11,7 @@ use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use crate::model::snapshot::Snapshot;
 
-/// So many names always fit into a path.
+/// The number of components resolved per request. This many always fit in a path.
 const NAMES_PER_LOOKUP: usize = 15;
 
 pub(super) fn name(bytes: &[u8]) -> Result<Name, Error> {
@@ -23,13 +23,13 @@ pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
     path.iter().rposition(|byte| *byte == b'/').map_or((&[], path), |slash| (&path[..slash], &path[slash + 1..]))
 }
 
-pub(super) fn join(directory: &[u8], below: &[u8]) -> Vec<u8> {
-    let needs_slash = !directory.is_empty() && !below.is_empty() && !directory.ends_with(b"/");
-    [directory, if needs_slash { b"/" } else { b"" }, below].concat()
+pub(super) fn join(directory: &[u8], relative: &[u8]) -> Vec<u8> {
+    let needs_slash = !directory.is_empty() && !relative.is_empty() && !directory.ends_with(b"/");
+    [directory, if needs_slash { b"/" } else { b"" }, relative].concat()
 }
 
 /// Returns the part of a path that lies below a directory.
-pub(super) fn below<'a>(path: &'a [u8], directory: &[u8]) -> Option<&'a [u8]> {
+pub(super) fn relative_to<'a>(path: &'a [u8], directory: &[u8]) -> Option<&'a [u8]> {
     let rest = path.strip_prefix(directory)?;
     if directory.is_empty() || directory.ends_with(b"/") { Some(rest) } else { rest.strip_prefix(b"/") }
 }
@@ -50,10 +50,10 @@ pub(super) async fn lookup(client: &Client, top: InodeId, path: &[u8]) -> Result
     client.link_status(place_of(client, top, path).await?).await
 }
 
-/// Returns what a snapshot has at a path, with the present number of the inode.
-pub(super) async fn lookup_present(client: &Client, snapshot: &Snapshot, path: &[u8]) -> Result<InodeStatus, Error> {
+/// Returns the status at a path in a snapshot, with the live inode number.
+pub(super) async fn lookup_live(client: &Client, snapshot: &Snapshot, path: &[u8]) -> Result<InodeStatus, Error> {
     let mut found = lookup(client, snapshot.root, path).await?;
-    found.attributes.inode = real_inode(client, found.attributes.inode)?;
+    found.attributes.inode = live_inode(client, found.attributes.inode)?;
     Ok(found)
 }
 
@@ -65,7 +65,7 @@ pub(super) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> 
     }
 }
 
-/// Returns the path of a present inode in a snapshot, if that has it.
+/// Returns the path of a live inode in a snapshot, or `None` if the snapshot does not contain it.
 pub(super) async fn path_in(client: &Client, snapshot: &Snapshot, inode: InodeId) -> Result<Option<Vec<u8>>, Error> {
     if inode.get() > snapshot.id.get() {
         return Ok(None);
@@ -80,14 +80,14 @@ pub(super) async fn path_in(client: &Client, snapshot: &Snapshot, inode: InodeId
     .map_err(|fault| Error::new("locate", inode, fault))
 }
 
-/// Returns the present number of an inode in a snapshot.
-pub(super) fn real_inode(client: &Client, inode: InodeId) -> Result<InodeId, Error> {
+/// Converts the number of an inode in a snapshot to its live number.
+pub(super) fn live_inode(client: &Client, inode: InodeId) -> Result<InodeId, Error> {
     let decoded = client.0.metadata.snapshot_inodes().decode(inode);
     decoded.map(|(_, real)| real).map_err(|fault| Error::new("locate", inode, fault))
 }
 
-/// Returns the number that a present inode has in a snapshot.
-pub(super) fn past_inode(client: &Client, snapshot: &Snapshot, inode: InodeId) -> Result<InodeId, Error> {
+/// Converts a live inode number to its number in a snapshot.
+pub(super) fn snapshot_inode(client: &Client, snapshot: &Snapshot, inode: InodeId) -> Result<InodeId, Error> {
     let encoded = client.0.metadata.snapshot_inodes().encode(snapshot.reference(), inode);
     encoded.map_err(|fault| Error::new("locate", inode, fault))
 }
@@ -101,12 +101,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn below_respects_the_boundaries_of_names() {
-        assert_eq!(below(b"a/b/c", b"a"), Some(&b"b/c"[..]));
-        assert_eq!(below(b"ab/c", b"a"), None);
-        assert_eq!(below(b"a", b"a"), None);
-        assert_eq!(below(b"a", b""), Some(&b"a"[..]));
-        assert_eq!(below(b"/a", b"/"), Some(&b"a"[..]));
+    fn relative_to_matches_whole_components() {
+        assert_eq!(relative_to(b"a/b/c", b"a"), Some(&b"b/c"[..]));
+        assert_eq!(relative_to(b"ab/c", b"a"), None);
+        assert_eq!(relative_to(b"a", b"a"), None);
+        assert_eq!(relative_to(b"a", b""), Some(&b"a"[..]));
+        assert_eq!(relative_to(b"/a", b"/"), Some(&b"a"[..]));
     }
 
     #[test]

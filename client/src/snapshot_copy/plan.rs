@@ -40,7 +40,7 @@ pub(super) struct TransferUser {
 }
 
 impl TransferUser {
-    pub(super) async fn of(client: &Client) -> Result<Self, Error> {
+    pub(super) async fn from_client(client: &Client) -> Result<Self, Error> {
         let user = client.acting_user();
         let is_member = |gid: u32| user.gid == gid || user.groups.contains(&gid);
         Ok(Self { uid: user.uid, is_superuser: user.uid == 0 || client.supergroup().await?.is_some_and(is_member) })
@@ -51,7 +51,7 @@ impl TransferUser {
     }
 
     /// Returns whether the mode alone shows that the user has all rights of a mask.
-    pub(super) const fn surely_has(self, inode: &Attributes, mask: u32) -> bool {
+    pub(super) const fn mode_grants(self, inode: &Attributes, mask: u32) -> bool {
         let needed = if self.uid == inode.uid { mask << 6 } else { mask << 3 | mask };
         self.is_superuser || (inode.mode & needed == needed && (self.uid == inode.uid || !inode.access_acl))
     }
@@ -71,7 +71,8 @@ pub(super) enum Treatment {
 pub(super) struct TransferPlan<'a> {
     pub(super) copier: ContentCopier<'a>,
     pub(super) purpose: TransferPurpose,
-    /// `None` for a first copy, which compares the whole trees instead. The target may then have any content.
+    /// The earlier snapshot; `None` for a first copy, which compares the whole trees instead. The target may then have
+    /// any content.
     pub(super) from: Option<&'a Snapshot>,
     pub(super) to: &'a Snapshot,
     pub(super) base: &'a Snapshot,
@@ -100,8 +101,8 @@ impl<'a> TransferPlan<'a> {
             to,
             base,
             path,
-            source_user: TransferUser::of(copier.source).await?,
-            target_user: TransferUser::of(copier.target).await?,
+            source_user: TransferUser::from_client(copier.source).await?,
+            target_user: TransferUser::from_client(copier.target).await?,
             has_standbys: copier.target.0.metadata.has_level(STANDBY_LEVEL).await,
             catches_up: false,
             buckets: BucketMap::default(),
@@ -144,12 +145,12 @@ impl<'a> TransferPlan<'a> {
         self.copier.source.snapshot_difference(from, Some(self.to)).with_versions()
     }
 
-    /// Returns what the base has at a path, with the present number of the inode.
+    /// Returns the status at a path in the base snapshot, with the live inode number.
     pub(super) async fn in_base(&self, path: &[u8]) -> Result<InodeStatus, Error> {
-        paths::lookup_present(self.copier.target, self.base, path).await
+        paths::lookup_live(self.copier.target, self.base, path).await
     }
 
-    /// Returns the path of a present inode of the source in the earlier snapshot, if that has it.
+    /// Returns the path of a live source inode in the earlier snapshot, or `None` if it is not there.
     pub(super) async fn path_before(&self, inode: InodeId) -> Result<Option<Vec<u8>>, Error> {
         match self.from {
             Some(from) => paths::path_in(self.copier.source, from, inode).await,
@@ -164,7 +165,7 @@ impl<'a> TransferPlan<'a> {
         self.path_before(directory).await?.ok_or_else(gone)
     }
 
-    /// Decides for a file that is not a directory. `copy` is its counterpart in the base.
+    /// Decides whether to keep, update or replace a non-directory inode. `copy` is its counterpart in the base.
     pub(super) async fn treatment(
         &self,
         old: &InodeStatus,
@@ -181,7 +182,7 @@ impl<'a> TransferPlan<'a> {
                 return Ok(Treatment::Keep);
             }
         }
-        let is_readable = !self.source_user.owns(&old.attributes) || self.source_user.surely_has(&old.attributes, 4);
+        let is_readable = !self.source_user.owns(&old.attributes) || self.source_user.mode_grants(&old.attributes, 4);
         let can_update = self.target_user.owns(copy) && is_readable && !self.has_names_outside(copy).await?;
         Ok(if can_update { Treatment::Update } else { Treatment::Replace })
     }

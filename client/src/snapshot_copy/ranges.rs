@@ -11,9 +11,9 @@ use crate::model::wire::LocatedExtent;
 
 /// Ranges of data with a shorter gap are joined: copying the gap costs less than two more extents.
 const MIN_GAP: u64 = 4096;
-/// The most ranges that are joined into one, and the most ranges in a batch, which is the limit of one commit.
+/// The maximum number of ranges that are merged into one, and of ranges in a batch. It is the limit of one commit.
 const MAX_RANGES: usize = 1024;
-/// The most extents that a batch remembers.
+/// The maximum number of extents that a batch caches.
 const MAX_EXTENTS: usize = 4096;
 
 /// A range that has become data or a hole.
@@ -83,30 +83,32 @@ impl<'a> ChangedRanges<'a> {
         Ok(Some(joined))
     }
 
-    /// Returns the first range from `at` on in which the extents differ. Blocks never change, so equal extents are equal bytes.
-    async fn next_change(&mut self, mut at: u64) -> Result<Option<ChangedRange>, Error> {
+    /// Returns the first range from `position` on in which the extents differ. Blocks are immutable, so equal extents
+    /// have equal content.
+    async fn next_change(&mut self, mut position: u64) -> Result<Option<ChangedRange>, Error> {
         let mut change: Option<ChangedRange> = None;
-        while at < self.new.attributes().length.get() {
-            let old = self.old.filter(|old| at < old.attributes().length.get());
-            let before = async { if let Some(old) = old { old.extent_at(at).await } else { Ok((None, u64::MAX)) } };
-            let ((extent, end), (before, old_end)) = tokio::try_join!(self.new.extent_at(at), before)?;
+        while position < self.new.attributes().length.get() {
+            let old = self.old.filter(|old| position < old.attributes().length.get());
+            let before =
+                async { if let Some(old) = old { old.extent_at(position).await } else { Ok((None, u64::MAX)) } };
+            let ((extent, end), (before, old_end)) = tokio::try_join!(self.new.extent_at(position), before)?;
             let end = end.min(old_end);
-            let is_changed = storage_at(extent.as_deref(), at) != storage_at(before.as_deref(), at);
+            let is_changed = storage_at(extent.as_deref(), position) != storage_at(before.as_deref(), position);
             match &mut change {
                 Some(change) if is_changed && extent.is_none() == change.is_hole => change.range.end = end,
                 Some(_) => break,
-                None => change = is_changed.then_some(ChangedRange { range: at..end, is_hole: extent.is_none() }),
+                None => change = is_changed.then_some(ChangedRange { range: position..end, is_hole: extent.is_none() }),
             }
             if let Some(extent) = extent.filter(|_| is_changed && self.extents.len() < MAX_EXTENTS) {
                 self.extents.push(extent);
             }
-            at = end;
+            position = end;
         }
         Ok(change)
     }
 }
 
 /// Returns the block of a byte of the file, and its offset there.
-fn storage_at(extent: Option<&LocatedExtent>, at: u64) -> Option<(BlockId, u64)> {
-    extent.map(|extent| (extent.block, extent.block_offset + (at - extent.offset)))
+fn storage_at(extent: Option<&LocatedExtent>, position: u64) -> Option<(BlockId, u64)> {
+    extent.map(|extent| (extent.block, extent.block_offset + (position - extent.offset)))
 }

@@ -9,14 +9,14 @@ use crate::client::Client;
 use crate::model::error::Error;
 use crate::model::snapshot::SnapshotDirectory;
 
-/// The most snapshots that a round needs at once, with room for one more.
+/// The maximum number of snapshots that a round needs at once, plus one spare.
 const WORKING_SNAPSHOTS: u32 = 6;
 
 /// An interval, and the number of its recovery points that are kept.
 pub(super) type RetentionRule = (Duration, u32);
 
 /// Raises the limit of a directory's snapshots until it holds the history.
-pub(super) async fn make_room(
+pub(super) async fn raise_limit(
     client: &Client,
     directory: &SnapshotDirectory,
     rules: &[RetentionRule],
@@ -45,7 +45,8 @@ pub(super) async fn make_room(
     }
 }
 
-/// Sets the schedules that differ from the rules. An equal one may belong to the superuser.
+/// Sets the schedules that differ from the rules. Matching ones are left alone, because they may belong to the
+/// superuser.
 pub(super) async fn schedule(
     client: &Client,
     directory: &SnapshotDirectory,

@@ -26,14 +26,14 @@ pub(super) struct HistoryItem {
     pub(super) version: FileVersion,
     since: u64,
     pub(super) marker_uid: Option<u32>,
-    /// The present inode of a version.
+    /// The live inode of a version; `None` for a marker or a deleted version.
     pub(super) file: Option<InodeStatus>,
 }
 
 /// Reads the noncurrent versions and delete markers that a bucket had in a snapshot.
 pub(super) struct HistoryCursor<'a> {
     client: &'a Client,
-    /// `None` after the last page.
+    /// The request for the next page; `None` after the last page.
     request: Option<v1::ReadHistory>,
 }
 
@@ -65,8 +65,14 @@ impl<'a> HistoryCursor<'a> {
         }
         self.request = page.resume.map(|after| v1::ReadHistory { after, ..request });
         let item = |v1::HistoryItem { key, version, since, marker_uid, attributes }| {
-            let version = FileVersion::of(version.ok_or_else(|| protocol_fault("a version has no id"))?)?;
-            Ok(HistoryItem { key, version, since, marker_uid, file: attributes.map(InodeStatus::of).transpose()? })
+            let version = FileVersion::from_wire(version.ok_or_else(|| protocol_fault("a version has no id"))?)?;
+            Ok(HistoryItem {
+                key,
+                version,
+                since,
+                marker_uid,
+                file: attributes.map(InodeStatus::from_wire).transpose()?,
+            })
         };
         page.items.into_iter().map(item).collect()
     }
@@ -81,35 +87,38 @@ impl Client {
         has_own_quota: bool,
     ) -> Result<(), Error> {
         let op = v1::SetStandby { place: Some(wire::inode(directory)), is_standby: true, has_classes, has_own_quota };
-        self.change(Op::SetStandby(op), "mirror to", directory).await.map(drop)
+        self.send_change(Op::SetStandby(op), "mirror to", directory).await.map(drop)
     }
 
     pub(super) async fn end_standby(&self, directory: InodeId) -> Result<(), Error> {
         let op = v1::SetStandby { place: Some(wire::inode(directory)), ..Default::default() };
-        self.change(Op::SetStandby(op), "fail over to", directory).await.map(drop)
+        self.send_change(Op::SetStandby(op), "fail over to", directory).await.map(drop)
     }
 
     pub(super) async fn set_implicit(&self, directory: InodeId, is_implicit: bool) -> Result<(), Error> {
         let op = v1::SetImplicit { place: Some(wire::inode(directory)), is_implicit };
-        self.change(Op::SetImplicit(op), "change", directory).await.map(drop)
+        self.send_change(Op::SetImplicit(op), "change", directory).await.map(drop)
     }
 
     /// Moves a current version into the history of its key, and leaves its inode at its path as an ordinary file.
     pub(super) async fn release_version(&self, file: InodeId) -> Result<(), Error> {
         let op = v1::ReleaseVersion { place: Some(wire::inode(file)) };
-        self.change(Op::ReleaseVersion(op), "replace", file).await.map(drop)
+        self.send_change(Op::ReleaseVersion(op), "replace", file).await.map(drop)
     }
 
     /// Makes a file the current version of its key. Returns its inode, which is another one if the history had the version.
     pub(super) async fn seal_version(
         &self,
-        at: &Place,
+        place: &Place,
         original: Option<FileVersion>,
         renumbers: bool,
     ) -> Result<Option<InodeStatus>, Error> {
-        let op =
-            v1::SealVersion { place: Some(wire::place(at)), original: original.map(FileVersion::to_wire), renumbers };
-        self.change(Op::SealVersion(op), "make a version of", at).await
+        let op = v1::SealVersion {
+            place: Some(wire::place(place)),
+            original: original.map(FileVersion::to_wire),
+            renumbers,
+        };
+        self.send_change(Op::SealVersion(op), "make a version of", place).await
     }
 
     /// Adds an item to the history of a bucket. Returns `None` for a marker, and for a version that needs its `content`.
@@ -127,16 +136,17 @@ impl Client {
             marker_uid: item.marker_uid,
             content: content.map(wire::inode),
         };
-        self.change(Op::ImportVersion(op), "import a version of", String::from_utf8_lossy(&item.key)).await
+        self.send_change(Op::ImportVersion(op), "import a version of", String::from_utf8_lossy(&item.key)).await
     }
 
     /// Deletes a noncurrent version or a marker, unless a retention in compliance mode protects it.
     pub(super) async fn purge_version(&self, bucket: InodeId, key: &[u8], version: VersionId) -> Result<(), Error> {
         let op = v1::PurgeVersion { bucket: bucket.get(), key: key.to_vec(), version: version.get() };
-        self.change(Op::PurgeVersion(op), "delete a version of", String::from_utf8_lossy(key)).await.map(drop)
+        self.send_change(Op::PurgeVersion(op), "delete a version of", String::from_utf8_lossy(key)).await.map(drop)
     }
 
-    /// Returns the directories and names that a present inode has in a snapshot, from the `skip`th on, and the number of all.
+    /// Returns the directories and names of a live inode in a snapshot, skipping the first `skip`, and their total
+    /// number.
     pub(super) async fn names_in(
         &self,
         snapshot: &Snapshot,
@@ -154,14 +164,14 @@ impl Client {
         Ok((names.collect::<Result<_, Error>>()?, found.total))
     }
 
-    async fn change(
+    async fn send_change(
         &self,
         op: Op,
         operation: &'static str,
         subject: impl std::fmt::Display,
     ) -> Result<Option<InodeStatus>, Error> {
         let changed = self.0.metadata.call(op, Scope::Update).await.and_then(|(reply, _)| match reply {
-            Reply::Attributes(attributes) => InodeStatus::of(attributes).map(Some),
+            Reply::Attributes(attributes) => InodeStatus::from_wire(attributes).map(Some),
             Reply::Done(_) => Ok(None),
             other => Err(Metadata::unexpected(&other)),
         });

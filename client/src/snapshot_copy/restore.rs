@@ -11,14 +11,15 @@ use crate::model::error::Error;
 use crate::model::snapshot::{Snapshot, SnapshotDirectory};
 
 const BEFORE_PREFIX: &str = "before-restore-";
-/// The state of a restore that has failed, while it is undone.
+/// The name prefix of the temporary snapshot from which a failed restore is rolled back.
 const FAILED_PREFIX: &str = "failed-restore-";
 
 impl Client {
     /// Changes a directory back to one of its snapshots. Requires its owner. No data is copied, and unchanged files are not touched.
     ///
-    /// It first takes a snapshot of the present, and returns that one; restore it to undo the operation. It returns `None` if nothing
-    /// differs. Objects return as new versions. If the directory is the target of a mirror, this is the failover.
+    /// It first takes a snapshot of the current state and returns it; restore that snapshot to undo the operation. It
+    /// returns `None` if nothing differs. Objects are restored as new versions. If the directory is the target of a
+    /// mirror, this is the failover.
     ///
     /// The operation is not atomic, so stop other writers first. It checks all changes before the first one, and undoes them if space
     /// runs out. After an interruption, call it again; it then returns the snapshot of the first attempt.
@@ -36,7 +37,7 @@ impl Client {
     ) -> Result<Option<Snapshot>, Error> {
         let path = self.snapshots(snapshot.directory).await?.map(|directory| directory.path).unwrap_or_default();
         let restore = async |client: &Client| restore(client, snapshot, &path, progress).await;
-        Box::pin(lock::exclusively(self, snapshot.directory, &path, progress, restore)).await
+        Box::pin(lock::with_lock(self, snapshot.directory, &path, progress, restore)).await
     }
 }
 
@@ -65,33 +66,34 @@ async fn restore(
     } else {
         delete_pending(client, directory.as_ref(), snapshot).await?;
     }
-    // Last, so that no rule removes files of a mixed state.
+    // End the standby last, so that expiry rules never run on a partially restored tree.
     if directory.is_some_and(|directory| directory.standby.is_some()) {
         client.end_standby(snapshot.directory).await?;
     }
     Ok(undo)
 }
 
-/// Plans the way from a snapshot of the present to an earlier one. If that is refused, it deletes the snapshot of the present.
+/// Plans and checks the transfer from the snapshot `current` to `earlier`. On failure it deletes `current`.
 #[boxed]
 pub(super) async fn checked_plan<'a>(
     copier: ContentCopier<'a>,
     purpose: TransferPurpose,
-    (present, earlier): (&'a Snapshot, &'a Snapshot),
+    (current, earlier): (&'a Snapshot, &'a Snapshot),
     path: &'a [u8],
 ) -> Result<TransferPlan<'a>, Error> {
     let planned = async {
-        let plan = TransferPlan::new(copier, purpose, (Some(present), earlier), (present, path)).await?;
+        let plan = TransferPlan::new(copier, purpose, (Some(current), earlier), (current, path)).await?;
         plan.check().await.map(|()| plan)
     };
     let planned = planned.await;
     if planned.is_err() {
-        copier.target.delete_snapshot(present.directory, &present.name).await?;
+        copier.target.delete_snapshot(current.directory, &current.name).await?;
     }
     planned
 }
 
-/// From here on, changes to the directory are not those of a mirror, which must not discard them.
+/// Deletes the snapshots that mark an unfinished mirror round, so that a mirror does not discard later changes as its
+/// own.
 async fn delete_pending(
     client: &Client,
     directory: Option<&SnapshotDirectory>,

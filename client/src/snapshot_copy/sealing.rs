@@ -13,7 +13,8 @@ use crate::files::status::InodeStatus;
 use crate::model::error::Error;
 
 impl Transfer<'_> {
-    /// Makes the versions of the target those of the source. The histories come first: a version keeps its id only if none is newer.
+    /// Copies the versions of the source to the target. Histories are copied first, because a version keeps its id only
+    /// if none is newer.
     #[boxed]
     pub(super) async fn copy_versions(&self) -> Result<(), Error> {
         let plan = self.plan;

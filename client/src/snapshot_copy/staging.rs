@@ -49,11 +49,12 @@ impl<'a> StagingDirectory<'a> {
         Ok((self.inode, paths::name(unique.as_bytes())?))
     }
 
-    /// Moves an entry out of the way. It keeps its inode, by which it can be moved on. Versions in it stay in their histories.
+    /// Moves an entry into the staging directory. It keeps its inode, so it can be moved again later. Versions in it
+    /// stay in their histories.
     pub(super) async fn detach(&self, entry: (InodeId, Name)) -> Result<(), Error> {
         let place = self.new_place()?;
         let moved = self.client.rename(entry.clone(), place.clone(), false).await;
-        if versions::release_after(self.client, moved, entry.clone().into()).await? {
+        if versions::release_if_blocked(self.client, moved, entry.clone().into()).await? {
             self.client.rename(entry, place, false).await?;
         }
         Ok(())

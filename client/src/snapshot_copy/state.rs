@@ -42,8 +42,9 @@ pub(super) struct InodeState {
 }
 
 impl InodeState {
-    /// Every field is named here, so a new one does not compile until this function copies or ignores it.
-    pub(super) fn of(status: &InodeStatus, settings: MirrorSettings) -> Self {
+    /// Extracts the state that is copied. It destructures every field, so a new one does not compile until it is copied
+    /// or ignored here.
+    pub(super) fn from_status(status: &InodeStatus, settings: MirrorSettings) -> Self {
         let InodeStatus { attributes, storage_class, object, limits, allows_snapshots: _ } = status;
         let DirectoryLimits { quota, ttl } = *limits;
         // The module `sealing` copies the version.
@@ -95,11 +96,11 @@ impl InodeState {
 pub(super) type Xattrs = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Returns the extended attributes of an inode, with its access control lists.
-pub(super) async fn read_xattrs(client: &Client, of: &Attributes) -> Result<Xattrs, Error> {
+pub(super) async fn read_xattrs(client: &Client, attributes: &Attributes) -> Result<Xattrs, Error> {
     let mut xattrs = Xattrs::new();
-    if !of.no_xattrs || of.access_acl || of.default_acl {
-        for name in client.xattr_names(of.inode).await? {
-            xattrs.insert(name.clone(), client.xattr(of.inode, &name).await?);
+    if !attributes.no_xattrs || attributes.access_acl || attributes.default_acl {
+        for name in client.xattr_names(attributes.inode).await? {
+            xattrs.insert(name.clone(), client.xattr(attributes.inode, &name).await?);
         }
     }
     Ok(xattrs)
@@ -112,7 +113,7 @@ pub(super) async fn differs(
     new: &InodeStatus,
     settings: MirrorSettings,
 ) -> Result<Option<bool>, Error> {
-    if InodeState::of(old, settings) != InodeState::of(new, settings) {
+    if InodeState::from_status(old, settings) != InodeState::from_status(new, settings) {
         return Ok(Some(true));
     }
     let old = &old.attributes;

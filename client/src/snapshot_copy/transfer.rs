@@ -1,7 +1,8 @@
-//! Carries out a plan.
+//! Executes a transfer plan.
 //!
-//! It reads the difference three times: to move all entries that go or move into the staging directory, to put all new and moved entries
-//! in place, and to set the attributes of the directories. The files of versions are ordinary until the last step.
+//! It makes three passes over the difference: it moves removed and renamed entries to the staging directory, puts new
+//! and renamed entries in place, and sets the attributes of directories. Versions are ordinary files until the last
+//! step.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,13 +24,13 @@ use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
 use crate::model::snapshot::Snapshot;
 
-/// The directories whose inodes in the target are cached.
+/// The maximum number of entries in the directory cache.
 const CACHED_DIRECTORIES: usize = 4096;
 
 pub(super) struct Transfer<'a> {
     pub(super) plan: &'a TransferPlan<'a>,
     pub(super) staging: StagingDirectory<'a>,
-    /// The directories of the target by those of the source. Each has been made writable.
+    /// A cache from source directories to target directories, which have been made writable.
     directories: Mutex<HashMap<InodeId, InodeId>>,
     /// Whether a file has been replaced, which changes a directory that is not in the difference.
     has_replaced: AtomicBool,
@@ -175,7 +176,7 @@ impl Transfer<'_> {
                 == Treatment::Replace
         {
             for (directory, _) in self.unchanged_names(&new.status).await? {
-                let original = source.link_status(paths::past_inode(source, plan.to, directory)?).await?;
+                let original = source.link_status(paths::snapshot_inode(source, plan.to, directory)?).await?;
                 let copy = plan.in_base(&plan.directory_before(directory).await?).await?;
                 self.finish_directory(&original, copy.attributes.inode).await?;
             }
@@ -183,7 +184,8 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    /// The top directory comes last, when the staging directory is gone.
+    /// Copies the attributes of a directory. The top directory is skipped: it is updated after the staging directory is
+    /// removed.
     async fn finish_directory(&self, original: &InodeStatus, copy: InodeId) -> Result<(), Error> {
         if copy == self.plan.base.directory {
             return Ok(());
@@ -194,7 +196,7 @@ impl Transfer<'_> {
     /// Returns the names that a file of the source has in both snapshots. The difference lists its other names.
     async fn unchanged_names(&self, file: &InodeStatus) -> Result<Vec<(InodeId, Name)>, Error> {
         let source = self.plan.copier.source;
-        let inode = paths::real_inode(source, file.attributes.inode)?;
+        let inode = paths::live_inode(source, file.attributes.inode)?;
         let mut sides = Vec::new();
         for snapshot in self.plan.from.into_iter().chain([self.plan.to]) {
             let mut names = HashSet::new();
@@ -213,7 +215,7 @@ impl Transfer<'_> {
 
     async fn update(&self, old: &InodeStatus, new: &InodeStatus, copy: &Attributes) -> Result<(), Error> {
         let updated = self.update_once(old, new, copy).await;
-        if versions::release_after(self.plan.copier.target, updated, copy.inode.into()).await? {
+        if versions::release_if_blocked(self.plan.copier.target, updated, copy.inode.into()).await? {
             self.update_once(old, new, copy).await?;
         }
         Ok(())
@@ -235,7 +237,7 @@ impl Transfer<'_> {
         let plan = self.plan;
         let source = self.plan.copier.source;
         let target = self.plan.copier.target;
-        let path = plan.path_before(paths::real_inode(source, new.attributes.inode)?).await?;
+        let path = plan.path_before(paths::live_inode(source, new.attributes.inode)?).await?;
         let Some((from, path)) = plan.from.zip(path) else { return Ok(false) };
         let copy = plan.in_base(&path).await?.attributes;
         // A directory gets its attributes in the last pass, when nothing more is added to it.
@@ -252,7 +254,7 @@ impl Transfer<'_> {
             }
             _ => {
                 let linked = target.link(copy.inode, place.clone()).await.map(drop);
-                if versions::release_after(target, linked, copy.inode.into()).await? {
+                if versions::release_if_blocked(target, linked, copy.inode.into()).await? {
                     target.link(copy.inode, place).await?;
                 }
             }

@@ -17,14 +17,15 @@ use crate::model::object_state::ObjectState;
 use crate::model::options::{MkdirOptions, NodeOptions};
 use crate::model::wire::DirectoryLimits;
 
-/// The files that are collected for concurrent copies.
+/// The maximum number of entries in a batch of concurrent copies.
 const BATCH: usize = 256;
-/// The maximum number of inodes in a tree that is copied concurrently with its siblings. It bounds memory and recursion.
+/// The maximum numbers of files and of directories in a tree that is copied concurrently with its siblings. They bound
+/// memory and recursion.
 const SMALL_TREE: (u64, u64) = (1000, 32);
 
 /// A directory whose entries are being copied.
 struct OpenDirectory<'a> {
-    /// `None` for the directory at which the copy began.
+    /// The source entry; `None` for the directory at which the copy began.
     original: Option<NamedStatus>,
     source: EntryCursor<'a>,
     target: EntryCursor<'a>,
@@ -63,7 +64,7 @@ impl<'a> Transfer<'a> {
     ) -> Result<OpenDirectory<'a>, Error> {
         let mut source = EntryCursor::new(self.plan.copier.source, from);
         let mut target = EntryCursor::new(self.plan.copier.target, to);
-        // Before anything is added, so that the cursor of an empty directory is at its end.
+        // Fetch the first pages before adding entries, so that the cursor of an empty target does not return them.
         tokio::try_join!(source.peek(), target.peek())?;
         Ok(OpenDirectory { original, source, target })
     }
@@ -107,15 +108,15 @@ impl<'a> Transfer<'a> {
 
     /// Returns the next entry of the source. Entries of the target that do not match one are moved away.
     async fn next_entry(&self, directory: &mut OpenDirectory<'_>) -> Result<Option<EntryPair>, Error> {
-        while let Some((original, present)) = next_pair(&mut directory.source, &mut directory.target).await? {
-            match (original, present) {
-                (Some(original), Some((_, present))) if is_current(&original.1.attributes, &present.attributes) => {
-                    return Ok(Some((original, Some(present))));
+        while let Some((original, existing)) = next_pair(&mut directory.source, &mut directory.target).await? {
+            match (original, existing) {
+                (Some(original), Some((_, existing))) if is_current(&original.1.attributes, &existing.attributes) => {
+                    return Ok(Some((original, Some(existing))));
                 }
-                (original, present) => {
-                    if let Some((name, present)) = present.filter(|(name, _)| *name != self.staging.name) {
-                        if present.attributes.is_directory() {
-                            make_writable(self.plan.copier.target, &present.attributes).await?;
+                (original, existing) => {
+                    if let Some((name, existing)) = existing.filter(|(name, _)| *name != self.staging.name) {
+                        if existing.attributes.is_directory() {
+                            make_writable(self.plan.copier.target, &existing.attributes).await?;
                         }
                         self.staging.detach((directory.target.directory, name)).await?;
                     }
@@ -137,13 +138,13 @@ impl<'a> Transfer<'a> {
         })
     }
 
-    /// Returns the copy of a directory whose entries are still to be copied.
+    /// Copies one entry. For a directory, returns the inode of the copy, whose entries are still to be copied.
     async fn copy_entry(
         &self,
         parent: InodeId,
-        ((name, original), present): EntryPair,
+        ((name, original), existing): EntryPair,
     ) -> Result<Option<InodeId>, Error> {
-        let copied = match present {
+        let copied = match existing {
             None => self.place(&original, (parent, name.clone())).await,
             Some(copy) if copy.attributes.is_directory() => {
                 make_writable(self.plan.copier.target, &copy.attributes).await.map(|()| Some(copy.attributes.inode))
@@ -159,7 +160,7 @@ impl<'a> Transfer<'a> {
         let target = self.plan.copier.target;
         let inode = copy.attributes.inode;
         let kept = plan.synchronize(original, copy, plan.settings()).await;
-        if versions::release_after(target, kept, inode.into()).await? {
+        if versions::release_if_blocked(target, kept, inode.into()).await? {
             plan.synchronize(original, target.link_status(inode).await?, plan.settings()).await?;
         }
         Ok(())
@@ -181,9 +182,9 @@ impl<'a> Transfer<'a> {
         if !has_links {
             return self.create(original, place).await.map(|_| None);
         }
-        let (first, exists) = self.staging.first_copy(paths::real_inode(source, original.attributes.inode)?).await?;
+        let (first, exists) = self.staging.first_copy(paths::live_inode(source, original.attributes.inode)?).await?;
         let first_copy = match exists {
-            // An interrupted run may have ended before the attributes.
+            // An interrupted run may have created the file without setting its attributes.
             true => self.keep_file(original, target.link_status(first.clone()).await?).await,
             false => self.create(original, first.clone()).await.map(drop),
         };
@@ -205,7 +206,7 @@ impl<'a> Transfer<'a> {
                     .create(attributes, place.clone())
                     .await
                 {
-                    // The attempt to set the class afterwards reports it.
+                    // Fall back to the default class. `synchronize` reports the unknown class as a notice.
                     Err(error) if error.is_unknown_class() => plan.copier.create(attributes, place).await?,
                     created => created?,
                 }
@@ -236,6 +237,7 @@ fn is_small(attributes: &Attributes) -> bool {
 
 /// Returns whether an entry of the target can stay. Files with several names are linked again, from their first copy.
 fn is_current(original: &Attributes, copy: &Attributes) -> bool {
-    let identity = |of: &Attributes| (of.kind, of.length, of.mtime, of.links, of.target.clone(), of.device);
+    let identity =
+        |file: &Attributes| (file.kind, file.length, file.mtime, file.links, file.target.clone(), file.device);
     (original.is_directory() && copy.is_directory()) || (original.links == 1 && identity(original) == identity(copy))
 }

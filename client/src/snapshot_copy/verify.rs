@@ -23,7 +23,7 @@ use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
 use crate::model::object_state::FileVersion;
 
-/// The files that are collected for concurrent comparisons.
+/// The maximum number of entries in a batch of concurrent comparisons.
 const BATCH: usize = 256;
 const CHUNK: usize = 4 << 20;
 
@@ -33,7 +33,7 @@ const CHUNK: usize = 4 << 20;
 pub struct MirrorMismatch {
     /// The path relative to the mirrored directory.
     pub path: Vec<u8>,
-    /// The difference, for people.
+    /// A human-readable description of the difference.
     pub problem: &'static str,
 }
 
@@ -53,7 +53,7 @@ impl Mirror {
     ) -> Result<(), Error> {
         let source = &self.source;
         let target = &self.target;
-        let is_superuser = TransferUser::of(target).await?.is_superuser;
+        let is_superuser = TransferUser::from_client(target).await?.is_superuser;
         let verifier = MirrorVerifier {
             source,
             target,
@@ -140,22 +140,22 @@ impl MirrorVerifier<'_> {
         if !self.is_superuser && original.attributes.is_directory() {
             settings = MirrorSettings { quota: false, ttl: false, class: false, ..settings };
         }
-        let mut wanted = InodeState::of(original, settings);
-        let mut found = InodeState::of(copy, settings);
-        if wanted.owner != found.owner && !self.is_superuser {
-            found.owner = wanted.owner;
-            found.mode &= 0o1777;
-            wanted.mode &= 0o1777;
+        let mut expected = InodeState::from_status(original, settings);
+        let mut actual = InodeState::from_status(copy, settings);
+        if expected.owner != actual.owner && !self.is_superuser {
+            actual.owner = expected.owner;
+            actual.mode &= 0o1777;
+            expected.mode &= 0o1777;
         }
         let is_versioned = bucket_map::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
         let has_other_version =
-            original.object.version.is_some_and(|wanted| is_versioned && !is_copy(wanted, copy.object.version));
+            original.object.version.is_some_and(|expected| is_versioned && !is_copy(expected, copy.object.version));
         let original = &original.attributes;
         let copy = &copy.attributes;
-        let has_same_shape = (&wanted.identity, wanted.length) == (&found.identity, found.length);
+        let has_same_shape = (&expected.identity, expected.length) == (&actual.identity, actual.length);
         Ok(if has_same_shape && original.kind == Kind::File && !self.has_same_content(original, copy).await? {
             Some("the contents differ")
-        } else if let Some(problem) = wanted.mismatch(&found) {
+        } else if let Some(problem) = expected.mismatch(&actual) {
             Some(problem)
         } else if xattrs(self.source, original).await? != xattrs(self.target, copy).await? {
             Some("the extended attributes differ")
@@ -164,7 +164,8 @@ impl MirrorVerifier<'_> {
         })
     }
 
-    /// Compares the content of noncurrent versions. Their locks and tags belong to the present, and may have changed since the round.
+    /// Compares the content of noncurrent versions. Their locks and tags are not part of a snapshot, and may have
+    /// changed since the round.
     async fn compare_histories(
         &self,
         bucket: &SourceBucket,
@@ -225,36 +226,38 @@ impl MirrorVerifier<'_> {
         let size = usize::try_from(length).map_or(CHUNK, |length| length.min(CHUNK));
         let mut left = vec![0; size];
         let mut right = vec![0; size];
-        let mut at = 0;
-        while at < length {
+        let mut offset = 0;
+        while offset < length {
             if original.inline_content().is_none()
                 && copy.inline_content().is_none()
                 && let ((None, left_end), (None, right_end)) =
-                    (original.extent_at(at).await?, copy.extent_at(at).await?)
+                    (original.extent_at(offset).await?, copy.extent_at(offset).await?)
             {
-                at = left_end.min(right_end);
+                offset = left_end.min(right_end);
                 continue;
             }
-            let (read, _) = tokio::try_join!(original.read_at(at, &mut left), copy.read_at(at, &mut right))?;
+            let (read, _) = tokio::try_join!(original.read_at(offset, &mut left), copy.read_at(offset, &mut right))?;
             if left[..read] != right[..read] {
                 return Ok(false);
             }
             self.bandwidth.admit(read as u64).await;
             self.progress.add_bytes(read as u64);
-            at += read as u64;
+            offset += read as u64;
         }
         Ok(true)
     }
 }
 
-/// The etag is left out, because its value names the change count of its own file.
-async fn xattrs(client: &Client, of: &Attributes) -> Result<state::Xattrs, Error> {
-    let mut xattrs = state::read_xattrs(client, of).await?;
+/// Returns the extended attributes to compare. The etag is omitted, because it embeds a change count that differs
+/// between copies.
+async fn xattrs(client: &Client, file: &Attributes) -> Result<state::Xattrs, Error> {
+    let mut xattrs = state::read_xattrs(client, file).await?;
     xattrs.remove(attributes::ETAG);
     Ok(xattrs)
 }
 
-/// A copy has a greater id if the target had newer versions of its own, and another lock if it could not shorten its retention.
+/// Returns whether `copy` matches `original`. Its id may be greater if the target had newer versions, and its lock may
+/// differ if its retention could not be shortened.
 fn is_copy(original: FileVersion, copy: Option<FileVersion>) -> bool {
     copy.is_some_and(|copy| {
         let is_binding = copy.lock.retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance);

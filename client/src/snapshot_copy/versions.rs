@@ -15,7 +15,7 @@ use crate::model::place::Place;
 pub(super) struct VersionWalk<'a>(Option<TreeWalk<'a>>);
 
 impl<'a> VersionWalk<'a> {
-    /// It does not enter a bucket, whose keys stay the same when it moves.
+    /// Creates a walk that does not enter buckets, because moving a bucket does not change its keys.
     pub(super) fn new(client: &'a Client, start: WalkedEntry) -> Self {
         let object = start.1.object;
         if object.version.is_some() || object.has_versions { Self::of_bucket(client, start) } else { Self(None) }
@@ -34,7 +34,11 @@ impl<'a> VersionWalk<'a> {
 
 /// Releases the versions at and below a place if they have prevented a change. Returns whether the change is to be repeated.
 #[boxed]
-pub(super) async fn release_after(client: &Client, change: Result<(), Error>, place: Place) -> Result<bool, Error> {
+pub(super) async fn release_if_blocked(
+    client: &Client,
+    change: Result<(), Error>,
+    place: Place,
+) -> Result<bool, Error> {
     match change {
         Err(error) if error.reason() == Some(Reason::ImmutableVersion) => {}
         other => return other.map(|()| false),
@@ -47,7 +51,8 @@ pub(super) async fn release_after(client: &Client, change: Result<(), Error>, pl
     Ok(true)
 }
 
-/// Returns one side of a change, unless it is a modified directory. The entries of that have changes of their own.
+/// Returns one side of a change as the root of a walk, or `None` for a modified directory, whose entries have their own
+/// changes.
 pub(super) fn changed_tree(is_entry: bool, side: Option<ChangedEntry>) -> Option<WalkedEntry> {
     side.filter(|side| is_entry || !side.status.attributes.is_directory()).map(|side| (side.path, side.status))
 }

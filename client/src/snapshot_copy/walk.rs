@@ -17,7 +17,7 @@ pub(super) struct EntryCursor<'a> {
     client: &'a Client,
     pub(super) directory: InodeId,
     page: VecDeque<NamedStatus>,
-    /// `None` after the last page.
+    /// The cursor of the next page; `None` after the last page.
     after: Option<Vec<u8>>,
 }
 
@@ -64,17 +64,17 @@ pub(super) type WalkedEntry = (Vec<u8>, InodeStatus);
 pub(super) struct TreeWalk<'a> {
     client: &'a Client,
     start: Option<WalkedEntry>,
-    /// The directories that remain to be listed, each after a name.
+    /// The directories that remain to be listed, as path, inode and listing cursor.
     open: Vec<(Vec<u8>, InodeId, Vec<u8>)>,
     /// Selects the directories below the start that are listed.
-    enters: fn(&InodeStatus) -> bool,
+    should_enter: fn(&InodeStatus) -> bool,
 }
 
 impl<'a> TreeWalk<'a> {
-    pub(super) fn new(client: &'a Client, start: WalkedEntry, enters: fn(&InodeStatus) -> bool) -> Self {
+    pub(super) fn new(client: &'a Client, start: WalkedEntry, should_enter: fn(&InodeStatus) -> bool) -> Self {
         let (path, status) = &start;
         let open = status.attributes.is_directory().then(|| (path.clone(), status.attributes.inode, Vec::new()));
-        Self { client, open: open.into_iter().collect(), start: Some(start), enters }
+        Self { client, open: open.into_iter().collect(), start: Some(start), should_enter }
     }
 
     pub(super) async fn next_page(&mut self) -> Result<Option<Vec<WalkedEntry>>, Error> {
@@ -90,7 +90,7 @@ impl<'a> TreeWalk<'a> {
         let page: Vec<WalkedEntry> =
             page.into_iter().map(|(name, status)| (paths::join(&path, name.as_bytes()), status)).collect();
         for (path, status) in &page {
-            if status.attributes.is_directory() && (self.enters)(status) {
+            if status.attributes.is_directory() && (self.should_enter)(status) {
                 self.open.push((path.clone(), status.attributes.inode, Vec::new()));
             }
         }

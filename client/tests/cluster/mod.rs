@@ -153,7 +153,7 @@ impl Metadata for MockMetadataService {
                     let tag = op.tag;
                     let sequence = op.sequence;
                     let op =
-                        ReceivedOp { stream, hello_session, sequence, op: op.kind.expect("the client sends kinds") };
+                        ReceivedOp { stream, hello_session, sequence, op: op.kind.expect("the operation has a kind") };
                     received.lock().push(op.clone());
                     let action = match &op.op {
                         Op::OpenSession(_) => MockAction::Reply(Reply::Session(v1::Session { session: SESSION })),
@@ -222,7 +222,7 @@ pub fn config(namenodes: &[&str]) -> Config {
 }
 
 pub async fn connect(namenode: &MockNamenode) -> Client {
-    Client::connect(config(&[&namenode.address])).await.expect("the namenode answers")
+    Client::connect(config(&[&namenode.address])).await.expect("the client connects")
 }
 
 pub fn done() -> MockAction {
@@ -262,7 +262,7 @@ pub fn location(number: u8, address: SocketAddr) -> v1::Location {
 }
 
 pub fn path(text: &str) -> types::Path {
-    types::Path::parse(text.as_bytes()).expect("legal")
+    types::Path::parse(text.as_bytes()).expect("a valid path")
 }
 
 /// The mock datanode's end of a connection that has completed the handshake.
@@ -333,18 +333,18 @@ impl MockDatanode {
         let acceptor = key_pair.as_ref().map(Acceptor::for_anyone);
         let server = tokio::spawn(async move {
             while let Ok((stream, client)) = listener.accept().await {
-                stream.set_nodelay(true).expect("a fresh socket");
+                stream.set_nodelay(true).expect("TCP_NODELAY is set");
                 let serve = Arc::clone(&serve);
                 let acceptor = acceptor.clone();
                 tokio::spawn(async move {
                     let accepted = match acceptor {
-                        Some(acceptor) => acceptor.accept(stream, client).await.expect("a client of TLS"),
+                        Some(acceptor) => acceptor.accept(stream, client).await.expect("the TLS handshake succeeds"),
                         None => AcceptedStream::Plain(stream),
                     };
                     let mut peer = MockDataConnection { stream: accepted.into(), received: BytesMut::new() };
                     match peer.receive().await {
                         Some(Frame::Control(Control::Hello(hello))) => assert_eq!(hello.check(CLUSTER), Ok(())),
-                        other => panic!("a hello comes first, not {other:?}"),
+                        other => panic!("expected Hello, got {other:?}"),
                     }
                     peer.send_control(Control::HelloAck(HelloAck { version: transfer::message::VERSION })).await;
                     serve(peer).await;
@@ -363,12 +363,12 @@ impl Drop for MockDatanode {
 
 /// Returns test data whose bytes depend on their offset.
 pub fn content(length: usize) -> Bytes {
-    (0..length).map(|at| (at ^ (at >> 8) ^ (at >> 16)) as u8).collect::<Vec<_>>().into()
+    (0..length).map(|offset| (offset ^ (offset >> 8) ^ (offset >> 16)) as u8).collect::<Vec<_>>().into()
 }
 
 /// Starts a proxy to `target` and returns its address. It corrupts one byte on the first connection that sends more
-/// than `at` bytes.
-pub async fn damage_once(target: SocketAddr, at: usize) -> SocketAddr {
+/// than `threshold` bytes.
+pub async fn damage_once(target: SocketAddr, threshold: usize) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
@@ -377,25 +377,25 @@ pub async fn damage_once(target: SocketAddr, at: usize) -> SocketAddr {
             let server = TcpStream::connect(target).await.expect("the target listens");
             let damaged = Arc::clone(&damaged);
             tokio::spawn(async move {
-                let (mut from, mut back) = client.into_split();
-                let (mut replies, mut to) = server.into_split();
+                let (mut client_reader, mut client_writer) = client.into_split();
+                let (mut server_reader, mut server_writer) = server.into_split();
                 let requests = async {
                     let mut sent = 0;
                     let mut buffer = vec![0; 16 << 10];
-                    while let Ok(read @ 1..) = from.read(&mut buffer).await {
+                    while let Ok(read @ 1..) = client_reader.read(&mut buffer).await {
                         sent += read;
-                        if sent > at && !damaged.swap(true, Ordering::Relaxed) {
+                        if sent > threshold && !damaged.swap(true, Ordering::Relaxed) {
                             buffer[read - 1] ^= 1;
                         }
-                        if to.write_all(&buffer[..read]).await.is_err() {
+                        if server_writer.write_all(&buffer[..read]).await.is_err() {
                             break;
                         }
                     }
-                    to.shutdown().await.ok();
+                    server_writer.shutdown().await.ok();
                 };
                 let responses = async {
-                    tokio::io::copy(&mut replies, &mut back).await.ok();
-                    back.shutdown().await.ok();
+                    tokio::io::copy(&mut server_reader, &mut client_writer).await.ok();
+                    client_writer.shutdown().await.ok();
                 };
                 tokio::join!(requests, responses);
             });

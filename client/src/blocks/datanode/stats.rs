@@ -42,7 +42,7 @@ pub(crate) enum ReadSizeClass {
 impl ReadSizeClass {
     const MIN_LONG_BYTES: u64 = 64 << 10;
 
-    pub(crate) const fn of(length: u64) -> Self {
+    pub(crate) const fn from_length(length: u64) -> Self {
         if length < Self::MIN_LONG_BYTES { Self::Short } else { Self::Long }
     }
 }
@@ -258,9 +258,9 @@ impl DatanodeStatsTracker {
 
     /// Takes one hedged read from the budget. Returns `false` if the budget is exhausted.
     pub(crate) fn may_hedge(&mut self) -> bool {
-        let left = self.credit.checked_sub(READS_PER_HEDGE);
-        self.credit = left.unwrap_or(self.credit);
-        left.is_some()
+        let remaining = self.credit.checked_sub(READS_PER_HEDGE);
+        self.credit = remaining.unwrap_or(self.credit);
+        remaining.is_some()
     }
 }
 
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(
             tracker.hedge_after(both(), ReadSizeClass::Long),
             DEFAULT_HEDGE_DELAY,
-            "long reads are counted apart"
+            "each size class must have its own histogram"
         );
         assert_eq!(
             tracker.hedge_after([node(2)].into_iter(), ReadSizeClass::Short),
@@ -394,6 +394,6 @@ mod tests {
             tracker.record_failure(node(number), now(u64::from(number)));
         }
         assert!(tracker.nodes.len() <= MAX_TRACKED_NODES);
-        assert!(tracker.nodes.contains_key(&node(1)), "it is in use");
+        assert!(tracker.nodes.contains_key(&node(1)), "a datanode with reads in flight must not be evicted");
     }
 }

@@ -65,8 +65,8 @@ pub(crate) async fn read_replica(
         let (mut read, first) =
             BlockRead::start(pool, (Arc::new(block), replica), range, client.0.config.op_timeout).await?;
         let mut content = first.to_vec();
-        while let Some(more) = read.next().await? {
-            content.extend_from_slice(&more);
+        while let Some(chunk) = read.next().await? {
+            content.extend_from_slice(&chunk);
         }
         Ok::<_, ReplicaError>(content)
     };
@@ -120,7 +120,7 @@ impl BlockRead {
         range: ReadRange,
         timeout: Duration,
     ) -> Result<(Self, Bytes), ReplicaError> {
-        let load = pool.begin_read(replica.hop.address, ReadSizeClass::of(range.length));
+        let load = pool.begin_read(replica.hop.address, ReadSizeClass::from_length(range.length));
         let address = replica.hop.address;
         let is_alternative =
             |other: &ReplicaSource| other.hop.address != address && !pool.is_suspect(other.hop.address);
@@ -130,7 +130,7 @@ impl BlockRead {
         let mut read = Self { connection, reader, load, limits, replica, block };
         match read.next().await? {
             Some(first) => {
-                // The time of a decode is no measure of the node's ordinary reads.
+                // Decoding is slower than a normal read, so it would distort the latency statistics.
                 if !read.replica.decodes {
                     read.load.record_reply();
                 }
@@ -185,7 +185,7 @@ async fn send_request(
                 reader.handle(frame)?;
                 return Ok((connection, reader));
             }
-            Err(LinkError::Lost(_)) if connection.reused => connection = pool.fresh(&replica.hop).await?,
+            Err(LinkError::Lost(_)) if connection.reused => connection = pool.connect_new(&replica.hop).await?,
             Err(error) => return Err(error.into()),
         }
     }

@@ -36,7 +36,7 @@ pub(super) struct ReaderFileState {
     extents: Mutex<ExtentCache>,
 }
 
-/// The reply with which a reader begins.
+/// The first page of a block map, from which a reader is created.
 #[derive(Debug)]
 pub(crate) struct FirstPage {
     pub(crate) opened: v1::Opened,
@@ -74,14 +74,14 @@ impl ReaderFileState {
         Ok(Self { pin, committed, ..file })
     }
 
-    /// Opens an object that the namenode has described already. Its etag was given out, so any change ends the read.
+    /// Opens an object from the namenode's reply. The caller already has its etag, so any change fails the read.
     pub(super) fn object(
         client: Client,
         subject: String,
         attributes: Attributes,
         opened: v1::Opened,
     ) -> Result<Self, Fault> {
-        let pin = Some(ContentPin::of(&opened).without_appends());
+        let pin = Some(ContentPin::from_opened(&opened).without_appends());
         Ok(Self { pin, ..Self::from_reply(client, subject, attributes, opened, 0)? })
     }
 
@@ -170,7 +170,7 @@ impl ReaderFileState {
         let inode = wire::inode(self.attributes.inode);
         let range = from..offset.saturating_add(length);
         let mut opened = fetch_block_map(&self.client, inode, range, self.pin.is_some()).await?;
-        if self.pin.is_some_and(|pin| !pin.is_readable_in(&ContentPin::of(&opened))) {
+        if self.pin.is_some_and(|pin| !pin.is_readable_in(&ContentPin::from_opened(&opened))) {
             return Err(Fault::Changed);
         }
         if self.committed.is_some() {

@@ -1,4 +1,4 @@
-//! The length of a file including the flushes that only the replicas of its open block know.
+//! Determines the length of an open file, including flushed bytes that are not committed at the namenode yet.
 
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ pub(crate) async fn flushed_length(client: &Client, file: &Attributes) -> Result
     }
 }
 
-/// Asks all replicas, because one that has lost power may lack flushes. The error lists their failures.
+/// Returns the length of the longest replica, or the errors if all fail. It queries every replica, because one that has
+/// lost power may lack flushed data.
 async fn longest_replica(client: &Client, block: &LocatedExtent) -> Result<u64, String> {
     let requests = block
         .replicas

@@ -56,7 +56,7 @@ impl Segment<'_> {
 struct MergedRead<'a> {
     start: u64,
     end: u64,
-    /// Never empty.
+    /// The segments to fill; there is at least one.
     segments: Vec<Segment<'a>>,
 }
 
@@ -73,7 +73,7 @@ impl MergedRead<'_> {
 
     async fn read_block(&mut self, file: &Arc<ReaderFileState>) -> Result<(), Fault> {
         let mut position = self.start;
-        let mut range = RangeReader::of_block(Arc::clone(file), &self.segments[0].extent, self.start, self.end);
+        let mut range = RangeReader::for_block(Arc::clone(file), &self.segments[0].extent, self.start, self.end);
         while let Some(bytes) = range.next().await? {
             self.segments.iter_mut().for_each(|segment| segment.fill(position, &bytes));
             position += bytes.len() as u64;
@@ -131,9 +131,10 @@ async fn read_fragments(file: &Arc<ReaderFileState>, offset: u64, buffer: &mut [
     read_segments(file, locate(file, &[], offset, buffer).await?).await
 }
 
-/// Fills `buffer` with the ranges of a file in blocks, one after the other. It must have their total length.
+/// Fills `buffer` with the concatenated ranges of a file that is stored in blocks. Its length must be the sum of
+/// theirs.
 ///
-/// `known` are extents in the order of their offsets, which need not be located again.
+/// `known` holds extents that are already located, sorted by offset.
 #[boxed]
 pub(super) async fn read_ranges(
     file: &Arc<ReaderFileState>,

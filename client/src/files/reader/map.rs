@@ -19,7 +19,8 @@ const MIN_PAGE: u64 = 1 << 20;
 const PAGE_PIECES: u64 = 64;
 /// The maximum number of cached pieces.
 const MAX_PIECES: usize = 4096;
-/// After this many commits without a read, copying the pieces for each commit costs more than fetching them again.
+/// The maximum number of commits without a read across which pieces are kept. Beyond it, copying them costs more than
+/// fetching them again.
 const MAX_UNCONFIRMED: u32 = 64;
 
 /// An extent or a hole of a file.
@@ -78,7 +79,8 @@ pub(super) struct MapPage {
 pub(super) struct ExtentCache {
     /// The pieces, keyed by offset in the file.
     pieces: BTreeMap<u64, MapPiece>,
-    /// No piece is older than this version. While commits are unconfirmed, it is the version that they are expected to have made.
+    /// A lower bound of the version of all pieces. While commits are unconfirmed, it is the version expected after
+    /// them.
     version: Option<ContentVersion>,
     /// The number of commits of this client since the last reply.
     unconfirmed: u32,
@@ -120,7 +122,7 @@ impl ExtentCache {
             }
             self.version = page.version;
         }
-        // Replies may overtake each other.
+        // Replies may arrive out of order.
         self.version = self
             .version
             .zip(page.version)

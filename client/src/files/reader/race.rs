@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(race.handle(ms(1), RaceInput::Failed), Some(RaceOutput::Start(1)));
         assert_eq!(race.late_at(), Some(ms(11)));
         assert_eq!(race.handle(ms(11), RaceInput::Late { may_hedge: true }), Some(RaceOutput::Start(2)));
-        assert_eq!(race.handle(ms(12), RaceInput::Failed), None, "the other one still runs");
+        assert_eq!(race.handle(ms(12), RaceInput::Failed), None, "the other request is still in flight");
         assert_eq!(race.handle(ms(13), RaceInput::Failed), Some(RaceOutput::Start(3)));
         assert_eq!(race.handle(ms(14), RaceInput::Failed), Some(RaceOutput::GiveUp));
     }

@@ -86,8 +86,9 @@ impl RangeReader {
         Self { local_piece: MAX_DATA, ..self }
     }
 
-    /// Returns a range of the block of `extent`. It fails after trying each replica once, and never refreshes the block map.
-    pub(super) fn of_block(file: Arc<ReaderFileState>, extent: &LocatedExtent, start: u64, end: u64) -> Self {
+    /// Creates a reader for a range of the block of `extent`. It tries each replica once, and never refreshes the block
+    /// map.
+    pub(super) fn for_block(file: Arc<ReaderFileState>, extent: &LocatedExtent, start: u64, end: u64) -> Self {
         let block = LocatedExtent { offset: 0, block_offset: 0, length: end, ..extent.clone() };
         Self { block: Some(Arc::new(block)), ..Self::new(file, start, end) }
     }
@@ -246,7 +247,7 @@ impl RangeReader {
     ) -> (Option<(BlockRead, Bytes)>, ReplicaFailures) {
         let pool = &self.file.client.0.datanodes;
         let timeout = self.file.client.0.config.read_timeout;
-        let class = ReadSizeClass::of(range.length);
+        let class = ReadSizeClass::from_length(range.length);
         let addresses: Vec<_> = replicas.iter().map(|replica| replica.hop.address).collect();
         let (estimates, late_after) = pool.estimate(&addresses, class);
         let order = choice::order(&replicas.iter().zip(estimates).collect::<Vec<_>>());

@@ -55,9 +55,9 @@ impl ReadAheadPlan {
 
     /// Returns the start and end of the next part, or `None` if the window is full or the range is exhausted.
     fn next(&mut self) -> Option<(u64, u64)> {
-        let room = self.window.saturating_sub(self.outstanding);
+        let available = self.window.saturating_sub(self.outstanding);
         let length = (self.window / CONCURRENT_PARTS).clamp(PIECE_BYTES.min(self.window), MAX_PART_BYTES);
-        if self.next == self.end || room < length {
+        if self.next == self.end || available < length {
             return None;
         }
         let part = (self.next, self.end.min(self.next + length));

@@ -14,7 +14,7 @@ use crate::model::error::Fault;
 use crate::model::options::AppendOptions;
 use crate::model::wire;
 
-/// No cluster stores a longer file inline.
+/// The upper bound of `inline_max` in any cluster.
 const MAX_INLINE: u64 = 64 << 10;
 
 /// Opens the file at its end and starts the task that writes it. Returns the task and the length of the file.
@@ -42,9 +42,11 @@ pub(super) async fn start(
     let repeated = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
     let mut running = run(client, if gateway.is_some() { task.relayed(repeated) } else { task });
     // If this fails, the handle is dropped, and the task closes the file unchanged.
-    let content = match (inline(client, &attributes).await, gateway) {
+    let content = match (fetch_inline_content(client, &attributes).await, gateway) {
         // The user may write the file without the right to read it. The content does not leave the gateway.
-        (Err(fault), Some(gateway)) if fault.code() == Code::Denied => inline(gateway, &attributes).await?,
+        (Err(fault), Some(gateway)) if fault.code() == Code::Denied => {
+            fetch_inline_content(gateway, &attributes).await?
+        }
         (content, _) => content?,
     };
     if let Some(content) = content {
@@ -56,7 +58,10 @@ pub(super) async fn start(
 }
 
 /// Returns the inline content, if any, which the first block must repeat. The lease prevents concurrent changes to it.
-async fn inline(client: &Client, attributes: &crate::model::attributes::Attributes) -> Result<Option<Vec<u8>>, Fault> {
+async fn fetch_inline_content(
+    client: &Client,
+    attributes: &crate::model::attributes::Attributes,
+) -> Result<Option<Vec<u8>>, Fault> {
     if !(1..=MAX_INLINE).contains(&attributes.length.get()) {
         return Ok(None);
     }

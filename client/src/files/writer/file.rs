@@ -82,7 +82,7 @@ pub struct StoredPart {
 }
 
 impl StoredPart {
-    pub(crate) fn of(wire: &v1::Part) -> Self {
+    pub(crate) fn from_wire(wire: &v1::Part) -> Self {
         let inode = InodeId::new(wire.inode);
         let modified = Timestamp::from_nanos(wire.modified);
         Self { inode, length: wire.length, modified }
@@ -143,7 +143,7 @@ pub(super) struct FileTask {
     awaits_repair: bool,
     /// Whether at least one block has been finished.
     has_finished_block: bool,
-    /// The reason why the present block could not be ended. A pipeline is finished only once.
+    /// The error from finishing the current block. It is kept because a pipeline can be finished only once.
     end_fault: Option<Fault>,
     /// The state of deferred commits; `None` unless the stream is relayed.
     deferral: Option<CommitDeferral>,
@@ -151,7 +151,8 @@ pub(super) struct FileTask {
 
 /// Lets a relayed stream acknowledge flushes ahead of their commit. Readers and recovery get the length from the replicas.
 struct CommitDeferral {
-    /// The most bytes of the present block that repeat inline content. Readers do not see the block until more are committed.
+    /// The maximum number of bytes of the current block that repeat inline content. Readers do not see the block until
+    /// more are committed.
     repeated: u64,
     due: Option<Instant>,
 }
@@ -197,8 +198,8 @@ impl FileTask {
                 done.send(()).ok();
             }
             Ok(None) => {}
-            Err(failed) => {
-                fault.set(self.root_cause(failed).await).expect("a task fails once");
+            Err(error) => {
+                fault.set(self.root_cause(error).await).expect("the fault is set only once");
                 // Closing the channel reports the failure to the handle before the cleanup.
                 drop(commands);
                 self.abort().await;
@@ -206,7 +207,8 @@ impl FileTask {
         }
     }
 
-    /// Reports an ended session instead of a lost pipeline, because datanodes drop the connections of a writer that was silent that long.
+    /// Returns `SessionLost` in place of a lost pipeline if the session has ended. Datanodes also disconnect a writer
+    /// that stalls for that long, which would hide the cause.
     async fn root_cause(&mut self, fault: Fault) -> Fault {
         if matches!(fault, Fault::PipelineLost { .. }) {
             let confirmed = tokio::time::timeout(
@@ -252,11 +254,11 @@ impl FileTask {
     async fn next(&mut self, commands: &mut mpsc::Receiver<WriterCommand>) -> Result<Option<WriterCommand>, Fault> {
         loop {
             let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
-            let has_room = pipeline.has_room();
+            let has_capacity = pipeline.has_capacity();
             let due = self.deferral.as_ref().and_then(|deferral| deferral.due);
             tokio::select! {
                 stepped = pipeline.step() => stepped.map_err(fault)?,
-                command = commands.recv(), if has_room => return Ok(command),
+                command = commands.recv(), if has_capacity => return Ok(command),
                 () = async { tokio::time::sleep_until(due.expect("checked by the guard")).await }, if due.is_some() => {
                     self.flush(true).await?;
                 }
@@ -345,7 +347,7 @@ impl FileTask {
         let complete = v1::Complete { inode: self.settings.inode.get(), last, publish: None, mtime: None };
         put.content = Some(v1::put_part::Content::Written(complete));
         match self.call_after_repair(Op::PutPart(put)).await? {
-            v1::reply::Result::Part(part) => Ok(ClosedFile::Part(StoredPart::of(&part))),
+            v1::reply::Result::Part(part) => Ok(ClosedFile::Part(StoredPart::from_wire(&part))),
             other => Err(Metadata::unexpected(&other)),
         }
     }
@@ -397,17 +399,18 @@ impl FileTask {
         if let Some(failed) = &self.end_fault {
             return Err(failed.clone());
         }
-        let done = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
+        let finished = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
         let lost = pipeline.lost_nodes().to_vec();
         self.settings.slow_hop = pipeline.slow_hop();
         for (node, code) in lost {
             self.exclude(node, code);
         }
-        if done.replicas.len() < self.settings.min_replicas {
-            warn!(block = %done.block, replicas = done.replicas.len(), "a block was finished with too few replicas; it will be repaired");
+        if finished.replicas.len() < self.settings.min_replicas {
+            warn!(block = %finished.block, replicas = finished.replicas.len(), "a block was finished with too few replicas; it will be repaired");
             self.awaits_repair = true;
         }
-        self.previous = Some(wire::block_done(done.block, done.generation, done.length, &done.replicas));
+        self.previous =
+            Some(wire::block_done(finished.block, finished.generation, finished.length, &finished.replicas));
         self.pipeline = None;
         self.has_finished_block = true;
         self.committed_length = 0;
@@ -450,11 +453,11 @@ impl FileTask {
                     let timeout =
                         if self.has_finished_block { REPLACEMENT_TIMEOUT } else { setup_timeout(&self.client) };
                     if setups >= SETUPS_BEFORE_BACKOFF && started.elapsed() >= timeout {
-                        let wanted = self.settings.min_replicas;
+                        let required = self.settings.min_replicas;
                         return Err(Fault::PipelineLost {
                             block,
                             left: targets.saturating_sub(1),
-                            wanted,
+                            wanted: required,
                             failed: Box::new(failed),
                         });
                     }

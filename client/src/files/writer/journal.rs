@@ -30,7 +30,7 @@ use crate::model::options::ContentOptions;
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// The pipelines that are tried for a new journal.
+/// The maximum number of pipeline setups for a new journal.
 const MAX_SETUPS: usize = 3;
 /// The longest wait for the replicas of a closing journal. They are deleted in any case.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -55,7 +55,7 @@ pub struct FileJournal {
 
 #[derive(Debug)]
 struct RecordSender {
-    /// Bounded by the capacity of the journal. `None` once it has ended.
+    /// The queue of records, bounded by the capacity of the journal; `None` once the journal has ended.
     queue: Option<mpsc::UnboundedSender<Bytes>>,
     length: u64,
 }
@@ -79,14 +79,14 @@ impl Client {
     /// # Errors
     ///
     /// Fails with [`Code::InvalidArgument`] if the file has no journal in recovery.
-    pub async fn accept_journal_loss(&self, at: impl Into<Place>) -> Result<(), Error> {
-        let at = &at.into();
+    pub async fn accept_journal_loss(&self, place: impl Into<Place>) -> Result<(), Error> {
+        let place = &place.into();
         let accepted = async {
-            let accept = v1::AcceptJournalLoss { place: Some(wire::place(at)) };
+            let accept = v1::AcceptJournalLoss { place: Some(wire::place(place)) };
             self.0.metadata.call(Op::AcceptJournalLoss(accept), Scope::Update).await?;
-            self.0.metadata.stat(wire::place(at)).await.map(drop)
+            self.0.metadata.stat(wire::place(place)).await.map(drop)
         };
-        accepted.await.map_err(|fault| Error::new("recover", at, fault))
+        accepted.await.map_err(|fault| Error::new("recover", place, fault))
     }
 }
 
@@ -130,7 +130,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
         slow_hop: None,
     };
     let started = async {
-        // A slow datanode would end one journal after the other.
+        // Avoid suspect datanodes, because a slow one would make every new journal fail.
         let suspect = new.targets.iter().find(|hop| client.0.datanodes.is_suspect(hop.address));
         if let Some(hop) = suspect.filter(|_| new.targets.len() > settings.min_replicas) {
             let failed = Failed::new(hop.storage, Code::Io, "it has failed recently");
@@ -182,7 +182,7 @@ async fn send_records(
             next = records.recv() => {
                 let Some(first) = next else { return pipeline.finish().await.map(drop) };
                 pipeline.write(first)?;
-                while pipeline.has_room() && let Ok(next) = records.try_recv() {
+                while pipeline.has_capacity() && let Ok(next) = records.try_recv() {
                     pipeline.write(next)?;
                 }
                 pipeline.flush(true).await?;
@@ -306,7 +306,7 @@ async fn checkpoint(
     }
 }
 
-/// The end of a session hands its journals to recovery, so that is not an error.
+/// Closes a journal at the namenode. An expired session is not an error, because its journals are recovered.
 async fn close(metadata: &Metadata, (block, session): (BlockId, SessionId), replay: bool) -> Result<(), Fault> {
     let op = Op::CloseJournal(v1::CloseJournal { block: Some(block.into()), replay });
     match metadata.call(op, Scope::Lease(session)).await {

@@ -118,7 +118,7 @@ impl Pipeline {
         let memory = client.0.write_memory.join();
         let packet = memory.piece();
         let wanted = settings.replicas;
-        let least = settings.min_replicas;
+        let min_hops = settings.min_replicas;
         if targets.len() < wanted {
             warn!(%block, replicas = targets.len(), wanted, "starting a block on fewer datanodes than the file's replication");
         }
@@ -128,7 +128,7 @@ impl Pipeline {
         let early_packet = settings.single_generation;
         let options = WriterOptions {
             packet,
-            min_hops: least,
+            min_hops,
             slow_hop_after,
             slow_before,
             early_packet,
@@ -201,7 +201,8 @@ impl Pipeline {
         &self.lost
     }
 
-    /// Returns the slow hop for the next block. One that is not in this pipeline keeps its time.
+    /// Returns the slow hop to track in the next block. An earlier slow hop that is not in this pipeline is carried
+    /// over unchanged.
     pub(super) fn slow_hop(&self) -> Option<SlowHop> {
         let is_absent = |slow: &SlowHop| self.hops.iter().all(|hop| hop.storage != slow.storage);
         self.machine.slow_hop().or(self.settings.slow_hop.filter(is_absent))
@@ -210,7 +211,7 @@ impl Pipeline {
     /// Returns whether the pipeline accepts more bytes. One write may exceed the window.
     ///
     /// An idle pipeline always has room, however small its memory share, because no acknowledgement would free any.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.machine.is_idle() || self.machine.outstanding() < window(&self.client, &self.memory)
     }
 
@@ -365,7 +366,7 @@ impl Pipeline {
                     let may_reuse = !self.ready && !self.reconnected;
                     self.dialing = Some(Box::pin(async move {
                         let pool = &client.0.datanodes;
-                        if may_reuse { pool.connection(&hop).await } else { pool.fresh(&hop).await }
+                        if may_reuse { pool.connection(&hop).await } else { pool.connect_new(&hop).await }
                     }));
                 }
                 Output::Disconnect => {
@@ -470,10 +471,10 @@ impl Pipeline {
         self.lost_fault(0, &failed).into()
     }
 
-    fn lost_fault(&self, left: usize, failed: &Failed) -> Fault {
+    fn lost_fault(&self, remaining: usize, failed: &Failed) -> Fault {
         let block = self.block;
-        let wanted = self.settings.min_replicas;
-        Fault::PipelineLost { block, left, wanted, failed: Box::new(failed.clone()) }
+        let required = self.settings.min_replicas;
+        Fault::PipelineLost { block, left: remaining, wanted: required, failed: Box::new(failed.clone()) }
     }
 
     /// Marks the failed hop as suspect, so that reads prefer others. Returns its node, if it is in the pipeline.

@@ -100,8 +100,8 @@ impl SpareBlockPool {
         }
         let count = {
             let mut state = self.state();
-            let room = MAX_POOLED.saturating_sub(state.ready.len() + state.requested).max(1);
-            state.batch = (state.batch * 2).clamp(1, MAX_BATCH).min(room);
+            let available = MAX_POOLED.saturating_sub(state.ready.len() + state.requested).max(1);
+            state.batch = (state.batch * 2).clamp(1, MAX_BATCH).min(available);
             state.requested += state.batch;
             state.batch
         };
@@ -198,7 +198,8 @@ fn schedule_release(client: &Client) {
     });
 }
 
-/// Allocates a block with one replica, on `node`, without waiting for it. Leaders before 0.4.0 need the `others` to be excluded.
+/// Allocates a block with one replica on `node`, without retrying. `others` lists all other datanodes, which must be
+/// excluded for leaders before 0.4.0.
 pub(super) async fn allocate_one(
     client: &Client,
     node: NodeId,
@@ -240,7 +241,7 @@ async fn request(
     only_node: Option<NodeId>,
 ) -> Result<Vec<SpareBlock>, Fault> {
     let allocate = v1::AllocateBlocks {
-        count: u32::try_from(count).expect("a batch is small"),
+        count: u32::try_from(count).expect("the batch size fits in u32"),
         replication: copies.replication.into(),
         spread: placement::to_wire(copies.spread).into(),
         storage_class: client.wire_class(),

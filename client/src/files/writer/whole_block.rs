@@ -42,7 +42,7 @@ impl StoredBlock {
         self.finished.block
     }
 
-    pub(crate) fn done(&self) -> v1::BlockDone {
+    pub(crate) fn to_wire(&self) -> v1::BlockDone {
         let FinishedBlock { block, generation, length, replicas } = &self.finished;
         wire::block_done(*block, *generation, *length, replicas)
     }
@@ -100,7 +100,7 @@ pub(crate) async fn store(
 
 /// Stores a test block durably on `node`, reads it back and releases it. A failure has the code of the datanode.
 ///
-/// It succeeds without a write if the leader has no target, which is reported otherwise, or is too old to select this one.
+/// The write is skipped if the leader has no target, which another finding reports, or is too old to select `node`.
 #[boxed]
 pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> Result<(), Rejection> {
     let allocation = match allocate_one(client, node, others).await {
@@ -162,7 +162,7 @@ async fn write(pipeline: Result<Pipeline, PipelineError>, pieces: Vec<Bytes>) ->
     let mut pipeline = pipeline?;
     for mut data in pieces {
         while !data.is_empty() {
-            while !pipeline.has_room() {
+            while !pipeline.has_capacity() {
                 pipeline.step().await?;
             }
             pipeline.write(data.split_to(data.len().min(MAX_DATA)))?;

@@ -12,15 +12,15 @@ const MAX_SKEW: Duration = Duration::from_secs(2);
 
 impl Assessment {
     /// Reports clocks that differ from the median, which finds the outlier even if it is the leader.
-    pub(super) fn check_clocks(&self, found: &mut Vec<HealthFinding>) {
-        let members = self.facts.namenodes.iter().filter_map(|answer| {
-            let examined = self.examined.get(&answer.address)?;
-            Some((format!("namenode {}", answer.address), examined.skew, examined.took / 2))
+    pub(super) fn check_clocks(&self, findings: &mut Vec<HealthFinding>) {
+        let members = self.facts.namenodes.iter().filter_map(|namenode| {
+            let examined = self.examined.get(&namenode.address)?;
+            Some((format!("namenode {}", namenode.address), examined.skew, examined.took / 2))
         });
         let observed = self.observer().map(|observer| observer.skew);
         let datanodes =
             self.datanodes().filter(|datanode| datanode.liveness != Liveness::Dead).filter_map(|datanode| {
-                let skew = self.signs(datanode.node)?.skew?;
+                let skew = self.observations(datanode.node)?.skew?;
                 Some((name(datanode), skew.saturating_add(observed?), Duration::ZERO))
             });
         let mut clocks: Vec<(String, i64, Duration)> = members.collect();
@@ -34,10 +34,10 @@ impl Assessment {
             if offset > MAX_SKEW + *uncertainty {
                 let direction = if skew > median { "ahead of" } else { "behind" };
                 let offset = humantime::format_duration(Duration::from_secs_f64(offset.as_secs_f64().round()));
-                let what = format!("the clock of {node} is {offset} {direction} the others");
+                let description = format!("the clock of {node} is {offset} {direction} the others");
                 let mut finding = HealthFinding::notice(
                     Cause::ClockSkew,
-                    what,
+                    description,
                     "synchronize its clock with NTP, as on the other hosts",
                 );
                 if index < namenodes {
@@ -45,20 +45,20 @@ impl Assessment {
                         "if it becomes the leader, file times jump and data expires too early or too late".to_owned(),
                     );
                 }
-                found.push(finding);
+                findings.push(finding);
             }
         }
     }
 
-    pub(super) fn check_versions(&self, found: &mut Vec<HealthFinding>) {
-        let members = self.facts.namenodes.iter().filter_map(|answer| {
-            let examined = self.examined.get(&answer.address)?;
-            Some((format!("namenode {}", answer.address), examined.version.clone()))
+    pub(super) fn check_versions(&self, findings: &mut Vec<HealthFinding>) {
+        let members = self.facts.namenodes.iter().filter_map(|namenode| {
+            let examined = self.examined.get(&namenode.address)?;
+            Some((format!("namenode {}", namenode.address), examined.version.clone()))
         });
         let datanodes = self
             .datanodes()
             .filter(|datanode| datanode.liveness != Liveness::Dead)
-            .filter_map(|datanode| Some((name(datanode), self.signs(datanode.node)?.version.clone())));
+            .filter_map(|datanode| Some((name(datanode), self.observations(datanode.node)?.version.clone())));
         let mut versions: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for (node, version) in members.chain(datanodes) {
             versions.entry(version).or_default().push(node);
@@ -70,17 +70,21 @@ impl Assessment {
         let prevalent = prevalent.clone();
         for (version, nodes) in versions.iter().filter(|(version, _)| **version != prevalent) {
             let version = if version.is_empty() { "an unknown version" } else { version };
-            let what = format!(
+            let description = format!(
                 "{} {} {version}, the others {prevalent}",
                 super::list(nodes),
                 if nodes.len() == 1 { "runs" } else { "run" }
             );
-            found.push(HealthFinding::notice(Cause::VersionSkew, what, "upgrade all nodes to the same version"));
+            findings.push(HealthFinding::notice(
+                Cause::VersionSkew,
+                description,
+                "upgrade all nodes to the same version",
+            ));
         }
     }
 
     /// Reports settings that differ between namenodes, because a change of leader would change the behavior.
-    pub(super) fn check_settings(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_settings(&self, findings: &mut Vec<HealthFinding>) {
         let names: BTreeSet<&String> = self.namenodes.values().flat_map(|details| details.settings.keys()).collect();
         for name in names {
             let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -94,10 +98,10 @@ impl Assessment {
             }
             if values.len() > 1 {
                 let values = values.iter().map(|(value, nodes)| format!("{value} on {}", nodes.join(", ")));
-                let what = format!("namenodes differ in {name}: {}", values.collect::<Vec<_>>().join("; "));
-                let way_out =
+                let description = format!("namenodes differ in {name}: {}", values.collect::<Vec<_>>().join("; "));
+                let remedy =
                     "the leader's value applies: set the same value in [namenode] on all, and restart them one by one";
-                found.push(HealthFinding::notice(Cause::DifferentSettings, what, way_out));
+                findings.push(HealthFinding::notice(Cause::DifferentSettings, description, remedy));
             }
         }
     }

@@ -11,21 +11,21 @@ use crate::admin::stripes::{BacklogReason, CodingBacklog, StripeSummary};
 const LEFTOVER_PERCENT: u64 = 10;
 
 impl Assessment {
-    pub(super) fn check_classes(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_classes(&self, findings: &mut Vec<HealthFinding>) {
         let Some(summary) = &self.stripes else { return };
-        found.extend(summary.waiting.iter().filter_map(|backlog| waiting_blocks(backlog, summary, &self.classes)));
+        findings.extend(summary.waiting.iter().filter_map(|backlog| waiting_blocks(backlog, summary, &self.classes)));
     }
 }
 
 fn waiting_blocks(backlog: &CodingBacklog, summary: &StripeSummary, classes: &[StorageClass]) -> Option<HealthFinding> {
     let CodingBacklog { class, reason, blocks, bytes } = backlog;
-    let what = format!(
+    let description = format!(
         "{} ({}) of class {class} not coded: {}",
         count(*blocks, "block", "blocks"),
         ByteSize::new(*bytes).human(),
         reason.description()
     );
-    let notice = |way_out: &str| HealthFinding::notice(Cause::WaitingBlocks, what, way_out);
+    let notice = |remedy: &str| HealthFinding::notice(Cause::WaitingBlocks, description, remedy);
     let redefine = |stages: &str| format!("ashlar admin class set {} {stages}", shell_word(class));
     let stages = classes.iter().find(|known| known.name == *class).map_or_else(
         || "STAGES".to_owned(),
@@ -37,25 +37,25 @@ fn waiting_blocks(backlog: &CodingBacklog, summary: &StripeSummary, classes: &[S
         BacklogReason::TooFewBlocks => notice(
             "they keep their replicas until more data is written; a code with fewer data columns needs fewer blocks",
         )
-        .run("ashlar admin class ls")
-        .run(redefine("STAGES")),
+        .with_command("ashlar admin class ls")
+        .with_command(redefine("STAGES")),
         BacklogReason::TooFewHosts => notice(
             "a code with M parity columns needs at least 2 x M hosts with the medium of the class, and auto needs 4; \
              add hosts, or choose a code with less parity",
         )
-        .run("ashlar admin class ls")
-        .run(redefine("STAGES"))
+        .with_command("ashlar admin class ls")
+        .with_command(redefine("STAGES"))
         .caused_by(&LOSSES)
         .caused_by(&[Cause::UnavailableMedium]),
         BacklogReason::TooFewRacks => notice(
             "a rack holds at most M columns of a stripe, which needs at least 2 x M; add hosts to the smaller racks, \
              or run this command, after which coded data may not survive the loss of a rack",
         )
-        .run(redefine(&format!("{stages} --ignore-racks")))
+        .with_command(redefine(&format!("{stages} --ignore-racks")))
         .caused_by(&LOSSES),
         BacklogReason::NoSpace => {
             notice("parity is written before replicas are removed; free space on the fullest hosts, or add disks")
-                .run("ashlar admin report")
+                .with_command("ashlar admin report")
                 .caused_by(&NO_SPACE)
                 .caused_by(&[Cause::UnavailableMedium])
         }
@@ -69,11 +69,11 @@ fn waiting_blocks(backlog: &CodingBacklog, summary: &StripeSummary, classes: &[S
             "a code with M parity columns replaces at most M + 1 replicas; choose a code with more parity, or lower \
              the replication of the files with `ashlar fs setrep`",
         )
-        .run("ashlar admin class ls")
-        .run(redefine("STAGES")),
+        .with_command("ashlar admin class ls")
+        .with_command(redefine("STAGES")),
         BacklogReason::TooLong => {
             notice("write the files again with a block size of at most 2 GiB, or give them a class without a code")
-                .run("ashlar fs setclass -R STANDARD PATH")
+                .with_command("ashlar fs setclass -R STANDARD PATH")
         }
         BacklogReason::Unknown => notice("run this command with the version of the namenodes"),
     })

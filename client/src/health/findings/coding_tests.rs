@@ -60,14 +60,14 @@ fn any_lost_margin_degrades_the_cluster() {
 fn lost_datanode_explains_degraded_stripes() {
     let mut cluster = coded(&[(2, 7)]);
     cluster.facts.replication = Some(2);
-    cluster.facts.datanodes.as_mut().expect("they are known")[0].liveness = Liveness::Dead;
+    cluster.facts.datanodes.as_mut().expect("the sample has datanodes")[0].liveness = Liveness::Dead;
     let finding = only_finding(&cluster);
     assert_eq!(finding.cause, Cause::LostDatanode);
     assert!(finding.explains[0].starts_with("7 stripes degraded"), "{finding:?}");
 }
 
 #[test]
-fn stuck_stripes_degrade_the_cluster_only_with_lost_columns() {
+fn stuck_stripe_severity_depends_on_margin() {
     for (margin, severity) in [(3, Severity::Notice), (2, Severity::Degraded)] {
         let mut cluster = coded(&[(margin, 7)]);
         summary(&mut cluster).stuck = 7;
@@ -77,7 +77,7 @@ fn stuck_stripes_degrade_the_cluster_only_with_lost_columns() {
 }
 
 #[test]
-fn wrong_parity_replaces_the_paused_task_until_it_is_resumed() {
+fn wrong_parity_supersedes_paused_task() {
     let mut cluster = coded(&[(3, 7)]);
     cluster.tasks = vec![super::tests::paused("coding")];
     assert_eq!(causes(&cluster), [Cause::PausedTask]);
@@ -88,7 +88,7 @@ fn wrong_parity_replaces_the_paused_task_until_it_is_resumed() {
 }
 
 #[test]
-fn queued_and_leftover_blocks_are_no_finding() {
+fn queued_and_leftover_blocks_are_ignored() {
     let mut cluster = coded(&[(3, 7)]);
     let live = summary(&mut cluster).live_bytes;
     summary(&mut cluster).waiting =
@@ -99,7 +99,7 @@ fn queued_and_leftover_blocks_are_no_finding() {
 }
 
 #[test]
-fn advice_for_racks_repeats_the_stages_of_the_class() {
+fn rack_remedy_preserves_class_stages() {
     let mut cluster = coded(&[]);
     cluster.classes = vec![class(&["ssd", "1d=hdd:6+3"])];
     summary(&mut cluster).waiting = vec![backlog(BacklogReason::TooFewRacks, 1 << 30)];
@@ -119,7 +119,7 @@ fn medium_is_reported_if_missing_scarce_or_full() {
     assert_eq!(problem(&with_ssds(2)).as_deref(), Some(scarce));
     let mut cluster = with_ssds(3);
     assert_eq!(causes(&cluster), [], "the replicas are being moved");
-    cluster.facts.datanodes.as_mut().expect("they are known")[0].storages[0].free = ByteSize::ZERO;
+    cluster.facts.datanodes.as_mut().expect("the sample has datanodes")[0].storages[0].free = ByteSize::ZERO;
     assert_eq!(problem(&cluster).as_deref(), Some("it is full on 1 of 3 hosts"));
 }
 
@@ -132,7 +132,8 @@ fn missing_medium_explains_waiting_blocks() {
 
 #[test]
 fn json_has_stripes_and_media() {
-    let json = |cluster: Assessment| serde_json::to_value(cluster.detailed_overview()).expect("it is plain data");
+    let json =
+        |cluster: Assessment| serde_json::to_value(cluster.detailed_overview()).expect("the overview serializes");
     assert!(json(healthy().into())["erasure_coding"].is_null());
     let stripes = serde_json::json!([{"data": 6, "parity": 3, "margin": 2, "count": 7}]);
     assert_eq!(json(coded(&[(2, 7)]))["erasure_coding"]["stripes"], stripes);

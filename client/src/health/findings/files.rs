@@ -7,17 +7,20 @@ use crate::admin::examine::StuckFile;
 use types::shell_word;
 
 impl Assessment {
-    /// A notice, because the quota of one user does not degrade the cluster.
-    pub(super) fn check_kept_writes(&self, found: &mut Vec<HealthFinding>) {
+    /// Reports clients that buffer refused writes. This is only a notice, because one user's quota does not degrade the
+    /// cluster.
+    pub(super) fn check_kept_writes(&self, findings: &mut Vec<HealthFinding>) {
         let reports: BTreeMap<_, _> = self.network.values().flat_map(|report| &report.kept_writes).collect();
         for (client, kept) in reports {
-            let way_out = "end the cause, and leave the client running until it has stored the data";
-            let finding = HealthFinding::notice(Cause::KeptWrites, format!("{client} keeps {kept}"), way_out);
-            found.push(finding.so("the data is lost if that client stops, and new writes to these files fail"));
+            let remedy = "end the cause, and leave the client running until it has stored the data";
+            let finding = HealthFinding::notice(Cause::KeptWrites, format!("{client} keeps {kept}"), remedy);
+            findings.push(
+                finding.with_consequence("the data is lost if that client stops, and new writes to these files fail"),
+            );
         }
     }
 
-    pub(super) fn check_files(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_files(&self, findings: &mut Vec<HealthFinding>) {
         for file in self.observer().into_iter().flat_map(|observer| &observer.stuck) {
             let path = if file.path.is_empty() {
                 format!("inode {}", file.inode.get())
@@ -27,28 +30,29 @@ impl Assessment {
             let since = seconds(file.since);
             let nodes: Vec<String> = file.nodes.iter().map(|node| node.get().to_string()).collect();
             if file.has_journal() {
-                found.push(stuck_journal(file, &path, &nodes));
+                findings.push(stuck_journal(file, &path, &nodes));
                 continue;
             }
-            let (what, way_out) = if file.recovering {
-                let what = format!(
+            let (description, remedy) = if file.recovering {
+                let description = format!(
                     "{path} has been in recovery for {since}: the last data of its lost writer is on datanodes {} only, which do not respond",
                     nodes.join(", ")
                 );
-                (what, "bring one of them back".to_owned())
+                (description, "bring one of them back".to_owned())
             } else {
-                let what = format!("{path} is held by a writer that has been silent for {since}: {}", file.writer);
+                let description =
+                    format!("{path} is held by a writer that has been silent for {since}: {}", file.writer);
                 (
-                    what,
+                    description,
                     "the lease is recovered automatically after a while, or immediately with this command".to_owned(),
                 )
             };
-            let mut finding = HealthFinding::notice(Cause::StuckFile, what, way_out);
+            let mut finding = HealthFinding::notice(Cause::StuckFile, description, remedy);
             if !file.recovering && !file.path.is_empty() {
-                finding = finding.run(format!("ashlar fs recover -f {}", shell_word(&path)));
+                finding = finding.with_command(format!("ashlar fs recover -f {}", shell_word(&path)));
             }
             finding.explains.push("no other client can write it, and the latest data is not visible yet".to_owned());
-            found.push(finding);
+            findings.push(finding);
         }
     }
 }
@@ -56,16 +60,16 @@ impl Assessment {
 fn stuck_journal(file: &StuckFile, path: &str, dead_nodes: &[String]) -> HealthFinding {
     let dead =
         if dead_nodes.is_empty() { String::new() } else { format!("; datanodes {} are dead", dead_nodes.join(", ")) };
-    let what = format!(
+    let description = format!(
         "{path} has been in recovery for {}: no responding datanode has a complete replica of its write journal{dead}",
         seconds(file.since)
     );
-    let mut way_out = "bring the missing datanodes back".to_owned();
+    let mut remedy = "bring the missing datanodes back".to_owned();
     if !file.path.is_empty() {
         let command = format!("ashlar fs recover --accept-loss {}", shell_word(path));
-        way_out += &format!("; if they are lost permanently, `{command}` gives up the last synced writes");
+        remedy += &format!("; if they are lost permanently, `{command}` gives up the last synced writes");
     }
-    let mut finding = HealthFinding::degraded(Cause::StuckFile, what, way_out);
+    let mut finding = HealthFinding::degraded(Cause::StuckFile, description, remedy);
     finding.explains.push("clients that use the file or list its directory wait".to_owned());
     finding
 }

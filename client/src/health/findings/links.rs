@@ -17,7 +17,7 @@ impl Assessment {
     }
 
     /// Reports namenodes that this machine can reach but some running nodes cannot.
-    pub(super) fn check_links_to_namenodes(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_links_to_namenodes(&self, findings: &mut Vec<HealthFinding>) {
         for (address, report) in &self.network {
             let members = self.network.iter().filter(|(_, other)| other.unreachable_members.contains(address));
             let is_missed = |node| report.silent_datanodes.contains(&node) && self.is_blocked(node);
@@ -25,18 +25,18 @@ impl Assessment {
             let datanodes = self.datanodes().filter(serves).filter(|datanode| is_missed(datanode.node)).map(name);
             let from: Vec<_> = members.map(|(other, _)| format!("namenode {other}")).chain(datanodes).collect();
             if !from.is_empty() {
-                let what = format!("namenode {address} runs, but is not reached by {}", list(&from));
-                let way_out =
+                let description = format!("namenode {address} runs, but is not reached by {}", list(&from));
+                let remedy =
                     "open that port in the firewalls between them, and check that its address is right on their hosts";
-                let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);
+                let mut finding = HealthFinding::degraded(Cause::BlockedConnection, description, remedy);
                 finding.explains.push("as the leader, it would treat them as lost".to_owned());
-                found.push(finding);
+                findings.push(finding);
             }
         }
     }
 
     /// Reports datanodes that are alive but unreachable, which indicates a firewall or a wrong advertised address.
-    pub(super) fn check_links(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_links(&self, findings: &mut Vec<HealthFinding>) {
         let mut links: BTreeMap<SocketAddr, Vec<&BrokenLink>> = BTreeMap::new();
         // Reports from datanodes that have since been lost or removed are stale.
         let is_reporting = |node| self.datanodes().any(|other| other.node == node && other.liveness == Liveness::Alive);
@@ -58,12 +58,12 @@ impl Assessment {
             let from = list(&links.iter().map(sender).collect::<Vec<_>>());
             let target = name(datanode);
             let reason = &links[0].reason;
-            let what = format!("{target} is alive, but {address} does not answer {from}: {reason}");
-            let way_out = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \
+            let description = format!("{target} is alive, but {address} does not answer {from}: {reason}");
+            let remedy = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \
                            set `advertise` in its configuration and restart it";
-            let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);
+            let mut finding = HealthFinding::degraded(Cause::BlockedConnection, description, remedy);
             finding.explains.push("blocks are neither written nor copied nor read over this connection".to_owned());
-            found.push(finding);
+            findings.push(finding);
         }
     }
 }

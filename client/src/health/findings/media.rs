@@ -6,19 +6,20 @@ use types::storage_class::{ClassStage, Medium, StorageClass};
 use types::{ByteSize, count};
 
 use super::symptoms::LOSSES;
-use super::{Assessment, Cause, HealthFinding, LOW_PERCENT};
+use super::{Assessment, Cause, HealthFinding, MIN_FREE_PERCENT};
 use crate::admin::status::{StorageReport, is_serving};
 
 impl Assessment {
-    /// Finds the reasons why replicas stay on other media. Replicas that are merely being moved cause no finding.
-    pub(super) fn check_media(&self, found: &mut Vec<HealthFinding>) {
+    /// Reports why replicas cannot move to their requested medium. Replicas that are merely being moved cause no
+    /// finding.
+    pub(super) fn check_media(&self, findings: &mut Vec<HealthFinding>) {
         let misplaced = self.stripes.as_ref().map_or(0, |summary| summary.misplaced_bytes);
         if misplaced == 0 || self.facts.datanodes.is_err() {
             return;
         }
         let consequence = format!("{} of replicas are on other media than requested", ByteSize::new(misplaced).human());
-        let findings = Medium::ALL.into_iter().filter_map(|medium| self.unavailable_medium(medium));
-        found.extend(findings.map(|finding| finding.so(&consequence)));
+        let unavailable = Medium::ALL.into_iter().filter_map(|medium| self.unavailable_medium(medium));
+        findings.extend(unavailable.map(|finding| finding.with_consequence(&consequence)));
     }
 
     fn unavailable_medium(&self, medium: Medium) -> Option<HealthFinding> {
@@ -26,26 +27,27 @@ impl Assessment {
         let requests = |class: &&StorageClass| class.stages.iter().any(|stage| is_requested(&stage));
         let names: Vec<_> = self.classes.iter().filter(requests).map(|class| class.name.as_str()).collect();
         let stages = self.classes.iter().flat_map(|class| &class.stages).filter(is_requested);
-        // The backlog reports a lack of hosts for a code.
+        // A coded stage counts as one host here, because the coding backlog reports too few hosts for a code.
         let replication = usize::from(self.facts.replication.unwrap_or(1));
-        let needed = stages.map(|stage| if stage.code.is_some() { 1 } else { replication }).max()?;
+        let required = stages.map(|stage| if stage.code.is_some() { 1 } else { replication }).max()?;
         let hosts = self.hosts_with(medium, |_| true);
-        let roomy = self.hosts_with(medium, |volume| volume.free.get() >= volume.capacity.get() / 100 * LOW_PERCENT);
-        let having = count(hosts as u64, "host in service has", "hosts in service have");
+        let with_space =
+            self.hosts_with(medium, |volume| volume.free.get() >= volume.capacity.get() / 100 * MIN_FREE_PERCENT);
+        let host_count = count(hosts as u64, "host in service has", "hosts in service have");
         let add =
             format!("add volumes with the medium {medium} to `volumes` in [datanode], and restart these datanodes");
-        let (problem, way_out) = match hosts {
+        let (problem, remedy) = match hosts {
             0 => ("no volume in service has it".to_owned(), add),
-            _ if hosts < needed => (format!("only {having} it, and files need {needed} replicas"), add),
-            _ if roomy < needed => {
-                (format!("it is full on {} of {hosts} hosts", hosts - roomy), format!("remove data, or {add}"))
+            _ if hosts < required => (format!("only {host_count} it, and files need {required} replicas"), add),
+            _ if with_space < required => {
+                (format!("it is full on {} of {hosts} hosts", hosts - with_space), format!("remove data, or {add}"))
             }
             _ => return None,
         };
-        let what = format!("medium {medium} is requested by class {}, but {problem}", names.join(", "));
-        let way_out = format!("{way_out}; or redefine the class with another medium");
-        let finding = HealthFinding::notice(Cause::UnavailableMedium, what, way_out);
-        let finding = finding.run("ashlar admin class ls").run("ashlar admin class set NAME STAGES");
+        let description = format!("medium {medium} is requested by class {}, but {problem}", names.join(", "));
+        let remedy = format!("{remedy}; or redefine the class with another medium");
+        let finding = HealthFinding::notice(Cause::UnavailableMedium, description, remedy);
+        let finding = finding.with_command("ashlar admin class ls").with_command("ashlar admin class set NAME STAGES");
         let has_medium = |volume: &StorageReport| self.medium_of(volume) == medium;
         let has_absent =
             self.datanodes().filter(|node| !is_serving(node)).flat_map(|node| &node.storages).any(has_medium);

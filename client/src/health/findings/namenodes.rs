@@ -2,7 +2,7 @@
 
 use types::count;
 
-use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT};
+use super::{Assessment, Cause, CommandKind, HealthFinding, MIN_FREE_PERCENT};
 use crate::admin::status::MemberStatus;
 use crate::health::{AddressOrigin, Answer};
 
@@ -10,76 +10,83 @@ use crate::health::{AddressOrigin, Answer};
 const MAX_LAG: u64 = 10_000;
 
 impl Assessment {
-    pub(super) fn check_namenodes(&self, found: &mut Vec<HealthFinding>) {
-        let all = self.facts.namenodes.len();
-        let answering = self.members().count();
-        if answering == 0 {
-            return found.push(self.no_answer());
+    pub(super) fn check_namenodes(&self, findings: &mut Vec<HealthFinding>) {
+        let total = self.facts.namenodes.len();
+        let responding = self.members().count();
+        if responding == 0 {
+            return findings.push(self.no_answer());
         }
         let has_leader = self.facts.leader().is_some();
-        for answer in &self.facts.namenodes {
-            if let Err(reason) = &answer.status {
-                let mut finding = self.lost_namenode(&answer.address, reason);
-                finding.explains.extend(has_leader.then(|| match answering.saturating_sub(all / 2 + 1) {
+        for namenode in &self.facts.namenodes {
+            if let Err(reason) = &namenode.status {
+                let mut finding = self.lost_namenode(&namenode.address, reason);
+                finding.explains.extend(has_leader.then(|| match responding.saturating_sub(total / 2 + 1) {
                     0 => "one more lost namenode stops the cluster".to_owned(),
                     spare => format!("the cluster survives the loss of {spare} more"),
                 }));
-                found.push(finding);
+                findings.push(finding);
             }
         }
         if !has_leader {
-            found.push(self.no_majority(answering));
+            findings.push(self.no_majority(responding));
         }
         if let Err(reason) = &self.facts.datanodes {
-            let what = format!("the state of the datanodes is unknown: {reason}");
-            found.push(HealthFinding::unavailable(Cause::NoAnswer, what, "try again, and read the log of the leader"));
+            let description = format!("the state of the datanodes is unknown: {reason}");
+            findings.push(HealthFinding::unavailable(
+                Cause::NoAnswer,
+                description,
+                "try again, and read the log of the leader",
+            ));
         }
         for (address, details) in &self.namenodes {
             let free = details.free;
             let capacity = details.capacity;
-            if free.get() < capacity.get() / 100 * LOW_PERCENT {
-                let what = format!("the disk of namenode {address} has {} of {} left", free.human(), capacity.human());
-                let way_out =
+            if free.get() < capacity.get() / 100 * MIN_FREE_PERCENT {
+                let description =
+                    format!("the disk of namenode {address} has {} of {} left", free.human(), capacity.human());
+                let remedy =
                     "remove other files from it, or put `dir` on a disk of its own; the namenode stops when it is full";
-                found.push(HealthFinding::degraded(Cause::FullNamenode, what, way_out));
+                findings.push(HealthFinding::degraded(Cause::FullNamenode, description, remedy));
             }
         }
-        found.extend(self.members().filter_map(|(address, member)| self.raft_problem(address, member)));
+        findings.extend(self.members().filter_map(|(address, member)| self.raft_problem(address, member)));
     }
 
-    fn no_majority(&self, answering: usize) -> HealthFinding {
+    fn no_majority(&self, responding: usize) -> HealthFinding {
         const REMEDY: &str = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata \
                                that is left: copy BACKUP to the host of a lost namenode, run the second command there with its \
                                configuration FILE, and do what it prints";
-        let answers =
-            format!("{answering} of {} answer", count(self.facts.namenodes.len() as u64, "namenode", "namenodes"));
+        let responses =
+            format!("{responding} of {} answer", count(self.facts.namenodes.len() as u64, "namenode", "namenodes"));
         let finding = match self.facts.claimed_leader() {
             Some(leader) => {
-                let what = format!(
-                    "namenode {} reports that it leads, but no majority confirms it: {answers}",
+                let description = format!(
+                    "namenode {} reports that it leads, but no majority confirms it: {responses}",
                     leader.node.get()
                 );
-                let way_out = format!(
+                let remedy = format!(
                     "check the names and the ports of the others from this machine; if they are down, {REMEDY}"
                 );
-                HealthFinding::unavailable(Cause::NoMajority, what, way_out).so("the state of the cluster is unknown")
+                HealthFinding::unavailable(Cause::NoMajority, description, remedy)
+                    .with_consequence("the state of the cluster is unknown")
             }
-            None => HealthFinding::unavailable(Cause::NoMajority, format!("no leader: {answers}"), REMEDY)
-                .so("nothing can be written, and nothing is repaired"),
+            None => HealthFinding::unavailable(Cause::NoMajority, format!("no leader: {responses}"), REMEDY)
+                .with_consequence("nothing can be written, and nothing is repaired"),
         };
         finding
-            .run("ashlar admin backup --without-leader BACKUP")
-            .run_as(CommandKind::Node, "ashlar restore -c FILE BACKUP")
+            .with_command("ashlar admin backup --without-leader BACKUP")
+            .with_command_kind(CommandKind::Node, "ashlar restore -c FILE BACKUP")
     }
 
-    /// Returns why a namenode that answers would not help to form a majority, if so.
+    /// Returns a finding if a responding namenode is stalled, isolated or lagging, and so does not count toward a
+    /// majority.
     pub(in crate::health) fn raft_problem(&self, address: &str, member: &MemberStatus) -> Option<HealthFinding> {
         let name = format!("namenode {} ({address})", member.node.get());
         if member.stalled {
-            let what = format!("{name} has a stalled disk write");
+            let description = format!("{name} has a stalled disk write");
             return Some(HealthFinding::degraded(
                 Cause::StalledNamenode,
-                what,
+                description,
                 "check its disk; it cannot be the leader until then",
             ));
         }
@@ -88,16 +95,19 @@ impl Assessment {
             self.facts.leader().filter(|leader| leader.members.iter().any(|other| other.node == member.node))?;
         let is_silent = self.namenodes.values().any(|details| details.silent_members.contains(&member.node));
         if is_silent || member.leader != Some(leader.node) {
-            let what = format!("{name} runs, but has no contact with the leader");
-            let way_out = "open the ports of the namenodes in the firewalls between them, and check that they have the same cluster key";
-            return Some(HealthFinding::degraded(Cause::IsolatedNamenode, what, way_out).so("it cannot vote"));
+            let description = format!("{name} runs, but has no contact with the leader");
+            let remedy = "open the ports of the namenodes in the firewalls between them, and check that they have the same cluster key";
+            return Some(
+                HealthFinding::degraded(Cause::IsolatedNamenode, description, remedy)
+                    .with_consequence("it cannot vote"),
+            );
         }
         let lag = leader.commit.saturating_sub(member.applied);
         (lag > MAX_LAG).then(|| {
-            let what = format!("{name} is {} behind", count(lag, "entry", "entries"));
+            let description = format!("{name} is {} behind", count(lag, "entry", "entries"));
             HealthFinding::degraded(
                 Cause::StalledNamenode,
-                what,
+                description,
                 "if it does not catch up, check the load of its disk and its CPU",
             )
         })
@@ -105,23 +115,23 @@ impl Assessment {
 
     /// Returns the finding for a cluster where no namenode replies: all are down, or the addresses are wrong.
     fn no_answer(&self) -> HealthFinding {
-        let silent = self.facts.namenodes.iter().map(|Answer { address, status }| {
+        let failures = self.facts.namenodes.iter().map(|Answer { address, status }| {
             let reason = status.as_ref().err().map_or("", String::as_str);
             format!("{address}: {reason}")
         });
-        let what = format!("no namenode answers: {}", silent.collect::<Vec<_>>().join(", "));
-        let way_out = format!(
+        let description = format!("no namenode answers: {}", failures.collect::<Vec<_>>().join(", "));
+        let remedy = format!(
             "compare the addresses in {} with `listen` or `namenodes` in the configuration of a namenode; if they are right, \
              start the namenodes",
             self.origin
         );
-        HealthFinding::unavailable(Cause::NoAnswer, what, way_out)
+        HealthFinding::unavailable(Cause::NoAnswer, description, remedy)
     }
 
     fn lost_namenode(&self, address: &str, reason: &str) -> HealthFinding {
-        let mut what = format!("namenode {address} does not answer: {reason}");
+        let mut description = format!("namenode {address} does not answer: {reason}");
         if let Some(notice) = self.stop_notice(address) {
-            what = format!("{what}; {notice}");
+            description = format!("{description}; {notice}");
         }
         // Without a leader nothing can be replaced.
         let leader = self.facts.leader().zip(self.facts.leader_address());
@@ -130,40 +140,40 @@ impl Assessment {
             Some((member.node.get(), seed))
         });
         let Some((node, seed)) = member else {
-            return HealthFinding::degraded(Cause::LostNamenode, what, "start it again");
+            return HealthFinding::degraded(Cause::LostNamenode, description, "start it again");
         };
-        let way_out = "start it again; if its directory is lost or quarantined, replace it: make a namenode with a new \
+        let remedy = "start it again; if its directory is lost or quarantined, replace it: make a namenode with a new \
                        directory, do what that command prints, and remove the old one";
         let is_local =
             seed.starts_with("localhost:") || seed.parse().is_ok_and(|seed: tls::NodeAddress| seed.is_loopback());
-        HealthFinding::degraded(Cause::LostNamenode, what, way_out)
-            .run_as(
+        HealthFinding::degraded(Cause::LostNamenode, description, remedy)
+            .with_command_kind(
                 CommandKind::Join,
                 format!("ashlar init NEWDIR --join {seed}{}", if is_local { "" } else { " --listen HOST:PORT" }),
             )
-            .run(format!("ashlar admin raft remove {node}"))
+            .with_command(format!("ashlar admin raft remove {node}"))
     }
 
     /// Reports configured addresses that belong to no member.
-    pub(super) fn check_addresses(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_addresses(&self, findings: &mut Vec<HealthFinding>) {
         let Some(leader) = self.facts.leader().filter(|_| !self.strangers.is_empty()) else { return };
-        let strangers = self.strangers.iter().map(|Answer { address, status }| match status {
+        let non_members = self.strangers.iter().map(|Answer { address, status }| match status {
             Ok(_) => address.clone(),
             Err(reason) => format!("{address} ({reason})"),
         });
-        let strangers = strangers.collect::<Vec<_>>().join(", ");
-        let what = format!("{} names {strangers}, where no namenode of this cluster listens", self.origin);
+        let non_members = non_members.collect::<Vec<_>>().join(", ");
+        let description = format!("{} names {non_members}, where no namenode of this cluster listens", self.origin);
         let members: Vec<&str> = leader.members.iter().map(|member| member.address.as_str()).collect();
-        let way_out = match self.origin {
+        let remedy = match self.origin {
             AddressOrigin::CommandLine => format!("replace it with: --cluster {}", members.join(",")),
             AddressOrigin::Configuration | AddressOrigin::File(_) => {
                 format!("replace it with: namenodes = {members:?}")
             }
         };
-        let mut finding = HealthFinding::notice(Cause::WrongAddress, what, way_out);
+        let mut finding = HealthFinding::notice(Cause::WrongAddress, description, remedy);
         finding
             .explains
             .push("clients with these addresses find the cluster only while the other ones answer".to_owned());
-        found.push(finding);
+        findings.push(finding);
     }
 }

@@ -11,13 +11,13 @@ use types::count;
 const NO_RACK: &str = "/default";
 
 impl Assessment {
-    pub(super) fn check_racks(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_racks(&self, findings: &mut Vec<HealthFinding>) {
         for (address, details) in &self.namenodes {
             if let Some(problem) = &details.rack_map_problem {
-                let what = format!("namenode {address} uses its last valid rack map: {problem}");
-                found.push(HealthFinding::notice(
+                let description = format!("namenode {address} uses its last valid rack map: {problem}");
+                findings.push(HealthFinding::notice(
                     Cause::WrongRackMap,
-                    what,
+                    description,
                     "correct the file; it is reloaded automatically",
                 ));
             }
@@ -25,11 +25,11 @@ impl Assessment {
         let crowded: u64 = self.namenodes.values().map(|details| details.crowded_blocks).sum();
         if crowded > 0 {
             let blocks = count(crowded, "block is", "blocks are");
-            let what = format!("{blocks} in fewer racks than their policy requires");
-            let way_out = "add datanodes in other racks, and replicas move there automatically; new files below a directory need \
+            let description = format!("{blocks} in fewer racks than their policy requires");
+            let remedy = "add datanodes in other racks, and replicas move there automatically; new files below a directory need \
                            fewer racks after this command";
-            let finding = HealthFinding::notice(Cause::TooFewRacks, what, way_out);
-            found.push(finding.run("ashlar admin policy set spread two-racks --path DIR"));
+            let finding = HealthFinding::notice(Cause::TooFewRacks, description, remedy);
+            findings.push(finding.with_command("ashlar admin policy set spread two-racks --path DIR"));
         }
         let mut racks: BTreeMap<&str, Vec<&DatanodeReport>> = BTreeMap::new();
         let mut hosts: BTreeMap<&str, Vec<&DatanodeReport>> = BTreeMap::new();
@@ -40,19 +40,19 @@ impl Assessment {
         if let Some(unassigned) = racks.get(NO_RACK).filter(|_| racks.len() > 1) {
             let names: Vec<String> = unassigned.iter().map(|datanode| name(datanode)).collect();
             let verb = if names.len() == 1 { "stands" } else { "stand" };
-            let what = format!("{} {verb} in no rack ({NO_RACK}), while others have one", names.join(", "));
+            let description = format!("{} {verb} in no rack ({NO_RACK}), while others have one", names.join(", "));
             let mut finding =
-                HealthFinding::notice(Cause::WrongRackMap, what, "set `rack` in [datanode] on these datanodes");
+                HealthFinding::notice(Cause::WrongRackMap, description, "set `rack` in [datanode] on these datanodes");
             finding.explains.push("the loss of one rack may affect more replicas than expected".to_owned());
-            found.push(finding);
+            findings.push(finding);
         }
         for (host, nodes) in hosts {
             if nodes.iter().any(|datanode| datanode.rack != nodes[0].rack) {
                 let racks: Vec<&str> = nodes.iter().map(|datanode| datanode.rack.as_str()).collect();
-                let what = format!("the datanodes of host {host} report different racks: {}", racks.join(", "));
-                found.push(HealthFinding::notice(
+                let description = format!("the datanodes of host {host} report different racks: {}", racks.join(", "));
+                findings.push(HealthFinding::notice(
                     Cause::WrongRackMap,
-                    what,
+                    description,
                     "give all datanodes of a host the same `rack`",
                 ));
             }

@@ -7,16 +7,17 @@ use types::shell_word;
 use super::{Assessment, Cause, HealthFinding, seconds};
 use crate::health::services::MirrorStatus;
 
-/// A scheduled snapshot waits for the return of delegations, which can take this long.
+/// The delay that a scheduled snapshot may have. It covers the wait for delegations to be returned.
 const SCHEDULE_TOLERANCE: Duration = Duration::from_secs(120);
 
 impl Assessment {
-    pub(super) fn check_snapshots(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_snapshots(&self, findings: &mut Vec<HealthFinding>) {
         // Without the report on the datanodes, another finding already states that the leader does not answer.
         if let Some(error) = self.snapshot_error.as_ref().filter(|_| self.facts.datanodes.is_ok()) {
-            let what = format!("the snapshots and mirrors could not be checked: {error}");
-            let finding = HealthFinding::notice(Cause::UncheckedSnapshots, what, "list them, and read the error");
-            found.push(finding.run("ashlar fs snapshot ls"));
+            let description = format!("the snapshots and mirrors could not be checked: {error}");
+            let finding =
+                HealthFinding::notice(Cause::UncheckedSnapshots, description, "list them, and read the error");
+            findings.push(finding.with_command("ashlar fs snapshot ls"));
         }
         let Some(summary) = &self.snapshots else { return };
         for directory in &summary.directories {
@@ -25,8 +26,8 @@ impl Assessment {
             let is_receiving = directory.standby.is_some_and(|standby| standby.is_receiving);
             let delay = directory.schedules.iter().map(|schedule| summary.now.since(schedule.next)).max();
             if let Some(delay) = delay.filter(|delay| *delay > SCHEDULE_TOLERANCE && !is_receiving) {
-                let what = format!("a scheduled snapshot of {path} has been due for {}", seconds(delay));
-                let way_out = match directory.count >= directory.limit {
+                let description = format!("a scheduled snapshot of {path} has been due for {}", seconds(delay));
+                let remedy = match directory.count >= directory.limit {
                     true => {
                         "the directory has reached its limit; delete snapshots, or raise it with `ashlar fs snapshot allow`"
                     }
@@ -34,19 +35,22 @@ impl Assessment {
                         "check that the task `snapshots` is not paused, and look for its warnings in the log of the leader"
                     }
                 };
-                let finding = HealthFinding::notice(Cause::LateSnapshot, what, way_out);
-                found.push(finding.run(format!("ashlar fs snapshot ls {}", shell_word(&path))));
+                let finding = HealthFinding::notice(Cause::LateSnapshot, description, remedy);
+                findings.push(finding.with_command(format!("ashlar fs snapshot ls {}", shell_word(&path))));
             }
-            let Some(mirror) = MirrorStatus::of(directory, summary.now).filter(MirrorStatus::is_late) else { continue };
-            if let Some((lag, every)) = mirror.lag.zip(mirror.interval()) {
-                let what = format!(
+            let Some(mirror) = MirrorStatus::from_directory(directory, summary.now).filter(MirrorStatus::is_late)
+            else {
+                continue;
+            };
+            if let Some((lag, interval)) = mirror.lag.zip(mirror.interval()) {
+                let description = format!(
                     "the mirror into {path} is {} behind, with an interval of {}",
                     seconds(lag),
-                    seconds(every)
+                    seconds(interval)
                 );
-                found.push(HealthFinding::notice(
+                findings.push(HealthFinding::notice(
                     Cause::LateMirror,
-                    what,
+                    description,
                     "check that `ashlar mirror` is running, and read its output",
                 ));
             }
@@ -63,7 +67,7 @@ mod tests {
     use crate::model::error::{Error, Fault};
 
     #[test]
-    fn failed_snapshot_query_is_a_finding_unless_it_is_unsupported() {
+    fn snapshot_query_error_is_reported_if_supported() {
         let findings = |code| {
             let mut cluster = Assessment::from(healthy());
             let fault = Fault::refused(code, "the reason");
@@ -71,7 +75,7 @@ mod tests {
             cluster.findings()
         };
         assert_eq!(findings(Code::NotSupported), []);
-        let [finding] = &findings(Code::Io)[..] else { panic!("one finding is expected") };
+        let [finding] = &findings(Code::Io)[..] else { panic!("expected one finding") };
         assert!(finding.cause == Cause::UncheckedSnapshots && finding.what.contains("the reason"), "{finding:?}");
     }
 }

@@ -8,22 +8,25 @@ use crate::admin::status::{DatanodeReport, Service};
 use crate::admin::stripes::StripeSummary;
 
 impl Assessment {
-    pub(super) fn check_stripes(&self, found: &mut Vec<HealthFinding>) {
+    pub(super) fn check_stripes(&self, findings: &mut Vec<HealthFinding>) {
         let Some(summary) = &self.stripes else { return };
-        found.extend(self.wrong_parity());
-        found.extend(stuck_stripes(summary));
-        found.extend(crowded_stripes(summary));
-        found.extend(self.stripes_in_maintenance(summary));
+        findings.extend(self.wrong_parity());
+        findings.extend(stuck_stripes(summary));
+        findings.extend(crowded_stripes(summary));
+        findings.extend(self.stripes_in_maintenance(summary));
         let degraded = summary.count_if(|stripes| stripes.is_degraded() && stripes.margin > 0);
         let degraded = degraded.saturating_sub(summary.in_maintenance);
-        let least_margin = summary.stripes.iter().filter(|stripes| stripes.is_degraded()).map(|stripes| stripes.margin);
-        let least_margin = least_margin.filter(|margin| *margin > 0).min().unwrap_or(0).unsigned_abs();
-        let further = count(least_margin.into(), "more host", "more hosts");
+        let min_margin = summary.stripes.iter().filter(|stripes| stripes.is_degraded()).map(|stripes| stripes.margin);
+        let min_margin = min_margin.filter(|margin| *margin > 0).min().unwrap_or(0).unsigned_abs();
+        let further = count(min_margin.into(), "more host", "more hosts");
         let rebuilt = "repair rebuilds them automatically; the command lists the files";
-        let away = self.in_maintenance().map(name).collect::<Vec<_>>().join(", ");
-        let evidence =
-            if away.is_empty() { String::new() } else { format!("; columns in maintenance are not rebuilt: {away}") };
-        for (stripes, state, way_out) in [
+        let maintenance_nodes = self.in_maintenance().map(name).collect::<Vec<_>>().join(", ");
+        let evidence = if maintenance_nodes.is_empty() {
+            String::new()
+        } else {
+            format!("; columns in maintenance are not rebuilt: {maintenance_nodes}")
+        };
+        for (stripes, state, remedy) in [
             (
                 summary.count_if(|stripes| stripes.margin < 0),
                 "with too few columns to decode: some of their files cannot be read".to_owned(),
@@ -38,8 +41,9 @@ impl Assessment {
             (degraded, format!("degraded: all data survives the loss of {further}"), rebuilt),
         ] {
             if stripes > 0 {
-                let what = format!("{} {state}{evidence}", count(stripes, "stripe", "stripes"));
-                let finding = HealthFinding::degraded(Cause::DegradedStripes, what, way_out).run("ashlar admin fsck");
+                let description = format!("{} {state}{evidence}", count(stripes, "stripe", "stripes"));
+                let finding = HealthFinding::degraded(Cause::DegradedStripes, description, remedy)
+                    .with_command("ashlar admin fsck");
                 let others = [
                     Cause::StuckStripes,
                     Cause::StuckDisk,
@@ -47,8 +51,12 @@ impl Assessment {
                     Cause::DamagedReplicas,
                     Cause::Restored,
                 ];
-                found.push(
-                    finding.caused_by(&LOSSES).caused_by(&others).caused_by(&NO_SPACE).caused_by(&self.repair_holds()),
+                findings.push(
+                    finding
+                        .caused_by(&LOSSES)
+                        .caused_by(&others)
+                        .caused_by(&NO_SPACE)
+                        .caused_by(&self.repair_blockers()),
                 );
             }
         }
@@ -58,36 +66,39 @@ impl Assessment {
         self.datanodes().filter(|datanode| matches!(datanode.service, Service::Maintenance { .. }))
     }
 
-    /// Returns a notice, as replicated blocks are not degraded either while they survive one more loss during a maintenance.
+    /// Reports stripes with columns in maintenance. As with replicated blocks, this is only a notice while they survive
+    /// one more loss.
     fn stripes_in_maintenance(&self, summary: &StripeSummary) -> Option<HealthFinding> {
         let names: Vec<String> = self.in_maintenance().map(name).collect();
         (summary.in_maintenance > 0 && !names.is_empty()).then(|| {
             let stripes = count(summary.in_maintenance, "stripe has", "stripes have");
-            let what = format!("{stripes} a lower margin during the maintenance of {}", names.join(", "));
-            let way_out =
+            let description = format!("{stripes} a lower margin during the maintenance of {}", names.join(", "));
+            let remedy =
                 "these columns are not rebuilt; start the datanodes if they are stopped, and return them to service";
             let recommission = |finding: HealthFinding, datanode: &DatanodeReport| {
-                finding.run(format!("ashlar admin recommission {}", datanode.node.get()))
+                finding.with_command(format!("ashlar admin recommission {}", datanode.node.get()))
             };
-            self.in_maintenance().fold(HealthFinding::notice(Cause::DegradedStripes, what, way_out), recommission)
+            self.in_maintenance().fold(HealthFinding::notice(Cause::DegradedStripes, description, remedy), recommission)
         })
     }
 
-    /// Returns a finding until an operator resumes the task, which the mismatch has paused.
+    /// Reports wrong parity until an operator resumes the coding task, which the mismatch paused.
     pub(super) fn wrong_parity(&self) -> Option<HealthFinding> {
         let mismatches = self.stripes.as_ref()?.mismatches;
         (mismatches > 0 && self.is_paused("coding")).then(|| {
-            let what = format!("{} found wrong parity, so coding is paused", count(mismatches, "check", "checks"));
-            let way_out = "the log of the leader names the datanodes involved; test the memory of their hosts, \
+            let description =
+                format!("{} found wrong parity, so coding is paused", count(mismatches, "check", "checks"));
+            let remedy = "the log of the leader names the datanodes involved; test the memory of their hosts, \
                            decommission a faulty one, and resume the task";
-            HealthFinding::notice(Cause::WrongParity, what, way_out)
-                .so("the wrong parity was discarded, and no further blocks are coded")
-                .run("ashlar admin job resume coding")
+            HealthFinding::notice(Cause::WrongParity, description, remedy)
+                .with_consequence("the wrong parity was discarded, and no further blocks are coded")
+                .with_command("ashlar admin job resume coding")
         })
     }
 }
 
-/// Returns notices, because a stripe that is stuck and has lost columns also counts as degraded. One that has lost data has that finding.
+/// Reports stripes that cannot be retired. These are only notices, because lost columns and lost data have their own
+/// findings.
 fn stuck_stripes(summary: &StripeSummary) -> impl Iterator<Item = HealthFinding> {
     let without_space = summary.stuck.saturating_sub(summary.stuck_lost).saturating_sub(summary.stuck_hosts);
     let reasons = [
@@ -98,19 +109,20 @@ fn stuck_stripes(summary: &StripeSummary) -> impl Iterator<Item = HealthFinding>
         ),
         (without_space, "no volume can take their blocks", "free space, or add a datanode"),
     ];
-    reasons.into_iter().filter(|(stripes, ..)| *stripes > 0).map(|(stripes, reason, way_out)| {
-        let what = format!("{} cannot be rebuilt, moved or retired: {reason}", count(stripes, "stripe", "stripes"));
-        let way_out = format!("{way_out}; the command shows the state and the free space of each datanode");
-        HealthFinding::notice(Cause::StuckStripes, what, way_out).run("ashlar admin report")
+    reasons.into_iter().filter(|(stripes, ..)| *stripes > 0).map(|(stripes, reason, remedy)| {
+        let description =
+            format!("{} cannot be rebuilt, moved or retired: {reason}", count(stripes, "stripe", "stripes"));
+        let remedy = format!("{remedy}; the command shows the state and the free space of each datanode");
+        HealthFinding::notice(Cause::StuckStripes, description, remedy).with_command("ashlar admin report")
     })
 }
 
 fn crowded_stripes(summary: &StripeSummary) -> Option<HealthFinding> {
     (summary.crowded > 0).then(|| {
         let stripes = count(summary.crowded, "stripe has", "stripes have");
-        let what = format!("{stripes} too many columns in one rack: the loss of a rack can make their files unreadable");
-        let way_out = "return or add datanodes in the other racks, and the columns move there; or decommission those that will not return, \
+        let description = format!("{stripes} too many columns in one rack: the loss of a rack can make their files unreadable");
+        let remedy = "return or add datanodes in the other racks, and the columns move there; or decommission those that will not return, \
                        and the stripes are replaced by narrower ones; the command lists the files";
-        HealthFinding::degraded(Cause::TooFewRacks, what, way_out).run("ashlar admin fsck").caused_by(&LOSSES)
+        HealthFinding::degraded(Cause::TooFewRacks, description, remedy).with_command("ashlar admin fsck").caused_by(&LOSSES)
     })
 }

@@ -15,7 +15,7 @@ type DiagnosticsByAddress = BTreeMap<String, Examined>;
 const HOUR: i64 = 3_600_000_000_000;
 
 fn healthy_diagnostics(facts: &Facts) -> DiagnosticsByAddress {
-    let signs = facts.datanodes.iter().flatten().map(|datanode| DatanodeSigns {
+    let observations = facts.datanodes.iter().flatten().map(|datanode| DatanodeSigns {
         node: datanode.node,
         skew: Some(1_000_000),
         version: "ashlar-1".to_owned(),
@@ -26,10 +26,10 @@ fn healthy_diagnostics(facts: &Facts) -> DiagnosticsByAddress {
         skew: -2_000_000,
         took: Duration::from_millis(3),
         version: "ashlar-1".to_owned(),
-        datanodes: signs.collect(),
+        datanodes: observations.collect(),
         stuck: Vec::new(),
     };
-    facts.namenodes.iter().map(|answer| (answer.address.clone(), examined.clone())).collect()
+    facts.namenodes.iter().map(|namenode| (namenode.address.clone(), examined.clone())).collect()
 }
 
 /// Returns the findings after `change` is applied to a healthy cluster.
@@ -74,12 +74,20 @@ fn symptom_is_attached_to_its_cause() {
 #[test]
 fn blocked_datanode_is_reported_with_its_peers() {
     let cluster = Assessment::from(healthy());
-    let to =
-        cluster.facts.datanodes.iter().flatten().next().expect("there is one").transfer.parse().expect("an address");
+    let to = cluster
+        .facts
+        .datanodes
+        .iter()
+        .flatten()
+        .next()
+        .expect("the sample has datanodes")
+        .transfer
+        .parse()
+        .expect("an address");
     let link = |from| BrokenLink::new(from, to, "no answer within 1.5s".to_owned());
     let links = vec![link(Some(NodeId::new(2))), link(None)];
-    let found = Assessment { links, ..cluster }.findings();
-    let [HealthFinding { cause: Cause::BlockedConnection, what, .. }] = &found[..] else { panic!("{found:?}") };
+    let findings = Assessment { links, ..cluster }.findings();
+    let [HealthFinding { cause: Cause::BlockedConnection, what, .. }] = &findings[..] else { panic!("{findings:?}") };
     assert!(what.starts_with("datanode 1 (dn1) is alive, but "), "{what}");
     assert!(what.ends_with(" does not answer datanode 2 (dn2), this machine: no answer within 1.5s"), "{what}");
 }
@@ -114,8 +122,8 @@ fn each_fault_maps_to_its_cause() {
     );
     assert_eq!(
         causes(&|facts, _| {
-            for answer in &mut facts.namenodes {
-                answer.status = Err("refused".to_owned());
+            for namenode in &mut facts.namenodes {
+                namenode.status = Err("refused".to_owned());
             }
         }),
         [Cause::NoAnswer],
@@ -164,7 +172,7 @@ fn skewed_clock_is_found_even_on_leader() {
     let leader = findings_after(|_, examined| {
         let view = examined.get_mut("127.0.0.1:8021").expect("the namenode exists");
         view.skew += HOUR;
-        view.datanodes.iter_mut().for_each(|signs| signs.skew = Some(-HOUR));
+        view.datanodes.iter_mut().for_each(|observed| observed.skew = Some(-HOUR));
     });
     assert!(
         matches!(&leader[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
@@ -179,8 +187,9 @@ fn minority_version_is_reported() {
         findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = "ashlar-0".to_owned()));
     assert_eq!(older[0].cause, Cause::VersionSkew);
     assert_eq!(older[0].what, "datanode 2 (dn2) runs ashlar-0, the others ashlar-1");
-    let silent = findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = String::new()));
-    assert!(silent[0].what.contains("an unknown version"), "{silent:?}");
+    let unreported =
+        findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = String::new()));
+    assert!(unreported[0].what.contains("an unknown version"), "{unreported:?}");
 }
 
 #[test]
@@ -213,8 +222,8 @@ fn differing_settings_and_full_namenode_are_reported() {
     outlier.settings.insert("dead_after".to_owned(), "\"10s\"".to_owned());
     outlier.free = ByteSize::gib(4);
     outlier.rack_map_problem = Some("rack_map /etc/racks:1: no rack".to_owned());
-    let found = cluster.findings();
-    let causes: Vec<(Cause, &str)> = found.iter().map(|finding| (finding.cause, finding.what.as_str())).collect();
+    let findings = cluster.findings();
+    let causes: Vec<(Cause, &str)> = findings.iter().map(|finding| (finding.cause, finding.what.as_str())).collect();
     let expected = [
         (Cause::FullNamenode, "the disk of namenode nn3 has 4.00GiB of 100GiB left"),
         (Cause::DifferentSettings, "namenodes differ in dead_after: \"10s\" on nn3; \"30s\" on nn1, nn2"),
@@ -228,25 +237,27 @@ fn wrong_address_finding_lists_correct_addresses() {
     let mut cluster = Assessment::from(healthy());
     cluster.origin = AddressOrigin::CommandLine;
     cluster.strangers = vec![Answer { address: "127.0.0.1:9".to_owned(), status: Err("refused".to_owned()) }];
-    let found = cluster.findings();
-    let [HealthFinding { cause: Cause::WrongAddress, what, way_out, .. }] = &found[..] else { panic!("{found:?}") };
+    let findings = cluster.findings();
+    let [HealthFinding { cause: Cause::WrongAddress, what, way_out, .. }] = &findings[..] else {
+        panic!("{findings:?}")
+    };
     assert!(what.contains("names 127.0.0.1:9 (refused), where no namenode"), "{what}");
     assert_eq!(way_out, "replace it with: --cluster 127.0.0.1:8020,127.0.0.1:8021,127.0.0.1:8022");
 }
 
 #[test]
 fn blocked_decommission_is_reported_with_reason() {
-    let leaves = |tally: Tally| {
+    let decommission = |tally: Tally| {
         findings_after(|facts, _| {
             datanode(facts, 1).service = Service::Decommissioning;
             datanode(facts, 1).tally = Some(tally);
         })
     };
     assert!(matches!(
-        &leaves(Tally { waiting: 9, ..Tally::default() })[..],
+        &decommission(Tally { waiting: 9, ..Tally::default() })[..],
         [HealthFinding { cause: Cause::TooFewDatanodes, .. }]
     ));
-    let stuck = leaves(Tally { no_target: 2, ..Tally::default() });
+    let stuck = decommission(Tally { no_target: 2, ..Tally::default() });
     assert_eq!(stuck[0].what, "datanode 2 (dn2) cannot leave: 2 blocks that no other datanode in service can take");
     assert_eq!(stuck[0].commands, ["ashlar admin job ls", "ashlar admin recommission 2"]);
 }
@@ -291,7 +302,7 @@ fn only_a_paused_repair_explains_too_few_replicas() {
 }
 
 #[test]
-fn maintenance_that_stops_writes_is_named_with_its_remedy() {
+fn blocking_maintenance_is_reported_with_remedy() {
     let mut cluster = Assessment { writable: Some(refusing(false)), ..healthy().into() };
     for index in [0, 1] {
         datanode(&mut cluster.facts, index).service = Service::Maintenance { until: types::Timestamp::EPOCH };
@@ -307,8 +318,8 @@ fn refused_datanode_is_not_reported_as_lost() {
     let mut cluster = Assessment::from(healthy());
     datanode(&mut cluster.facts, 0).liveness = Liveness::Dead;
     cluster.absences.insert(NodeId::new(1), Absence::Refused("upgrade it".to_owned()));
-    let found = cluster.findings();
-    assert_eq!((found.len(), found[0].what.as_str()), (1, "datanode 1 (dn1) is refused: upgrade it"));
+    let findings = cluster.findings();
+    assert_eq!((findings.len(), findings[0].what.as_str()), (1, "datanode 1 (dn1) is refused: upgrade it"));
 }
 
 #[test]
@@ -322,7 +333,11 @@ fn reclaim_is_suggested_only_if_it_frees_space() {
         volume.free = ByteSize::ZERO;
         cluster.findings().into_iter().flat_map(|finding| finding.commands).collect::<Vec<_>>()
     };
-    assert_eq!([commands(1, 50, 0), commands(90, 1, 0)], [[""; 0]; 2], "other files fill it, or the trash is small");
+    assert_eq!(
+        [commands(1, 50, 0), commands(90, 1, 0)],
+        [[""; 0]; 2],
+        "reclaim must not be suggested if it frees too little"
+    );
     assert_eq!(commands(90, 50, 1), ["ashlar admin reclaim"]);
     assert_eq!(commands(90, 50, 20), ["ashlar admin reclaim --keep-trash"]);
 }
@@ -339,7 +354,7 @@ fn isolated_namenode_does_not_count_toward_majority() {
     assert_eq!(stop(&cluster, 3), None);
 }
 
-/// Applies a fault, and returns whether it takes function or redundancy away.
+/// Injects a fault, and returns whether it reduces availability or redundancy.
 fn inject(cluster: &mut Assessment, fault: u8, index: usize) -> bool {
     match fault {
         0 => cluster.facts.namenodes[index].status = Err("refused".to_owned()),
@@ -361,7 +376,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(4000))]
 
     #[test]
-    fn health_is_the_worst_finding_and_no_reason_is_dropped(faults in prop::collection::vec((0_u8..8, 0_usize..3), 0..6)) {
+    fn health_matches_worst_finding(faults in prop::collection::vec((0_u8..8, 0_usize..3), 0..6)) {
         let mut cluster = Assessment::from(healthy());
         let harmful = faults.into_iter().filter(|(fault, index)| inject(&mut cluster, *fault, *index)).count();
         let (health, reasons) = cluster.health();
@@ -388,13 +403,13 @@ fn failed_probe_blames_network_unless_disk_is_full() {
 /// Returns a healthy cluster with further datanodes, which are dead.
 fn with_dead_datanodes(count: u64, per_rack: u64) -> Assessment {
     let mut facts = healthy();
-    let model = datanode(&mut facts, 0).clone();
+    let template = datanode(&mut facts, 0).clone();
     facts.datanodes.as_mut().expect("the sample has datanodes").extend((0..count).map(|index| DatanodeReport {
         node: NodeId::new(100 + index),
         rack: format!("/lost{}", index / per_rack),
         transfer: format!("127.0.1.{index}:1"),
         liveness: Liveness::Dead,
-        ..model.clone()
+        ..template.clone()
     }));
     under_replicate(&mut facts);
     facts.into()

@@ -19,28 +19,29 @@ pub(super) struct AppliedReads<'a> {
     pub(super) is_root: bool,
     /// The changes up to this number were committed before the command. Later ones may have overtaken it.
     pub(super) barrier: u64,
-    /// A time that the cluster had passed. It replaces a time in the future with its own.
-    pub(super) passed: i64,
+    /// A lower bound of the cluster's clock. Later access times are uncertain, because the cluster clamps them to its
+    /// clock.
+    pub(super) clock_floor: i64,
 }
 
 impl DelegationCache {
-    /// Applies an ended `NoteReads` command. Without `applied`, its effect is unknown.
+    /// Applies a completed `NoteReads` command to the cache. `applied` is `None` if its outcome is unknown.
     pub(super) fn note_reads(&mut self, reads: &[v1::NotedRead], applied: Option<&AppliedReads<'_>>) {
         for read in reads {
             let Some(CachedInode { root, attributes, last_change, .. }) = self.nodes.get_mut(&InodeId::new(read.inode))
             else {
                 continue;
             };
-            let is_certain = |found: &v1::Attributes| {
+            let is_certain = |cached: &v1::Attributes| {
                 applied.is_some_and(|applied| {
                     *last_change <= applied.barrier
-                        && read.at <= applied.passed
+                        && read.at <= applied.clock_floor
                         && self.delegations[root].serves(applied.reader, applied.is_root)
-                        && LocalCaller(applied.reader.uid).may(found, 0o400)
+                        && LocalCaller(applied.reader.uid).may(cached, 0o400)
                 })
             };
             match attributes {
-                Some(found) if is_certain(found) => found.atime = found.atime.max(read.at),
+                Some(cached) if is_certain(cached) => cached.atime = cached.atime.max(read.at),
                 _ => *attributes = None,
             }
         }
@@ -48,6 +49,6 @@ impl DelegationCache {
 }
 
 /// Returns the inodes whose access time may be outdated in the answer to a query that overlaps these commands.
-pub(super) fn in_doubt<'a>(touched: impl Iterator<Item = &'a Touch>) -> HashSet<InodeId> {
+pub(super) fn uncertain_access_times<'a>(touched: impl Iterator<Item = &'a Touch>) -> HashSet<InodeId> {
     touched.filter_map(|touch| if let Touch::AccessTime(inode) = touch { Some(*inode) } else { None }).collect()
 }

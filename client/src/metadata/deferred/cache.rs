@@ -13,8 +13,8 @@ use types::{InodeId, SessionId};
 use super::directory::{CachedDirectory, Dentry, ENTRY_BYTES};
 use super::footprint::{CacheTarget, CommandTicket, Touch};
 
-/// The most extents that a deferred truncation removes, so that a whole batch is a bounded step for the namenodes.
-const FEW_EXTENTS: usize = 16;
+/// The maximum number of extents that a deferred truncation removes. It bounds the namenodes' work for one batch.
+const MAX_TRUNCATED_EXTENTS: usize = 16;
 
 /// The reason why the cache cannot answer an operation yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) enum CacheMiss {
     /// The content of this file is not cached.
     Content(InodeId),
     /// The queue is full.
-    Room { oldest: u64 },
+    QueueFull { oldest: u64 },
 }
 
 pub(super) const fn require(condition: bool) -> Result<(), CacheMiss> {
@@ -58,7 +58,7 @@ impl Delegation {
     }
 
     /// Returns whether a target lies on the path to the delegated directory.
-    pub(super) fn lies_below(&self, target: &CacheTarget) -> bool {
+    pub(super) fn has_ancestor(&self, target: &CacheTarget) -> bool {
         self.grant.path.iter().any(|entry| match target {
             CacheTarget::Inode(inode) => entry.base == inode.get(),
             CacheTarget::Name(directory, name) => entry.base == directory.get() && entry.path == *name,
@@ -75,7 +75,7 @@ pub(super) struct CachedInode {
     pub(super) body: CachedContent,
     /// Whether the session is known to have the file open.
     pub(super) is_open: bool,
-    /// The number in the queue of its latest local change, or 0.
+    /// The sequence number of the inode's latest local change, or 0.
     pub(super) last_change: u64,
 }
 
@@ -83,7 +83,7 @@ pub(super) struct CachedInode {
 pub(super) enum CachedContent {
     Directory(CachedDirectory),
     Inline(Vec<u8>),
-    /// A file in blocks. `is_short` is set if it is known to have at most [`FEW_EXTENTS`].
+    /// A file in blocks. `is_short` is set if it is known to have at most [`MAX_TRUNCATED_EXTENTS`].
     Blocks {
         is_short: bool,
     },
@@ -143,7 +143,10 @@ impl DelegationCache {
     pub(super) fn root_at(&self, target: &CacheTarget) -> Option<InodeId> {
         let CacheTarget::Name(parent, name) = target else { return None };
         let is_named = |entry: &v1::Where| entry.base == parent.get() && entry.path == *name;
-        self.delegations.iter().find(|(_, held)| held.grant.path.first().is_some_and(is_named)).map(|(root, _)| *root)
+        self.delegations
+            .iter()
+            .find(|(_, delegation)| delegation.grant.path.first().is_some_and(is_named))
+            .map(|(root, _)| *root)
     }
 
     pub(super) fn insert(&mut self, root: InodeId, attributes: v1::Attributes, body: CachedContent) {
@@ -166,7 +169,7 @@ impl DelegationCache {
     }
 
     /// Caches a namenode's reply about a target. Cached state is kept, because it may be newer.
-    pub(super) fn learn(&mut self, target: &CacheTarget, found: Option<&v1::Attributes>) {
+    pub(super) fn record_reply(&mut self, target: &CacheTarget, found: Option<&v1::Attributes>) {
         let Some(node) = self.nodes.get_mut(&target.base()) else { return };
         let is_covered =
             |found: &v1::Attributes| found.kind() != v1::Kind::Directory && found.links == 1 && !found.writing;
@@ -194,11 +197,12 @@ impl DelegationCache {
     }
 
     /// Caches the content from the reply to an `Open` at `offset`.
-    pub(super) fn learn_content(&mut self, inode: InodeId, offset: u64, opened: &v1::Opened) {
+    pub(super) fn cache_content(&mut self, inode: InodeId, offset: u64, opened: &v1::Opened) {
         if let Some(CachedInode { attributes: Some(file), body: body @ CachedContent::Unknown, .. }) =
             self.nodes.get_mut(&inode)
         {
-            let is_short = offset == 0 && opened.known_to >= file.length && opened.blocks.len() <= FEW_EXTENTS;
+            let is_short =
+                offset == 0 && opened.known_to >= file.length && opened.blocks.len() <= MAX_TRUNCATED_EXTENTS;
             *body = opened.inline.clone().map_or(CachedContent::Blocks { is_short }, CachedContent::Inline);
             self.charge(inode, opened.inline.as_ref().map_or(0, Vec::len));
         }
@@ -210,7 +214,7 @@ impl DelegationCache {
             Touch::AccessTime(_) => {}
             Touch::Times(inode) => drop(self.nodes.entry(*inode).and_modify(|node| node.attributes = None)),
             Touch::Object(target) => {
-                self.end_delegations(|delegation| delegation.lies_below(target));
+                self.end_delegations(|delegation| delegation.has_ancestor(target));
                 self.forget_object(target);
             }
             Touch::Delegation(directory) if self.delegations.contains_key(directory) => {
@@ -219,7 +223,7 @@ impl DelegationCache {
             Touch::Delegation(_) => {}
             Touch::Path(directory) => {
                 self.evictions.any = true;
-                self.end_delegations(|delegation| delegation.lies_below(&CacheTarget::Inode(*directory)));
+                self.end_delegations(|delegation| delegation.has_ancestor(&CacheTarget::Inode(*directory)));
             }
             Touch::Everything => self.end_delegations(|_| true),
         }
@@ -242,8 +246,9 @@ impl DelegationCache {
         }
     }
 
-    pub(super) fn end_delegations(&mut self, ends: impl Fn(&Delegation) -> bool) {
-        let ending: Vec<_> = self.delegations.iter().filter(|(_, held)| ends(held)).map(|(root, _)| *root).collect();
+    pub(super) fn end_delegations(&mut self, should_end: impl Fn(&Delegation) -> bool) {
+        let ending: Vec<_> =
+            self.delegations.iter().filter(|(_, delegation)| should_end(delegation)).map(|(root, _)| *root).collect();
         ending.into_iter().for_each(|root| self.evict(root, root));
     }
 

@@ -13,10 +13,10 @@ use super::footprint::CacheTarget;
 
 const SETGID: u32 = 0o2000;
 /// The bits of a mode without setuid and setgid.
-const PLAIN_MODE_BITS: u32 = 0o1777;
+const BASIC_MODE_BITS: u32 = 0o1777;
 const MAX_SYMLINK_TARGET: usize = 4095;
 /// The maximum length of a block with a deferred commit. Storing a longer block takes more time than committing it.
-pub(super) const LONGEST_BLOCK: u64 = 1 << 20;
+pub(super) const MAX_DEFERRED_BLOCK: u64 = 1 << 20;
 /// The minimum charge of a block against the queue's byte limit, because a session may hold few uncommitted blocks.
 const BLOCK_COST: u64 = 256 << 10;
 
@@ -36,7 +36,7 @@ pub(super) struct LocalChange<'a> {
 #[derive(Debug, Default)]
 pub(super) struct ChangeEffects {
     /// The operation to commit in place of the original one, if any.
-    pub(super) instead: Option<Op>,
+    pub(super) replacement: Option<Op>,
     pub(super) created: Option<InodeId>,
     pub(super) removed: Option<InodeId>,
     pub(super) moved_directory: Option<InodeId>,
@@ -65,7 +65,7 @@ impl LocalChange<'_> {
             Op::Rename(op) => self.rename(op)?,
             Op::Delete(op) if !op.recursive => self.delete(op)?,
             Op::SetAttr(op) => self.set_attr(op)?,
-            Op::SetXattr(op) => self.set_plain_acl(op)?,
+            Op::SetXattr(op) => self.set_minimal_acl(op)?,
             Op::RemoveXattr(op) => self.remove_default_acl(op)?,
             Op::WriteExtents(op) if op.inline.is_none() => return self.write(op),
             Op::Truncate(op) => return self.truncate(op),
@@ -109,8 +109,8 @@ impl LocalChange<'_> {
             self.create(&entry, new, CachedContent::Inline(Vec::new()))
         } else {
             let place = op.place.as_ref();
-            let (inode, found) = if op.is_writer { self.writable(place)? } else { self.existing(place)? };
-            require(found.kind() == v1::Kind::File && !op.read && !op.write)?;
+            let (inode, attributes) = if op.is_writer { self.writable(place)? } else { self.existing(place)? };
+            require(attributes.kind() == v1::Kind::File && !op.read && !op.write)?;
             inode
         };
         self.node(inode).is_open = true;
@@ -118,9 +118,9 @@ impl LocalChange<'_> {
     }
 
     fn link(&mut self, op: &v1::Link) -> Result<InodeId, CacheMiss> {
-        let (inode, found) = self.existing(op.from.as_ref())?;
+        let (inode, attributes) = self.existing(op.from.as_ref())?;
         let to = self.entry(op.to.as_ref())?;
-        require(found.kind() != v1::Kind::Directory && found.links < WATCHED_NAMES && to.inode.is_none())?;
+        require(attributes.kind() != v1::Kind::Directory && attributes.links < WATCHED_NAMES && to.inode.is_none())?;
         self.change(inode).links += 1;
         self.attach(&to, inode);
         Ok(inode)
@@ -131,8 +131,11 @@ impl LocalChange<'_> {
         let from = self.entry(op.from.as_ref())?;
         let inode = from.inode.ok_or(CacheMiss::Unsupported)?;
         if self.is_directory(inode) {
-            let mut above = std::iter::successors(Some(to.directory), |at| self.cache.directory(*at)?.parent);
-            require(to.inode.is_none() && above.all(|at| at != inode) && !self.has_delegations_below(inode))?;
+            let mut ancestors =
+                std::iter::successors(Some(to.directory), |ancestor| self.cache.directory(*ancestor)?.parent);
+            require(
+                to.inode.is_none() && ancestors.all(|ancestor| ancestor != inode) && !self.has_delegations_below(inode),
+            )?;
             self.effects.moved_directory = Some(inode);
         }
         if let Some(replaced) = to.inode {
@@ -153,7 +156,7 @@ impl LocalChange<'_> {
         self.cache
             .evictions
             .delegations
-            .extend(self.cache.delegations.remove(&inode).map(|held| (inode, held.session)));
+            .extend(self.cache.delegations.remove(&inode).map(|delegation| (inode, delegation.session)));
         self.detach(&entry, inode);
         self.unlink(inode);
         Ok(inode)
@@ -162,7 +165,7 @@ impl LocalChange<'_> {
     fn set_attr(&mut self, op: &v1::SetAttr) -> Result<InodeId, CacheMiss> {
         let (inode, old) = self.existing(op.place.as_ref())?;
         require(self.caller.may(old, 0) && op.replication.is_none())?;
-        let now = |wanted: bool| (wanted || op.touch).then_some(self.time);
+        let now = |requested: bool| (requested || op.touch).then_some(self.time);
         let new = v1::Attributes {
             mode: op.mode.unwrap_or(old.mode),
             uid: op.uid.unwrap_or(old.uid),
@@ -176,14 +179,15 @@ impl LocalChange<'_> {
         require(match old.kind() {
             _ if (op.mode, op.uid, op.gid) == (None, None, None) => true,
             v1::Kind::Directory => {
-                let settable = if self.may_own(new.uid, new.gid) { PLAIN_MODE_BITS | SETGID } else { PLAIN_MODE_BITS };
-                // Others may hold delegations below an older directory, unless it has no subdirectories.
+                let settable = if self.may_own(new.uid, new.gid) { BASIC_MODE_BITS | SETGID } else { BASIC_MODE_BITS };
+                // Other sessions may hold delegations below a directory that was not created locally, unless it has no
+                // subdirectories.
                 let is_private =
                     (inode != self.root || old.links == 2 && !old.access_acl) && !self.has_delegations_below(inode);
                 is_private && op.mode.is_none_or(|mode| mode & !settable == 0) && self.stays_covered(&new)
             }
             v1::Kind::Symlink if op.mode.is_some() => false,
-            _ => is_plain(old) && is_plain(&new),
+            _ => has_basic_permissions(old) && has_basic_permissions(&new),
         })?;
         self.effects.changes_rights =
             new.kind() == v1::Kind::Directory && (new.mode, new.uid, new.gid) != (old.mode, old.uid, old.gid);
@@ -192,25 +196,25 @@ impl LocalChange<'_> {
     }
 
     /// Applies an ACL without named entries as a change of mode. `cp -p` sets every mode this way.
-    fn set_plain_acl(&mut self, op: &v1::SetXattr) -> Result<InodeId, CacheMiss> {
+    fn set_minimal_acl(&mut self, op: &v1::SetXattr) -> Result<InodeId, CacheMiss> {
         require(op.name == b"system.posix_acl_access" && op.mode() == v1::XattrMode::Any)?;
         let acl =
             Acl::of_xattr(&op.value).ok().flatten().filter(|acl| !acl.is_extended()).ok_or(CacheMiss::Unsupported)?;
         let (_, old) = self.existing(op.place.as_ref())?;
         let chmod =
             v1::SetAttr { place: op.place.clone(), mode: Some(old.mode & !0o777 | acl.mode()), ..Default::default() };
-        self.set_attr_instead(chmod)
+        self.replace_with_set_attr(chmod)
     }
 
     /// Applies the removal of a default ACL, which `cp -p` sends for each directory. Covered directories have none.
     fn remove_default_acl(&mut self, op: &v1::RemoveXattr) -> Result<InodeId, CacheMiss> {
         require(op.name == b"system.posix_acl_default" && self.is_directory(self.existing(op.place.as_ref())?.0))?;
-        self.set_attr_instead(v1::SetAttr { place: op.place.clone(), ..Default::default() })
+        self.replace_with_set_attr(v1::SetAttr { place: op.place.clone(), ..Default::default() })
     }
 
-    fn set_attr_instead(&mut self, op: v1::SetAttr) -> Result<InodeId, CacheMiss> {
+    fn replace_with_set_attr(&mut self, op: v1::SetAttr) -> Result<InodeId, CacheMiss> {
         let inode = self.set_attr(&op)?;
-        self.effects.instead = Some(Op::SetAttr(op));
+        self.effects.replacement = Some(Op::SetAttr(op));
         Ok(inode)
     }
 
@@ -219,7 +223,7 @@ impl LocalChange<'_> {
         let [edit] = &op.edits[..] else { return Err(CacheMiss::Unsupported) };
         if let [block] = &op.blocks[..] {
             require((edit.offset, edit.block_offset, edit.block, edit.length) == (0, 0, block.block, block.length))?;
-            require((1..=LONGEST_BLOCK).contains(&block.length))?;
+            require((1..=MAX_DEFERRED_BLOCK).contains(&block.length))?;
             let (inode, file) = self.writable(op.place.as_ref())?;
             require((file.length, file.holes) == (0, 0) && block.length <= file.block_size)?;
             self.effects.raw_bytes = BLOCK_COST;
@@ -246,7 +250,7 @@ impl LocalChange<'_> {
                 CachedContent::Blocks { is_short: true } => {
                     return Ok(self.finish_write(inode, (CachedContent::Blocks { is_short: true }, 0), op.terms, 0));
                 }
-                CachedContent::Unknown if file.length <= LONGEST_BLOCK => return Err(CacheMiss::Content(inode)),
+                CachedContent::Unknown if file.length <= MAX_DEFERRED_BLOCK => return Err(CacheMiss::Content(inode)),
                 _ => {}
             }
         }
@@ -271,7 +275,7 @@ impl LocalChange<'_> {
     }
 
     fn has_delegations_below(&self, directory: InodeId) -> bool {
-        self.cache.delegations.values().any(|delegation| delegation.lies_below(&CacheTarget::Inode(directory)))
+        self.cache.delegations.values().any(|delegation| delegation.has_ancestor(&CacheTarget::Inode(directory)))
     }
 
     /// Returns whether the user of the delegation has all rights in a directory with these attributes.
@@ -284,34 +288,38 @@ impl LocalChange<'_> {
     }
 
     fn entry(&self, place: Option<&v1::Where>) -> Result<CoveredEntry, CacheMiss> {
-        let target = place.and_then(CacheTarget::of).ok_or(CacheMiss::Unsupported)?;
+        let target = place.and_then(CacheTarget::from_place).ok_or(CacheMiss::Unsupported)?;
         // A directory that does not count its subdirectories has one link.
         require(self.attributes(target.base())?.links >= 2)?;
-        let inode = self.cache.lookup(self.root, &target)?.map(|found| InodeId::new(found.inode));
+        let inode = self.cache.lookup(self.root, &target)?.map(|attributes| InodeId::new(attributes.inode));
         let CacheTarget::Name(directory, name) = target else { return Err(CacheMiss::Unsupported) };
         Ok(CoveredEntry { directory, name, inode })
     }
 
     /// Returns the entry of an older subdirectory that has a delegation of its own, as when `rm -r` has emptied it.
     fn entry_of_root(&self, place: Option<&v1::Where>) -> Option<CoveredEntry> {
-        let target = CacheTarget::of(place?)?;
+        let target = CacheTarget::from_place(place?)?;
         let inode = self.cache.root_at(&target).filter(|root| self.cache.attributes(*root, *root).is_ok())?;
         let CacheTarget::Name(directory, name) = target else { return None };
         (self.attributes(directory).ok()?.links > 2).then_some(CoveredEntry { directory, name, inode: Some(inode) })
     }
 
     fn existing(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
-        let target = place.and_then(CacheTarget::of).ok_or(CacheMiss::Unsupported)?;
-        let found = self.cache.lookup(self.root, &target)?.ok_or(CacheMiss::Unsupported)?;
-        Ok((InodeId::new(found.inode), found))
+        let target = place.and_then(CacheTarget::from_place).ok_or(CacheMiss::Unsupported)?;
+        let attributes = self.cache.lookup(self.root, &target)?.ok_or(CacheMiss::Unsupported)?;
+        Ok((InodeId::new(attributes.inode), attributes))
     }
 
     /// Returns a file whose content the caller may change.
     fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
-        let (inode, found) = self.existing(place)?;
-        let needed = if self.cache.nodes[&inode].is_open { 0 } else { 0o200 };
-        require(found.kind() == v1::Kind::File && is_plain(found) && self.caller.may(found, needed))?;
-        Ok((inode, found))
+        let (inode, attributes) = self.existing(place)?;
+        let required_bits = if self.cache.nodes[&inode].is_open { 0 } else { 0o200 };
+        require(
+            attributes.kind() == v1::Kind::File
+                && has_basic_permissions(attributes)
+                && self.caller.may(attributes, required_bits),
+        )?;
+        Ok((inode, attributes))
     }
 
     fn inline_content(&self, inode: InodeId) -> Result<Vec<u8>, CacheMiss> {
@@ -331,7 +339,7 @@ impl LocalChange<'_> {
     ) -> Result<v1::Attributes, CacheMiss> {
         let (v1::Ownership { uid, gid, mode, umask }, inode) =
             ownership.zip(self.next_inode).ok_or(CacheMiss::Unsupported)?;
-        require(entry.inode.is_none() && mode & !PLAIN_MODE_BITS == 0 && self.may_own(uid, gid))?;
+        require(entry.inode.is_none() && mode & !BASIC_MODE_BITS == 0 && self.may_own(uid, gid))?;
         let parent = self.attributes(entry.directory)?;
         Ok(v1::Attributes {
             inode: inode.get(),
@@ -349,14 +357,14 @@ impl LocalChange<'_> {
     }
 
     fn node(&mut self, inode: InodeId) -> &mut CachedInode {
-        self.cache.nodes.get_mut(&inode).expect("it was looked up")
+        self.cache.nodes.get_mut(&inode).expect("the inode is cached")
     }
 
     /// Records an inode as changed, updates its ctime, and returns its attributes for modification.
     fn change(&mut self, inode: InodeId) -> &mut v1::Attributes {
         self.effects.changed.push(inode);
         let time = self.time;
-        let attributes = self.node(inode).attributes.as_deref_mut().expect("they were looked up");
+        let attributes = self.node(inode).attributes.as_deref_mut().expect("the attributes are cached");
         attributes.ctime = time;
         attributes
     }
@@ -420,6 +428,6 @@ impl LocalChange<'_> {
 }
 
 /// Returns whether a file has no setuid or setgid bit, extended attribute or ACL that a change might clear or adjust.
-const fn is_plain(attributes: &v1::Attributes) -> bool {
-    attributes.mode & !PLAIN_MODE_BITS == 0 && attributes.no_xattrs && !attributes.access_acl
+const fn has_basic_permissions(attributes: &v1::Attributes) -> bool {
+    attributes.mode & !BASIC_MODE_BITS == 0 && attributes.no_xattrs && !attributes.access_acl
 }

@@ -17,8 +17,8 @@ use super::queue::{DeferredBatch, DeferredItem};
 use crate::metadata::{Metadata, NO_DEADLINE, Scope};
 use crate::model::error::Fault;
 
-/// The wait for the reply to a watch, which is active once the leader has received it. The reply may wait for another
-/// holder that waits for this one.
+/// The timeout of a watch request. The watch is active once the leader receives it, and waiting indefinitely for the
+/// reply could deadlock with another delegation holder.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Deferral {
@@ -74,7 +74,7 @@ impl Deferral {
             Err(fault) => (Some(fault), v1::Committed::default()),
         };
         let mut watches = Vec::new();
-        let (loss, done) = {
+        let (loss, completed) = {
             let mut state = self.state();
             state.reservation.update(reply.reservation, sent..clock::now());
             for item in state.queue.pop(items, reply.applied as usize) {
@@ -89,14 +89,14 @@ impl Deferral {
             if let Some(((directory, _), _)) = loss {
                 state.touch(Touch::Delegation(directory));
             }
-            (loss, state.queue.done())
+            (loss, state.queue.completed())
         };
         if let Some(((directory, changes @ 1..), fault)) = loss {
             error!(%directory, changes, %fault, "deferred changes are lost");
             metadata.watching().invalidate_all();
         }
         join_all(watches).await;
-        self.done.send_replace(done);
+        self.completed.send_replace(completed);
     }
 }
 

@@ -9,9 +9,9 @@ use types::InodeId;
 pub(super) const ENTRY_BYTES: usize = 512;
 /// The approximate memory of a trimmed name.
 const HASH_BYTES: usize = 16;
-/// The longest delegated directory that is read completely if lookups keep missing.
+/// The maximum number of entries of a delegated directory that is read completely if lookups keep missing.
 const MAX_LISTED: u64 = 1 << 16;
-/// The lookups that miss for each page that is read.
+/// The number of lookup misses that trigger reading one page.
 const MISSES_PER_PAGE: u32 = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

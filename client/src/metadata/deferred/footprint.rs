@@ -20,7 +20,7 @@ pub(super) enum CacheTarget {
 
 impl CacheTarget {
     /// Converts a place. Returns `None` for a path with several components.
-    pub(super) fn of(place: &v1::Where) -> Option<Self> {
+    pub(super) fn from_place(place: &v1::Where) -> Option<Self> {
         let base = InodeId::new(place.base).max(InodeId::ROOT);
         match place.path.strip_prefix(b"/").unwrap_or(&place.path) {
             [] => Some(Self::Inode(base)),
@@ -67,8 +67,8 @@ pub(super) enum Footprint {
 }
 
 impl Footprint {
-    pub(super) fn of(op: &mut Op, scope: Scope) -> Self {
-        let targets: Vec<_> = follow::places(op).into_iter().map(|place| CacheTarget::of(place)).collect();
+    pub(super) fn from_op(op: &mut Op, scope: Scope) -> Self {
+        let targets: Vec<_> = follow::places(op).into_iter().map(|place| CacheTarget::from_place(place)).collect();
         let first = targets.first().cloned().flatten();
         Self::Changes(match (&*op, first) {
             (
@@ -144,7 +144,7 @@ impl CommandLog {
 
     pub(super) fn end(&mut self, started: CommandTicket) {
         let ticket = self.ticket();
-        let touched = self.running.remove(&started).expect("a command ends once");
+        let touched = self.running.remove(&started).expect("the command is running");
         self.ended.push_back((ticket, touched));
         if self.ended.len() > MAX_ENDED_COMMANDS {
             (self.forgotten, _) = self.ended.pop_front().expect("the log is not empty");

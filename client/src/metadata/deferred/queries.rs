@@ -15,27 +15,27 @@ use crate::model::error::Fault;
 const PUBLIC_XATTRS: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];
 
 /// Answers a query about a target that the delegation of `root` covers.
-pub(super) fn answer(
+pub(super) fn serve_locally(
     cache: &DelegationCache,
     (root, caller): (InodeId, LocalCaller),
     query: &Op,
     target: &CacheTarget,
 ) -> Result<Result<Reply, Fault>, CacheMiss> {
     let refused = |code: Code| Ok(Err(Fault::refused(code, code)));
-    let found = cache.lookup(root, target).or_else(|miss| {
-        let below = cache.root_at(target).filter(|_| matches!(query, Op::Stat(_))).ok_or(miss)?;
-        cache.attributes(below, below).map(Some)
+    let attributes = cache.lookup(root, target).or_else(|miss| {
+        let child_root = cache.root_at(target).filter(|_| matches!(query, Op::Stat(_))).ok_or(miss)?;
+        cache.attributes(child_root, child_root).map(Some)
     })?;
-    let Some(found) = found else { return refused(Code::NotFound) };
-    let inode = InodeId::new(found.inode);
-    let is_bare = found.no_xattrs && !found.access_acl && found.kind() != v1::Kind::Symlink;
+    let Some(attributes) = attributes else { return refused(Code::NotFound) };
+    let inode = InodeId::new(attributes.inode);
+    let has_no_xattrs = attributes.no_xattrs && !attributes.access_acl && attributes.kind() != v1::Kind::Symlink;
     Ok(Ok(match (query, &cache.nodes[&inode].body) {
         // A directory with a quota needs its current usage, which only a namenode has.
-        (Op::Stat(_), _) if found.quota.is_none() => Reply::Attributes(found.clone()),
-        (Op::Open(_), CachedContent::Inline(content)) if caller.may(found, 0o400) => Reply::Opened(v1::Opened {
-            attributes: Some(found.clone()),
+        (Op::Stat(_), _) if attributes.quota.is_none() => Reply::Attributes(attributes.clone()),
+        (Op::Open(_), CachedContent::Inline(content)) if caller.may(attributes, 0o400) => Reply::Opened(v1::Opened {
+            attributes: Some(attributes.clone()),
             inline: Some(content.clone()),
-            known_to: found.length,
+            known_to: attributes.length,
             ..Default::default()
         }),
         (Op::List(list), CachedContent::Directory(directory)) => {
@@ -45,15 +45,17 @@ pub(super) fn answer(
             while entries.len() < list.limit as usize
                 && let Some((name, _)) = names.next()
             {
-                let found = cache.lookup(root, &CacheTarget::Name(inode, name.clone()))?;
-                entries.extend(found.map(|found| v1::Entry { name: name.clone(), attributes: Some(found.clone()) }));
+                let attributes = cache.lookup(root, &CacheTarget::Name(inode, name.clone()))?;
+                entries.extend(
+                    attributes.map(|attributes| v1::Entry { name: name.clone(), attributes: Some(attributes.clone()) }),
+                );
             }
             Reply::Listing(v1::Listing { entries, more: names.next().is_some() })
         }
-        (Op::GetXattr(get), _) if is_bare && PUBLIC_XATTRS.contains(&&get.name[..]) => {
+        (Op::GetXattr(get), _) if has_no_xattrs && PUBLIC_XATTRS.contains(&&get.name[..]) => {
             return refused(Code::NoAttribute);
         }
-        (Op::ListXattrs(_), _) if is_bare => Reply::XattrNames(v1::XattrNames::default()),
+        (Op::ListXattrs(_), _) if has_no_xattrs => Reply::XattrNames(v1::XattrNames::default()),
         _ => return Err(CacheMiss::Unsupported),
     }))
 }

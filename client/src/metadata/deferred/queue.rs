@@ -91,7 +91,7 @@ impl DeferredQueue {
     }
 
     /// Returns the number up to which nothing is queued.
-    pub(super) fn done(&self) -> u64 {
+    pub(super) fn completed(&self) -> u64 {
         self.items.front().map_or(self.last, |oldest| oldest.number - 1)
     }
 

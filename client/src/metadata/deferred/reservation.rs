@@ -20,7 +20,7 @@ pub(super) struct InodeReservation {
 impl InodeReservation {
     pub(super) fn update(&mut self, reply: Option<v1::Reservation>, round_trip: Range<Instant>) {
         let Some(v1::Reservation { time, inodes }) = reply else { return };
-        // Replies may overtake each other.
+        // Replies may arrive out of order.
         if inodes.last().map(|range| range.end) >= self.ranges.last().map(|range| range.end) {
             self.ranges = inodes;
         }
@@ -40,13 +40,13 @@ impl InodeReservation {
         self.unused
     }
 
-    /// Records a time that the cluster has passed.
+    /// Records a lower bound of the cluster's clock.
     pub(super) fn observe(&mut self, time: i64) {
         self.latest = self.latest.max(Timestamp::from_signed_nanos(time));
     }
 
-    /// Returns a time that the cluster has passed, if its clock has been read.
-    pub(super) fn passed(&self) -> Option<i64> {
+    /// Returns a lower bound of the cluster's clock, or `None` if it has not been read yet.
+    pub(super) fn clock_floor(&self) -> Option<i64> {
         let (read, trip) = self.reading.as_ref()?;
         Some(read.saturating_add(super::clock::now() - trip.end).signed_nanos())
     }

@@ -38,7 +38,8 @@ pub(super) struct DeferralState {
     commands: CommandLog,
     /// The number up to which queued items may concern inodes that are not cached.
     evicted: u64,
-    /// The numbers of the latest changes of the rights on directories, by the uid of the holder, who keeps all rights.
+    /// The queue number of the latest change of directory permissions, keyed by the uid of the delegation holder, whom
+    /// it does not affect.
     changed_rights: HashMap<u32, u64>,
     /// The time of the last request for each delegation that has not been granted.
     requested: HashMap<InodeId, Instant>,
@@ -52,7 +53,7 @@ impl DeferralState {
     }
 
     /// Answers an operation locally.
-    pub(super) fn answer(
+    pub(super) fn serve_locally(
         &mut self,
         op: &Op,
         scope: Scope,
@@ -76,8 +77,10 @@ impl DeferralState {
                 self.queue.push(session, DeferredItem::Watch(target.base(), principal.clone()));
                 Ok(Reply::Done(v1::Done {}))
             }
-            _ if scope == Scope::Read => queries::answer(&self.cache, (root, LocalCaller(principal.uid)), op, &target)?,
-            _ if self.queue.is_full() => return Err(CacheMiss::Room { oldest: self.queue.done() + 1 }),
+            _ if scope == Scope::Read => {
+                queries::serve_locally(&self.cache, (root, LocalCaller(principal.uid)), op, &target)?
+            }
+            _ if self.queue.is_full() => return Err(CacheMiss::QueueFull { oldest: self.queue.completed() + 1 }),
             _ => Ok(self.defer(op, (root, session), principal, now)?),
         };
         Ok(reply.map(|reply| (reply, session)))
@@ -108,7 +111,7 @@ impl DeferralState {
         let reply = local.apply(op)?;
         let mut effects = local.effects;
         let inode = effects.created.inspect(|inode| self.reservation.take(*inode)).map(InodeId::get);
-        let kind = effects.instead.take().or_else(|| Some(op.clone()));
+        let kind = effects.replacement.take().or_else(|| Some(op.clone()));
         let op = Some(v1::Op { principal: Some(principal.clone()), kind, ..Default::default() });
         let change = v1::DeferredChange { directory: root.get(), time, inode, op };
         let moved = effects.moved_directory;
@@ -117,7 +120,7 @@ impl DeferralState {
             self.cache.nodes.entry(*inode).and_modify(|node| node.last_change = number);
         }
         if effects.changes_rights {
-            self.changed_rights.retain(|_, number| *number > self.queue.done());
+            self.changed_rights.retain(|_, number| *number > self.queue.completed());
             self.changed_rights.insert(self.cache.delegations[&root].principal.uid, number);
         }
         self.queue.push(session, DeferredItem::Change(Box::new((change, effects))));
@@ -179,7 +182,7 @@ impl DeferralState {
     }
 
     /// Fills the cache from the answer to a direct query.
-    pub(super) fn learn(
+    pub(super) fn record_reply(
         &mut self,
         started: CommandTicket,
         query: &Op,
@@ -190,7 +193,7 @@ impl DeferralState {
         if self.cache.delegations[&node.root].since > started {
             return;
         }
-        let uncertain = &access_times::in_doubt(self.commands.touched_since(started));
+        let uncertain = &access_times::uncertain_access_times(self.commands.touched_since(started));
         match (query, target, result.as_ref().map(|(reply, _)| reply)) {
             (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.record_lookup(target, Some(found), uncertain),
             (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => {
@@ -198,7 +201,7 @@ impl DeferralState {
             }
             (Op::Open(open), CacheTarget::Inode(inode), Ok(Reply::Opened(opened))) => {
                 self.record_lookup(target, opened.attributes.as_ref(), uncertain);
-                self.cache.learn_content(*inode, open.offset, opened);
+                self.cache.cache_content(*inode, open.offset, opened);
             }
             (Op::List(list), CacheTarget::Inode(inode), Ok(Reply::Listing(page))) => {
                 for entry in &page.entries {
@@ -224,22 +227,23 @@ impl DeferralState {
         let is_unknown = |inode: &InodeId| self.cache.nodes.get(inode).is_none_or(|node| node.attributes.is_none());
         let outdated =
             found.map(|found| InodeId::new(found.inode)).filter(|inode| uncertain.contains(inode) && is_unknown(inode));
-        self.cache.learn(target, found);
+        self.cache.record_reply(target, found);
         if let Some(inode) = outdated {
             self.cache.forget(&Touch::Times(inode));
         }
     }
 
-    /// Applies a `NoteReads` command that has ended. `reader` is its principal, if it succeeded. It waited for the queue up
-    /// to `barrier`, and was sent after the cluster had `passed` a time.
+    /// Applies a completed `NoteReads` command. `reader` is its principal, if it succeeded. `barrier` is the queue
+    /// number that it waited for, and `passed` a lower bound of the cluster's clock when it was sent.
     pub(super) fn note_reads(
         &mut self,
         reads: &[v1::NotedRead],
         reader: Option<&Arc<v1::Principal>>,
-        (barrier, passed): (u64, Option<i64>),
+        (barrier, clock_floor): (u64, Option<i64>),
     ) {
         let is_root = self.is_root;
-        let applied = reader.zip(passed).map(|(reader, passed)| AppliedReads { reader, is_root, barrier, passed });
+        let applied =
+            reader.zip(clock_floor).map(|(reader, clock_floor)| AppliedReads { reader, is_root, barrier, clock_floor });
         self.cache.note_reads(reads, applied.as_ref());
     }
 
@@ -298,7 +302,7 @@ impl DeferralState {
         Some((self.evicted, self.commands.ticket()))
     }
 
-    pub(super) fn granted(
+    pub(super) fn record_grant(
         &mut self,
         started: CommandTicket,
         directory: InodeId,
@@ -321,7 +325,7 @@ impl DeferralState {
         self.cache.delegations.insert(directory, delegation);
         let body = CachedContent::Directory(CachedDirectory::new(None, attributes.usage.map(|usage| usage.entries)));
         self.cache.insert(directory, attributes, body);
-        if access_times::in_doubt(self.commands.touched_since(started)).contains(&directory) {
+        if access_times::uncertain_access_times(self.commands.touched_since(started)).contains(&directory) {
             self.cache.forget(&Touch::Times(directory));
         }
         self.forget_since(started);
@@ -337,7 +341,7 @@ impl DeferralState {
         self.queue.expedite(self.queue.last());
     }
 
-    /// Extends a delegation that the cluster had when a request was sent.
+    /// Extends a delegation that the cluster has confirmed. Its lifetime counts from `sent`, the start of the request.
     pub(super) fn confirm(&mut self, directory: InodeId, sent: Instant) {
         self.cache.delegations.entry(directory).and_modify(|delegation| delegation.expires = sent + LIFETIME);
     }
@@ -349,11 +353,11 @@ impl DeferralState {
             let is_too_large = self.cache.bytes() > CACHE_BYTES / 2;
             self.cache.end_delegations(|_| is_too_large);
         }
-        let expiries = self.cache.delegations.values().map(|held| held.expires);
+        let expiries = self.cache.delegations.values().map(|delegation| delegation.expires);
         let oldest = expiries.clone().min().filter(|_| expiries.len() > MAX_DELEGATIONS);
-        self.cache.end_delegations(|held| held.expires <= now || Some(held.expires) == oldest);
+        self.cache.end_delegations(|delegation| delegation.expires <= now || Some(delegation.expires) == oldest);
         self.queue_returns();
-        self.cache.delegations.values().map(|held| held.expires).min()
+        self.cache.delegations.values().map(|delegation| delegation.expires).min()
     }
 }
 
@@ -390,5 +394,5 @@ fn target_of(op: &Op) -> Option<(CacheTarget, bool)> {
         | Op::ListXattrs(v1::ListXattrs { place }) => (place, false),
         _ => return None,
     };
-    Some((CacheTarget::of(place.as_ref()?)?, changes_name))
+    Some((CacheTarget::from_place(place.as_ref()?)?, changes_name))
 }

@@ -5,7 +5,7 @@ struct ReplyReceiver(oneshot::Receiver<Result<SessionReply, Fault>>);
 
 impl ReplyReceiver {
     fn code(&mut self) -> Option<Code> {
-        self.0.try_recv().ok().map(|result| result.map_or_else(|fault| fault.code(), |_| panic!("it was answered")))
+        self.0.try_recv().ok().map(|result| result.map_or_else(|fault| fault.code(), |_| panic!("expected an error")))
     }
 
     fn is_done(&mut self) -> bool {
@@ -113,7 +113,7 @@ fn only_unapplied_updates_are_retried_in_new_session() {
     assert_eq!(sent_twice.code(), Some(Code::Unknown));
     assert_eq!(leased.code(), Some(Code::SessionExpired));
     open(&mut operations, 6);
-    let [(tag, 1)] = send(&mut operations)[..] else { panic!("numbers start again") };
+    let [(tag, 1)] = send(&mut operations)[..] else { panic!("expected sequence number 1 in the new session") };
     deliver(&mut operations, tag, 2, done());
     assert!(sent_once.is_done());
     let mut late = submit(&mut operations, Scope::Lease(SessionId::new(5)), 60);
@@ -125,14 +125,14 @@ fn only_unapplied_updates_are_retried_in_new_session() {
 fn stale_reply_is_retried() {
     let mut operations = OperationTracker::new(Arc::default());
     let mut first = submit(&mut operations, Scope::Read, 60);
-    let [(tag, _)] = send(&mut operations)[..] else { panic!("one read") };
+    let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one read") };
     assert_eq!(deliver(&mut operations, tag, 100, done()), MemberFreshness::Current);
     assert!(first.is_done());
     let mut second = submit(&mut operations, Scope::Read, 60);
-    let [(tag, _)] = send(&mut operations)[..] else { panic!("one read") };
+    let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one read") };
     assert_eq!(deliver(&mut operations, tag, 99, done()), MemberFreshness::Behind);
     operations.stream_lost();
-    let [(tag, _)] = send(&mut operations)[..] else { panic!("the same read") };
+    let [(tag, _)] = send(&mut operations)[..] else { panic!("expected the read to be resent") };
     assert_eq!(deliver(&mut operations, tag, 100, done()), MemberFreshness::Current);
     assert!(second.is_done());
 }
@@ -141,15 +141,15 @@ fn stale_reply_is_retried() {
 #[test]
 fn stale_refusal_is_retried() {
     let mut operations = OperationTracker::new(Arc::default());
-    operations.newest.observe(100);
+    operations.latest_index.observe(100);
     let mut read = submit(&mut operations, Scope::Read, 60);
     for code in [Code::NotFound, Code::Denied, Code::InvalidArgument] {
-        let [(tag, _)] = send(&mut operations)[..] else { panic!("one read") };
+        let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one read") };
         assert_eq!(deliver(&mut operations, tag, 99, refusal(code)), MemberFreshness::Behind);
         operations.stream_lost();
         assert_eq!(read.code(), None);
     }
-    let [(tag, _)] = send(&mut operations)[..] else { panic!("the same read") };
+    let [(tag, _)] = send(&mut operations)[..] else { panic!("expected the read to be resent") };
     assert_eq!(deliver(&mut operations, tag, 100, refusal(Code::NotFound)), MemberFreshness::Current);
     assert_eq!(read.code(), Some(Code::NotFound));
 }
@@ -157,24 +157,24 @@ fn stale_refusal_is_retried() {
 /// Checks invariant 5 with two streams: the leader's replies set the minimum index for queries to other members.
 #[test]
 fn reads_are_monotonic_across_streams() {
-    let newest = Arc::<LatestIndex>::default();
-    let mut leader = OperationTracker::new(newest.clone());
-    let mut any = OperationTracker::new(newest);
+    let latest_index = Arc::<LatestIndex>::default();
+    let mut leader = OperationTracker::new(latest_index.clone());
+    let mut any = OperationTracker::new(latest_index);
     let mut before = submit(&mut any, Scope::Read, 60);
-    let [(early, _)] = send(&mut any)[..] else { panic!("one read") };
+    let [(early, _)] = send(&mut any)[..] else { panic!("expected one read") };
     let mut update = submit(&mut leader, Scope::Update, 60);
     open(&mut leader, 5);
-    let [(tag, 1)] = send(&mut leader)[..] else { panic!("one update") };
+    let [(tag, 1)] = send(&mut leader)[..] else { panic!("expected one update") };
     deliver(&mut leader, tag, 70, done());
     assert!(update.is_done());
     let mut after = submit(&mut any, Scope::Read, 60);
-    let [(late, _)] = send(&mut any)[..] else { panic!("one read") };
+    let [(late, _)] = send(&mut any)[..] else { panic!("expected one read") };
     assert_eq!(deliver(&mut any, early, 60, done()), MemberFreshness::Current);
     assert!(before.is_done(), "the read preceded the update");
     assert_eq!(deliver(&mut any, late, 69, done()), MemberFreshness::Behind);
     any.stream_lost();
     assert!(!after.is_done());
-    let [(late, _)] = send(&mut any)[..] else { panic!("the same read") };
+    let [(late, _)] = send(&mut any)[..] else { panic!("expected the read to be resent") };
     assert_eq!(deliver(&mut any, late, 70, done()), MemberFreshness::Current);
     assert!(after.is_done());
 }
@@ -183,12 +183,12 @@ fn reads_are_monotonic_across_streams() {
 #[test]
 fn operations_time_out_in_every_state() {
     let (mut operations, mut delayed) = with_session();
-    let [(tag, _)] = send(&mut operations)[..] else { panic!("one update") };
+    let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one update") };
     deliver(&mut operations, tag, 1, refusal(Code::Busy));
     let mut sent = submit(&mut operations, Scope::Read, 1);
     send(&mut operations);
     let mut queued = submit(&mut operations, Scope::Update, 1);
-    operations.sweep(Instant::now(), || unreachable!("nothing is late"));
+    operations.sweep(Instant::now(), || unreachable!("no operation has timed out"));
     operations.sweep(Instant::now() + Duration::from_secs(2), || "a test".to_owned());
     assert_eq!((sent.code(), queued.code(), delayed.code()), (Some(Code::TimedOut), Some(Code::TimedOut), None));
     operations.sweep(Instant::now() + Duration::from_secs(61), || "a test".to_owned());
@@ -200,14 +200,14 @@ fn operations_time_out_in_every_state() {
 #[test]
 fn lock_wait_blocks_nothing_and_survives_reconnect() {
     let (mut operations, mut first) = with_session();
-    let [(tag, 1)] = send(&mut operations)[..] else { panic!("the first operation") };
+    let [(tag, 1)] = send(&mut operations)[..] else { panic!("expected one update") };
     let mut wait = submit(&mut operations, Scope::Wait, 60);
-    let [(waiting, 0)] = send(&mut operations)[..] else { panic!("without a sequence") };
+    let [(waiting, 0)] = send(&mut operations)[..] else { panic!("expected a wait without a sequence number") };
     assert!(operations.awaits_reply());
     deliver(&mut operations, tag, 2, done());
     assert!(first.is_done() && !operations.awaits_reply());
     operations.stream_lost();
-    let [(resent, 0)] = send(&mut operations)[..] else { panic!("the wait is resent") };
+    let [(resent, 0)] = send(&mut operations)[..] else { panic!("expected the wait to be resent") };
     assert_ne!(resent, waiting);
     deliver(&mut operations, resent, 3, done());
     assert!(wait.is_done());

@@ -100,10 +100,10 @@ async fn list_snapshot(
     list: v1::ListKeys,
     prefix: Vec<u8>,
 ) -> Result<SessionReply, Fault> {
-    let top = list.prefix[..list.prefix.len() - prefix.len()].to_vec();
-    let after = match list.after.strip_prefix(&top[..]) {
+    let snapshot_prefix = list.prefix[..list.prefix.len() - prefix.len()].to_vec();
+    let after = match list.after.strip_prefix(&snapshot_prefix[..]) {
         Some(after) => after.to_vec(),
-        None if list.after < top => Vec::new(),
+        None if list.after < snapshot_prefix => Vec::new(),
         None => return Ok((Reply::KeyPage(v1::KeyPage::default()), NO_SESSION)),
     };
     let (mut reply, session) =
@@ -112,7 +112,7 @@ async fn list_snapshot(
         let keys = page.items.iter_mut().filter_map(|item| item.kind.as_mut()).map(|kind| match kind {
             v1::key_item::Kind::Key(v1::Key { key, .. }) | v1::key_item::Kind::Prefix(key) => key,
         });
-        keys.chain(&mut page.resume).for_each(|key| *key = [&top[..], key].concat());
+        keys.chain(&mut page.resume).for_each(|key| *key = [&snapshot_prefix[..], key].concat());
     }
     Ok((reply, session))
 }

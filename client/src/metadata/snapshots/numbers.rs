@@ -55,7 +55,7 @@ impl SnapshotInodes {
         Ok((v1::SnapshotRef { directory, snapshot }, InodeId::new((high << LOW_BITS) | (number.get() & LOW_MASK))))
     }
 
-    /// Makes attributes those of a snapshot, which has no access times or writers.
+    /// Rewrites attributes for a snapshot: it translates the inode number, sets atime to mtime, and clears `writing`.
     pub(crate) fn renumber(&self, snapshot: v1::SnapshotRef, attributes: &mut v1::Attributes) -> Result<(), Fault> {
         attributes.inode = self.encode(snapshot, InodeId::new(attributes.inode))?.get();
         attributes.atime = attributes.mtime;

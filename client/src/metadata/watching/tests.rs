@@ -46,7 +46,7 @@ fn changes_are_merged_per_watched_inode() {
     assert_eq!(drain_events(&watching, second), [Event::Changed(file)]);
     notify(&watching, vec![(2, None)]);
     assert_eq!(drain_events(&watching, second), [Event::Everything], "an unknown change invalidates everything");
-    assert!(!watching.remove(watcher, InodeId::new(2)), "the other watches it");
+    assert!(!watching.remove(watcher, InodeId::new(2)), "the second watcher still watches the inode");
     assert_eq!(watching.unregister(second), [InodeId::new(2)]);
 }
 
@@ -58,7 +58,7 @@ fn overflow_collapses_into_everything() {
         notify(&watching, vec![(1, name(&number.to_string()))]);
     }
     let Some(Event::Changed(changed)) = drain_events(&watching, watcher).pop() else {
-        panic!("the changes are within the limit")
+        panic!("expected a Changed event")
     };
     assert_eq!(changed.names.len(), MAX_PENDING - 1);
     for number in 0..MAX_PENDING {
@@ -89,8 +89,11 @@ fn new_stream_requires_rewatch_before_events() {
     assert_eq!((stream, inodes), (1, vec![InodeId::new(1), InodeId::new(2)]));
     watching.invalidate_all();
     watching.stream_began();
-    watching.watched_again(watcher, stream);
-    assert!(matches!(watching.next(watcher), WatcherPoll::NewStream { stream: 2, .. }), "that one is lost already");
-    watching.watched_again(watcher, 2);
+    watching.mark_restored(watcher, stream);
+    assert!(
+        matches!(watching.next(watcher), WatcherPoll::NewStream { stream: 2, .. }),
+        "watches on a stale stream must not count"
+    );
+    watching.mark_restored(watcher, 2);
     assert_eq!(drain_events(&watching, watcher), [Event::Everything]);
 }

@@ -6,11 +6,11 @@ fn time(nanos: u64) -> Timestamp {
     Timestamp::from_nanos(nanos)
 }
 
-/// Returns a page with a piece between each two `borders`. Each change of the file has advanced its time by 10.
-fn page(borders: &[u64], changes: u64) -> MapPage {
-    let pieces = borders.windows(2).map(|pair| (pair[0], MapPiece::Hole { end: pair[1] })).collect();
+/// Returns a page with a piece between each pair of adjacent `boundaries`. Its ctime is 10 times `changes`.
+fn page(boundaries: &[u64], changes: u64) -> MapPage {
+    let pieces = boundaries.windows(2).map(|pair| (pair[0], MapPiece::Hole { end: pair[1] })).collect();
     let version = Some(ContentVersion { changes, ctime: time(10 * changes) });
-    MapPage { pieces, range: borders[0]..borders[borders.len() - 1], version }
+    MapPage { pieces, range: boundaries[0]..boundaries[boundaries.len() - 1], version }
 }
 
 fn ranges(cache: &ExtentCache) -> Vec<(u64, u64)> {
@@ -23,7 +23,7 @@ fn commit(cache: &ExtentCache, changes: u64, written: Range<u64>) -> ExtentCache
 
 /// Checks invariant 1.
 #[test]
-fn page_replaces_the_pieces_that_it_overlaps() {
+fn page_replaces_overlapping_pieces() {
     let mut cache = ExtentCache::new(page(&[0, 10, 20, 30, 40, 50], 1));
     cache.insert(MapPage { range: 30..35, ..page(&[5, 35], 1) });
     assert_eq!(ranges(&cache), [(0, 5), (5, 35), (35, 40), (40, 50)]);
@@ -53,7 +53,7 @@ fn change_by_another_client_removes_all_pieces() {
 
 /// Checks invariant 2.
 #[test]
-fn late_reply_does_not_hide_a_change_by_another_client() {
+fn late_reply_does_not_hide_remote_change() {
     let mut cache = commit(&ExtentCache::new(page(&[0, 10], 1)), 2, 5..6);
     cache.insert(page(&[40, 50], 3));
     cache.insert(page(&[20, 30], 2));
@@ -63,7 +63,7 @@ fn late_reply_does_not_hide_a_change_by_another_client() {
 }
 
 #[test]
-fn cache_that_may_include_the_commit_is_not_kept() {
+fn cache_must_predate_commit() {
     assert!(ExtentCache::new(page(&[0, 10], 2)).after_commit(time(20), []).is_none());
     // The reply that confirms one commit already includes the next.
     let mut cache = commit(&ExtentCache::new(page(&[0, 10], 1)), 2, 5..6);
