@@ -38,7 +38,7 @@ pub struct ProposalReplies<P> {
 /// The results of executing a batch of entries.
 #[derive(Debug)]
 pub struct Executed<P> {
-    pub answers: Vec<ProposalReplies<P>>,
+    pub replies: Vec<ProposalReplies<P>>,
     pub effects: Vec<Effect>,
     /// Whether a datanode was registered, changed or removed.
     pub nodes_changed: bool,
@@ -53,7 +53,7 @@ pub struct Executed<P> {
 impl<P> Default for Executed<P> {
     fn default() -> Self {
         Self {
-            answers: Vec::new(),
+            replies: Vec::new(),
             effects: Vec::new(),
             nodes_changed: false,
             keys_changed: false,
@@ -114,7 +114,7 @@ pub fn execute_watched<P, V: View>(
                 executed.regrouped = true;
                 let replies =
                     waiters.into_iter().map(|Waiter { ticket, .. }| ProposalReplies { ticket, outcomes: vec![] });
-                executed.answers.extend(replies);
+                executed.replies.extend(replies);
                 continue;
             }
             (kind, _) => return Err(ExecuteError::Kind { index, kind: format!("{kind:?}") }),
@@ -144,7 +144,7 @@ pub fn execute_watched<P, V: View>(
         executed.commands += batch.requests.len() as u64;
         let mut outcomes = outcomes.into_iter();
         for Waiter { requests, ticket } in waiters {
-            executed.answers.push(ProposalReplies { ticket, outcomes: outcomes.by_ref().take(requests).collect() });
+            executed.replies.push(ProposalReplies { ticket, outcomes: outcomes.by_ref().take(requests).collect() });
         }
     }
     Ok(executed)

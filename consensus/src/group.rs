@@ -76,9 +76,9 @@ pub enum ChangeError {
     #[error("node {0} was removed, and its id cannot be reused; join with a new directory")]
     Removed(u64),
     #[error("node {0} is not a member")]
-    Stranger(u64),
+    NotMember(u64),
     #[error("node {0} is the leader; transfer leadership first")]
-    Leads(u64),
+    IsLeader(u64),
     #[error("the limit of {MAX_MEMBERS} members is reached")]
     Full,
     #[error("of the voters {voters:?} only {live:?} would be alive, but {needed} are needed; bring others back first")]
@@ -168,11 +168,11 @@ impl Group {
                 None => (AddLearnerNode, member.node, Auto, vec![member.clone()]),
             },
             MembershipChange::Promote(node) if self.learners.contains(node) => (AddNode, *node, Implicit, vec![]),
-            MembershipChange::Remove(node) if *node == proposer => return Err(ChangeError::Leads(*node)),
+            MembershipChange::Remove(node) if *node == proposer => return Err(ChangeError::IsLeader(*node)),
             MembershipChange::Remove(node) if self.voters.contains(node) => (RemoveNode, *node, Implicit, vec![]),
             MembershipChange::Remove(node) if self.learners.contains(node) => (RemoveNode, *node, Auto, vec![]),
             MembershipChange::Promote(node) | MembershipChange::Remove(node) => {
-                return Err(ChangeError::Stranger(*node));
+                return Err(ChangeError::NotMember(*node));
             }
             // Adding an existing voter is a no-op for the library, so the entry only carries the addresses.
             MembershipChange::Record(addresses) => (AddNode, proposer, Auto, self.with_addresses(addresses)),

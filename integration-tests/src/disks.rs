@@ -17,7 +17,7 @@ pub struct SmallDisks {
 
 impl SmallDisks {
     /// Moves the volumes of running datanodes onto file systems of this size, such as `96m`, and starts them again.
-    pub async fn of(cluster: &mut TestCluster, names: &[&str], size: &str) -> Result<Self> {
+    pub async fn mount_for(cluster: &mut TestCluster, names: &[&str], size: &str) -> Result<Self> {
         let mut disks = Self { directory: tempfile::tempdir()?, mounted: Vec::new() };
         for name in names {
             let disk = disks.mount(name, size)?;
@@ -60,7 +60,7 @@ pub struct FrozenDisk(PathBuf);
 
 impl FrozenDisk {
     /// Freezes the volume of a datanode, which must be on a dedicated disk.
-    pub fn of(cluster: &TestCluster, datanode: &str) -> Result<Self> {
+    pub fn freeze(cluster: &TestCluster, datanode: &str) -> Result<Self> {
         let frozen = Self(cluster.root().join(datanode));
         ensure!(frozen.0.metadata()?.dev() != cluster.root().metadata()?.dev(), "{datanode} has no dedicated disk");
         ensure!(Command::new("fsfreeze").arg("--freeze").arg(&frozen.0).status()?.success(), "fsfreeze failed");

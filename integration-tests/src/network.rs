@@ -45,7 +45,7 @@ pub struct VirtualNetwork {
 }
 
 impl VirtualNetwork {
-    pub fn of(hosts: Vec<String>) -> Result<Self> {
+    pub fn new(hosts: Vec<String>) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let prefix = format!("ashlar-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let network = Self { prefix, hosts };

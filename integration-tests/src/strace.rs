@@ -25,7 +25,7 @@ impl SyscallFault {
     ///
     /// `fault` has the syntax of strace(1), such as `error=EIO`, `delay_enter=100ms` or `signal=KILL:when=3+`. With
     /// `path`, only calls on that path or its file descriptors are affected.
-    pub async fn with(pid: u32, calls: &str, fault: &str, path: Option<PathBuf>) -> Result<Self> {
+    pub async fn inject(pid: u32, calls: &str, fault: &str, path: Option<PathBuf>) -> Result<Self> {
         let trace = format!("trace={calls}");
         let inject = format!("inject={calls}:{fault}");
         let mut command = Command::new("strace");

@@ -30,9 +30,10 @@ pub(super) async fn namenode(
         let probe = probe.clone();
         async move { probe.observe().await }.boxed()
     });
-    let judge = cluster.judge();
+    let judge = cluster.health_probe();
     let pages = Some(SiteBackend { cluster, config: config.clone() });
-    let endpoints = NodeEndpoints { verdict_of: "cluster", registry, observe, judge, pages };
+    let endpoints =
+        NodeEndpoints { verdict_of: "cluster", registry, refresh_metrics: observe, health_probe: judge, pages };
     let http = HttpServer::open(settings, endpoints, stop).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
@@ -54,7 +55,8 @@ pub(super) async fn datanode(
         let (is_serving, reasons) = health_probe.health();
         async move { HealthVerdict::of(is_serving, reasons) }.boxed()
     });
-    let endpoints = NodeEndpoints { verdict_of: "datanode", registry, observe, judge, pages: None };
+    let endpoints =
+        NodeEndpoints { verdict_of: "datanode", registry, refresh_metrics: observe, health_probe: judge, pages: None };
     let http = HttpServer::open(settings, endpoints, CancellationToken::new()).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "datanode", http.address(), config)))
 }

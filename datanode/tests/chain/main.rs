@@ -133,7 +133,7 @@ async fn write_and_lose_hop(lost: usize) {
     assert!(acked >= ByteSize::new(1_000_005));
 
     let remaining_hops = remaining.iter().map(|node| node.hop()).collect();
-    let resume = Input::Resume { generation: GenStamp::new(2), token: resume_token(), chain: remaining_hops };
+    let resume = Input::Resume { generation: GenStamp::new(2), token: resume_token(), hops: remaining_hops };
     assert_eq!(pipeline.feed(resume).await, []);
     let length = ByteSize::new(content.len() as u64);
     assert_eq!(pipeline.finish().await, Output::Finished { length, replicas: survivors });
@@ -467,7 +467,7 @@ async fn pipeline_reports_unreachable_hop() {
     assert_eq!(survivors, [nodes[0].storage, nodes[1].storage]);
     // The other hops have an empty replica or none. The write can resume in both cases.
     let hops = nodes[..2].iter().map(TestDatanode::hop).collect();
-    pipeline.feed(Input::Resume { generation: GenStamp::new(2), token: resume_token(), chain: hops }).await;
+    pipeline.feed(Input::Resume { generation: GenStamp::new(2), token: resume_token(), hops }).await;
     pipeline.feed(Input::Write(content(100))).await;
     assert!(matches!(pipeline.finish().await, Output::Finished { .. }));
 }

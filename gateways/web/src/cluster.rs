@@ -43,7 +43,7 @@ impl ClusterMonitor {
     }
 
     /// Returns a callback that reports the health of the cluster.
-    pub fn judge(&self) -> HealthProbe {
+    pub fn health_probe(&self) -> HealthProbe {
         let cluster = self.clone();
         Arc::new(move || {
             let cluster = cluster.clone();

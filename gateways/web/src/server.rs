@@ -50,8 +50,8 @@ pub struct NodeEndpoints {
     pub verdict_of: &'static str,
     /// The metrics of the node.
     pub registry: Registry,
-    pub observe: MetricsRefresher,
-    pub judge: HealthProbe,
+    pub refresh_metrics: MetricsRefresher,
+    pub health_probe: HealthProbe,
     /// The backend of the web page, on namenodes only. The page also requires `secrets_key` in the settings.
     pub pages: Option<SiteBackend>,
 }
@@ -95,7 +95,8 @@ impl HttpServer {
         let listen_error = |source| Error::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
-        let NodeEndpoints { verdict_of, mut registry, observe, judge, pages } = endpoints;
+        let NodeEndpoints { verdict_of, mut registry, refresh_metrics: observe, health_probe: judge, pages } =
+            endpoints;
         let site = match (pages, &settings.secrets_key) {
             (Some(SiteBackend { cluster, config }), Some(path)) => {
                 Some(Site::new(config, cluster, SealingKey::load(path)?, settings.session_timeout))

@@ -26,11 +26,11 @@ fn endpoints() -> NodeEndpoints {
     NodeEndpoints {
         verdict_of: "datanode",
         registry,
-        observe: Arc::new(move || {
+        refresh_metrics: Arc::new(move || {
             level.set(42);
             async {}.boxed()
         }),
-        judge: Arc::new(move || {
+        health_probe: Arc::new(move || {
             let queries = queries.fetch_add(1, Ordering::Relaxed);
             let reasons = (0..queries).map(|index| format!("trouble {index}")).collect();
             async move { HealthVerdict::of(queries < 2, reasons) }.boxed()

@@ -119,7 +119,7 @@ async fn failed_sync_fails_volume_without_retry() -> Result<()> {
     let cluster = TestCluster::start(options()).await?;
     check_survives(cluster, async |cluster| {
         let pid = cluster.pid(FAULTY_NODE)?;
-        let injection = SyscallFault::with(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
+        let injection = SyscallFault::inject(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
         let client = cluster.client().await?;
         // Write until the datanode gets a replica. One failed sync must fail the volume, although a retry would
         // succeed.
@@ -147,7 +147,7 @@ async fn unreadable_replica_fails_over() -> Result<()> {
     let mut injection = Vec::new();
     for name in ["dn1", "dn2"] {
         // Sockets are read by other calls.
-        injection.push(SyscallFault::with(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
+        injection.push(SyscallFault::inject(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
     }
     check(&client, 0..FILES).await?;
     drop(injection);

@@ -41,7 +41,7 @@ async fn balance_fills_empty_datanode() -> Result<()> {
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
         .with("ASHLAR_DATANODE__RESERVE", "4MiB");
     let mut cluster = TestCluster::start(options).await?;
-    let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "96m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "96m").await?;
     // Write the file to only three datanodes.
     cluster.stop("dn4").await?;
     let client = cluster.client().await?;

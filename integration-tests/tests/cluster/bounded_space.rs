@@ -68,7 +68,7 @@ async fn full_cluster_frees_the_dead_blocks_of_stripes() -> Result<()> {
         return Ok(());
     }
     let mut cluster = TestCluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "1MiB")).await?;
-    let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "32m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "32m").await?;
     let files = write_coded(&cluster, 16, "any:2+2").await?;
     cluster.ashlar(&["admin", "class", "set", "PLAIN", "any"])?;
     cluster
@@ -96,7 +96,7 @@ async fn overwrites_fill_no_disk_and_end_no_undelete() -> Result<()> {
         .with("ASHLAR_DATANODE__HEARTBEAT", "200ms")
         .with("ASHLAR_DATANODE__RESERVE", "1MiB");
     let mut cluster = TestCluster::start(options).await?;
-    let disks = SmallDisks::of(&mut cluster, &["dn1"], "24m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &["dn1"], "24m").await?;
     let files = NumberedFiles::write(&cluster, 2, BLOCK).await?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/f1"])?;
     let client = cluster.client().await?;

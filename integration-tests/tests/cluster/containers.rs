@@ -121,7 +121,8 @@ async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
             files.check_after_power_cut(&mut cluster).await?;
         }
         let newest = files.next.saturating_sub(40);
-        let injection = SyscallFault::with(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
+        let injection =
+            SyscallFault::inject(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
         let work = async {
             if removes {
                 files.remove(|number| number > newest && (call != "fallocate" || number % 2 == 0)).await?;

@@ -42,7 +42,7 @@ struct DocumentedHosts {
 impl DocumentedHosts {
     fn start() -> Result<Self> {
         let names = HOSTS.iter().map(|(name, _)| *name).chain(["client"]);
-        let network = VirtualNetwork::of(names.map(str::to_owned).collect())?;
+        let network = VirtualNetwork::new(names.map(str::to_owned).collect())?;
         let directory = tempfile::tempdir()?;
         std::fs::create_dir(directory.path().join("hosts"))?;
         std::fs::create_dir(directory.path().join("bin"))?;

@@ -273,7 +273,7 @@ async fn balance_moves_columns_to_an_empty_host() -> Result<()> {
         return Ok(());
     }
     let mut cluster = TestCluster::start(options(5).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
-    let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4", "dn5"], "64m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &["dn1", "dn2", "dn3", "dn4", "dn5"], "64m").await?;
     cluster.stop("dn5").await?;
     set_standard_class(&cluster, "any:2+2")?;
     let mut files = NumberedFiles { numbers: 0..0, length: BLOCK };

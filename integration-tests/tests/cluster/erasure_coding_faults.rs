@@ -71,7 +71,7 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
     }
     let names = ["dn1", "dn2", "dn3", "dn4"];
     let mut cluster = TestCluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
-    let disks = SmallDisks::of(&mut cluster, &names, "64m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &names, "64m").await?;
     let files = NumberedFiles::write(&cluster, 4, 2 * BLOCK).await?;
     let ballast = names.map(|name| cluster.root().join(name).join("../ballast"));
     for file in &ballast {

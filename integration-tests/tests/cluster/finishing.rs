@@ -36,7 +36,7 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
         let mut writer = client.create(&path, CreateOptions::default()).await?;
         writer.write(Pattern(index as u64).bytes(0, LENGTH)).await?;
         writer.flush().await?;
-        let injection = SyscallFault::with(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
+        let injection = SyscallFault::inject(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
         writer.close().await.with_context(|| format!("{victim} dies {when}"))?;
         cluster.wait_for_crash(victim).await?;
         drop(injection);

@@ -17,7 +17,7 @@ async fn full_disk_fails_put_without_leftovers() -> Result<()> {
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
     let mut cluster = TestCluster::start(options).await?;
 
-    let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
 
     let local = tempfile::tempdir()?;
     let large = local.path().join("large");
@@ -53,7 +53,7 @@ async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "16MiB")
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
     let mut cluster = TestCluster::start(options).await?;
-    let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
+    let disks = SmallDisks::mount_for(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
     let local = tempfile::tempdir()?;
     let large = local.path().join("large");
     std::fs::write(&large, Pattern(1).bytes(0, 64 << 20))?;

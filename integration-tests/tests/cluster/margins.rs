@@ -94,7 +94,7 @@ async fn ok_to_stop_does_not_rely_on_a_hung_disk() -> Result<()> {
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     let exit_code = || cluster.ashlar_raw(&["admin", "ok-to-stop", "dn2", "dn3"]).status.code();
     ensure!(exit_code() == Some(0));
-    let frozen = FrozenDisk::of(&cluster, "dn1")?;
+    let frozen = FrozenDisk::freeze(&cluster, "dn1")?;
     until_finding(&cluster, "stuck-disk").await?;
     until_margin(&cluster, 1, 0).await?;
     ensure!(exit_code() == Some(3));

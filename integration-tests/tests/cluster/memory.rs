@@ -38,7 +38,7 @@ async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
     let pid = cluster.pid("dn1")?;
     let client = cluster.client().await?;
     let path = |writer: u64| Path::parse(format!("/w{writer}").as_bytes());
-    let injection = SyscallFault::with(pid, "pwrite64", "delay_enter=2s", None).await?;
+    let injection = SyscallFault::inject(pid, "pwrite64", "delay_enter=2s", None).await?;
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         // Each writer has its own client, because a client limits the data in flight of all its writers.

@@ -81,7 +81,7 @@ async fn round_resumes_after_a_full_disk() -> Result<()> {
         return Ok(());
     }
     let mut sites = Sites::start().await?;
-    let _disks = SmallDisks::of(&mut sites.standby, &["dn1"], "24m").await?;
+    let _disks = SmallDisks::mount_for(&mut sites.standby, &["dn1"], "24m").await?;
     put(&sites.primary, "/data/first", 1, 300_000)?;
     sites.run(ROUND)?;
     let recovery_point = format!("/data/.snapshot/{}", snapshot_names(&sites.standby, "/data")?[0]);

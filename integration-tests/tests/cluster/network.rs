@@ -75,7 +75,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         return Ok(());
     }
     let names = ["nn1", "nn2", "nn3", "dn1", "dn2", "dn3", "client"];
-    let network = Arc::new(VirtualNetwork::of(names.map(str::to_owned).to_vec())?);
+    let network = Arc::new(VirtualNetwork::new(names.map(str::to_owned).to_vec())?);
     let options = ClusterOptions { hosts: true, network: Some(Arc::clone(&network)), ..ClusterOptions::default() };
     let cluster = TestCluster::start(options.fast_repair()).await?;
 
@@ -150,7 +150,7 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
         return Ok(());
     }
     let names = ["nn1", "dn1", "dn2", "client"];
-    let network = Arc::new(VirtualNetwork::of(names.map(str::to_owned).to_vec())?);
+    let network = Arc::new(VirtualNetwork::new(names.map(str::to_owned).to_vec())?);
     let options = ClusterOptions {
         namenodes: 1,
         datanodes: 1,

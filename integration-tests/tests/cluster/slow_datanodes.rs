@@ -30,7 +30,7 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     client.put(&path, Pattern(1).bytes(0, 8 * PIECE), options()).await?;
 
     let calls = "pwrite64,pwritev,fdatasync,sendfile,pread64";
-    let injection = SyscallFault::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
+    let injection = SyscallFault::inject(cluster.pid("dn2")?, calls, DELAY, None).await?;
     let started = Instant::now();
     check_content(&mut client.open(&path).await?, Pattern(1), 8 * PIECE as u64).await?;
     ensure!(started.elapsed() < TIME_LIMIT, "reading took {:?}", started.elapsed());

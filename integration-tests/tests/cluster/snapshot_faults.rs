@@ -139,7 +139,7 @@ async fn full_disk_reports_snapshots_and_allows_restore() -> Result<()> {
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
         .with("ASHLAR_DATANODE__RESERVE", "4MiB");
     let mut cluster = TestCluster::start(options).await?;
-    let _disks = SmallDisks::of(&mut cluster, &["dn1"], "32m").await?;
+    let _disks = SmallDisks::mount_for(&mut cluster, &["dn1"], "32m").await?;
     cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
     create_snapshot_only_file(&cluster, LARGE).await?;
     std::fs::write(cluster.root().join("dn1").canonicalize()?.with_file_name("filler"), vec![1; 17 << 20])?;

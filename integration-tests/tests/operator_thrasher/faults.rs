@@ -68,7 +68,7 @@ pub(crate) async fn exhaust_inodes(world: &mut OperatorState) -> Result<()> {
 
 pub(crate) async fn freeze_disk(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
-    let _frozen = FrozenDisk::of(&world.cluster, datanode)?;
+    let _frozen = FrozenDisk::freeze(&world.cluster, datanode)?;
     first_finding(world, "stuck-disk", &format!("({datanode})")).await?;
     check_health_reports(world).await
 }
@@ -103,7 +103,7 @@ pub(crate) async fn two_faults(world: &mut OperatorState) -> Result<()> {
             Fault::LostDatanode => findings.push(("lost-datanode", format!("({node})"))),
             Fault::LostNamenode => findings.push(("lost-namenode", world.cluster.address(node)?)),
             Fault::FrozenDisk => {
-                frozen.push(FrozenDisk::of(&world.cluster, node)?);
+                frozen.push(FrozenDisk::freeze(&world.cluster, node)?);
                 findings.push(("stuck-disk", format!("({node})")));
                 continue;
             }

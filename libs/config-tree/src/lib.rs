@@ -17,7 +17,7 @@ use toml::de::{DeTable, DeValue};
 pub struct ConfigProblem {
     pub origin: ValueOrigin,
     pub key: Vec<String>,
-    pub what: String,
+    pub message: String,
 }
 
 impl fmt::Display for ConfigProblem {
@@ -26,7 +26,7 @@ impl fmt::Display for ConfigProblem {
         if !self.key.is_empty() {
             write!(f, "{}: ", self.key.join("."))?;
         }
-        f.write_str(&self.what)
+        f.write_str(&self.message)
     }
 }
 
@@ -85,7 +85,7 @@ impl ConfigNode {
                 Err(ConfigProblem {
                     origin: converter.origin(offset),
                     key: Vec::new(),
-                    what: format!("not valid TOML: {reason}"),
+                    message: format!("not valid TOML: {reason}"),
                 })
             }
         }
@@ -185,7 +185,7 @@ impl TomlConverter<'_> {
         let out_of_range = |text: &str| ConfigProblem {
             origin: origin.clone(),
             key: Vec::new(),
-            what: format!("{text} is out of range"),
+            message: format!("{text} is out of range"),
         };
         Ok(match value {
             DeValue::String(text) => ConfigValue::String(text.into_owned()),

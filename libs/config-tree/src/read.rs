@@ -28,7 +28,7 @@ impl TreeDeserializeError {
 
     pub(super) fn into_problem(mut self, fallback: &ValueOrigin) -> ConfigProblem {
         self.keys.reverse();
-        ConfigProblem { origin: self.origin.unwrap_or_else(|| fallback.clone()), key: self.keys, what: self.message }
+        ConfigProblem { origin: self.origin.unwrap_or_else(|| fallback.clone()), key: self.keys, message: self.message }
     }
 }
 

@@ -76,7 +76,7 @@ pub enum WriterInput {
     /// No more bytes follow; answered by [`WriterOutput::Finished`].
     Finish,
     /// Continues after [`WriterOutput::Lost`] with these hops, under a new generation and its token.
-    Resume { generation: GenStamp, token: Token, chain: Vec<Hop> },
+    Resume { generation: GenStamp, token: Token, hops: Vec<Hop> },
     /// The time of [`WriteMachine::deadline`] has passed.
     Tick,
 }
@@ -280,7 +280,7 @@ impl WriteMachine {
             WriterInput::Write(bytes) => self.write(bytes, &mut out),
             WriterInput::Flush { ticket, sync } => self.flush(ticket, sync, &mut out),
             WriterInput::Finish => self.finish(&mut out),
-            WriterInput::Resume { generation, token, chain } => self.resume(generation, token, chain, &mut out),
+            WriterInput::Resume { generation, token, hops: chain } => self.resume(generation, token, chain, &mut out),
             WriterInput::Tick => {
                 if self.deadline().is_some_and(|deadline| deadline <= now) {
                     self.fail_first_hop(Code::TimedOut, format!("no reply for {STALLED_AFTER:?}"), &mut out);

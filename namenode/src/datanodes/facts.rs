@@ -67,8 +67,8 @@ impl DatanodeRegistry {
         let table = self.table();
         for row in table.rows.values() {
             let entry = table.heartbeats.get(&row.id);
-            let availability = row.service().standing(facts.now);
-            facts.standings.extend((availability != Availability::InService).then_some((row.id, availability)));
+            let availability = row.service().availability_at(facts.now);
+            facts.node_states.extend((availability != Availability::InService).then_some((row.id, availability)));
             heartbeat_ages.insert(row.id, self.heartbeat_age(entry));
             volumes.add_node(row, entry, self.liveness(entry, Duration::MAX), availability);
         }

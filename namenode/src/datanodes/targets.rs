@@ -132,14 +132,15 @@ impl DatanodeRegistry {
         let goal = (replicas.into(), medium);
         let only_host = request.only_node.and_then(|node| Some(self.table().rows.get(&node)?.host.clone()));
         let writer_host = only_host.as_deref().or(writer_host);
-        let fits = |volume: &Candidate| request.allows(volume) && facts.room(volume, purpose) >= block_size;
+        let fits = |volume: &Candidate| request.allows(volume) && facts.usable_space(volume, purpose) >= block_size;
         if let Some(targets) =
             placement::sample(facts, goal, writer_host, rule, seed, fits).filter(|_| replicas >= min_replicas)
         {
             return Ok(targets);
         }
         self.searches.inc();
-        let with_usable_space = |volume: &Candidate| Candidate { free: facts.room(volume, purpose), ..volume.clone() };
+        let with_usable_space =
+            |volume: &Candidate| Candidate { free: facts.usable_space(volume, purpose), ..volume.clone() };
         let mut available = 0;
         for liveness in [Liveness::Alive, worst] {
             let serving = topology.with_space(purpose, block_size).filter(|member| is_serving(member, facts, liveness));

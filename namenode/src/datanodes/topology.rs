@@ -43,7 +43,7 @@ impl Topology {
         let volumes = self.by_space[purpose as usize].get_or_init(|| {
             let mut volumes: Vec<_> = members
                 .iter()
-                .map(|(storage, member)| (self.health.room(&member.candidate, purpose), *storage))
+                .map(|(storage, member)| (self.health.usable_space(&member.candidate, purpose), *storage))
                 .collect();
             volumes.sort_by_key(|(space, _)| Reverse(*space));
             volumes

@@ -107,7 +107,7 @@ impl DatanodeOrders {
     pub(super) fn copy_capacity(&self, urgency: Urgency) -> usize {
         let tasks = self.tasks();
         let limit = match urgency {
-            Urgency { tidying: true, .. } => tasks.limit() / 2,
+            Urgency { is_cleanup: true, .. } => tasks.limit() / 2,
             Urgency { live: ..=1, .. } => tasks.limit() * 2,
             Urgency { .. } => tasks.limit(),
         };

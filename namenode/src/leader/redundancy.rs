@@ -245,7 +245,7 @@ impl RedundancyStatus {
 
     /// Returns a sample of the blocks that delay the drain of a datanode, the stuck ones first.
     pub(crate) fn blocking_blocks(&self, node: NodeId) -> Vec<BlockId> {
-        self.0.lock().drains.held.get(&node).into_iter().flatten().map(|held| held.block).collect()
+        self.0.lock().drains.blockers.get(&node).into_iter().flatten().map(|held| held.block).collect()
     }
 
     /// Returns the numbers of blocks that are in too few racks, and that maintenance has exposed. Both are 0 before the first scan.

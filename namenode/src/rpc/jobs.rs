@@ -151,9 +151,10 @@ fn explain_blocking_blocks(
             None => drain::explain(block, &row, &facts.facts, node),
         };
         let Some(explanation) = explanation else { continue };
-        let writer = if explanation.hold == DrainReason::Written { query::writer(state, block.inode())? } else { None };
+        let writer =
+            if explanation.reason == DrainReason::Written { query::writer(state, block.inode())? } else { None };
         let client = writer.map(|session| query::client_of(state, session)).transpose()?.flatten();
-        let reason = match explanation.hold {
+        let reason = match explanation.reason {
             DrainReason::Written if row.state == BlockState::Pending => v1::HoldReason::Allocated,
             DrainReason::Written => v1::HoldReason::Written,
             DrainReason::Waiting => v1::HoldReason::Waiting,
@@ -169,7 +170,7 @@ fn explain_blocking_blocks(
             last: explanation.last,
             session: writer.map_or(0, SessionId::get),
             client: client.unwrap_or_default(),
-            silent: explanation.silent.iter().map(|node| node.get()).collect(),
+            silent: explanation.dead_nodes.iter().map(|node| node.get()).collect(),
         });
     }
     Ok(held)

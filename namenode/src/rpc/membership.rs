@@ -96,10 +96,10 @@ fn to_status(failure: &ChangeFailure) -> Status {
     match failure {
         ChangeFailure::Refused(error) => match error {
             ChangeError::Taken(_) | ChangeError::Removed(_) => Status::already_exists(text),
-            ChangeError::Stranger(_) => Status::not_found(text),
+            ChangeError::NotMember(_) => Status::not_found(text),
             ChangeError::Full => Status::resource_exhausted(text),
             ChangeError::Pending => Status::aborted(text),
-            ChangeError::NotLeader | ChangeError::Leads(_) | ChangeError::NoQuorum { .. } => {
+            ChangeError::NotLeader | ChangeError::IsLeader(_) | ChangeError::NoQuorum { .. } => {
                 Status::failed_precondition(text)
             }
         },

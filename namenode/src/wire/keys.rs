@@ -179,7 +179,8 @@ pub(super) fn object(
 
 pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> ReplyResult {
     let version = found.version.map(versions::version);
-    let Some(OpenedObject { opened, etag, as_given, properties, tags, part_list }) = found.object else {
+    let Some(OpenedObject { opened, etag, has_original_content: as_given, properties, tags, part_list }) = found.object
+    else {
         return ReplyResult::Object(Box::new(v1::Object { version, ..Default::default() }));
     };
     let mut opened = opened_parts(opened, reader, datanodes);

@@ -10,7 +10,7 @@ use crate::rules::ttl;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemoveAged {
     #[n(0)]
-    pub aged: Vec<ExpiredFile>,
+    pub expired: Vec<ExpiredFile>,
 }
 
 impl Operation for RemoveAged {
@@ -19,7 +19,7 @@ impl Operation for RemoveAged {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let expired = &self.aged;
+        let expired = &self.expired;
         if expired.len() > MAX_STEP as usize {
             return Err(Error::TooManyAged { count: expired.len() as u64, limit: MAX_STEP }.into());
         }

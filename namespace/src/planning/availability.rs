@@ -21,7 +21,7 @@ pub fn is_dependable_node(liveness: Liveness, standing: Availability) -> bool {
 /// Returns whether readers can rely on a replica.
 pub fn is_dependable(location: &BlockLocation, facts: &ClusterFacts) -> bool {
     let member = facts.members.get(&location.storage).filter(|_| !facts.hung_volumes.contains(&location.storage));
-    member.is_some_and(|member| is_dependable_node(member.liveness, facts.standing(location.node)))
+    member.is_some_and(|member| is_dependable_node(member.liveness, facts.node_availability(location.node)))
 }
 
 /// Returns the host and the rack of a replica that readers can rely on.
@@ -58,6 +58,7 @@ pub fn becomes_unreadable(row: &BlockRow, facts: &ClusterFacts, stopping: &BTree
 
 /// Returns whether maintenance has left a replicated block unable to survive one more failure.
 pub fn is_exposed(row: &BlockRow, facts: &ClusterFacts) -> bool {
-    let is_in_maintenance = |location: &BlockLocation| facts.standing(location.node) == Availability::Maintenance;
+    let is_in_maintenance =
+        |location: &BlockLocation| facts.node_availability(location.node) == Availability::Maintenance;
     row.replicas.iter().any(is_in_maintenance) && facts.copies(row) > 1 && margin(row, facts).hosts < 1
 }

@@ -44,7 +44,7 @@ pub enum Availability {
 }
 
 impl ServiceState {
-    pub fn standing(self, now: Timestamp) -> Availability {
+    pub fn availability_at(self, now: Timestamp) -> Availability {
         match self {
             Self::Decommissioning | Self::Decommissioned => Availability::Draining,
             Self::Maintenance { until } if now < until => Availability::Maintenance,
@@ -68,7 +68,7 @@ pub struct ClusterFacts {
     /// order so that plans are reproducible.
     pub members: IndexMap<StorageId, VolumeFacts, FxBuildHasher>,
     /// The states of the datanodes that are not in service.
-    pub standings: BTreeMap<NodeId, Availability>,
+    pub node_states: BTreeMap<NodeId, Availability>,
     pub draining_volumes: BTreeSet<StorageId>,
     /// Volumes whose disk is unresponsive although their datanode is alive.
     pub hung_volumes: BTreeSet<StorageId>,
@@ -132,7 +132,7 @@ impl ClusterFacts {
     }
 
     /// Returns the bytes that work with a purpose may write to a volume.
-    pub fn room(&self, volume: &Candidate, purpose: Purpose) -> ByteSize {
+    pub fn usable_space(&self, volume: &Candidate, purpose: Purpose) -> ByteSize {
         let reserve = self.reserves.get(&volume.location.storage).filter(|_| purpose == Purpose::FreeingSpace);
         ByteSize::new(volume.free.get().saturating_add(reserve.copied().unwrap_or(0)))
     }
@@ -180,7 +180,7 @@ impl ClusterFacts {
         if self.draining_volumes.contains(&location.storage) {
             Availability::Draining
         } else {
-            self.standing(location.node)
+            self.node_availability(location.node)
         }
     }
 
@@ -195,7 +195,7 @@ impl ClusterFacts {
             && !row.replicas.iter().any(occupies_host)
     }
 
-    pub fn standing(&self, node: NodeId) -> Availability {
-        self.standings.get(&node).copied().unwrap_or(Availability::InService)
+    pub fn node_availability(&self, node: NodeId) -> Availability {
+        self.node_states.get(&node).copied().unwrap_or(Availability::InService)
     }
 }

@@ -40,7 +40,7 @@ pub enum RepairStep {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Urgency {
     /// Whether the step only cleans up. Copies come first.
-    pub tidying: bool,
+    pub is_cleanup: bool,
     /// The margin in hosts plus one, which is 1 for a last replica.
     pub live: usize,
     /// The margin in racks plus one.
@@ -49,12 +49,12 @@ pub struct Urgency {
 
 impl Urgency {
     /// The urgency of a move, which comes after every repair.
-    pub const LOWEST: Self = Self { tidying: true, live: usize::MAX, racks: usize::MAX };
+    pub const LOWEST: Self = Self { is_cleanup: true, live: usize::MAX, racks: usize::MAX };
 
     /// Returns the urgency of a repair of data with this margin.
-    pub fn of(margin: Margin) -> Self {
+    pub fn from_margin(margin: Margin) -> Self {
         let copies = |spare: i8| usize::try_from(i16::from(spare) + 1).unwrap_or(0);
-        Self { tidying: false, live: copies(margin.hosts), racks: copies(margin.racks) }
+        Self { is_cleanup: false, live: copies(margin.hosts), racks: copies(margin.racks) }
     }
 }
 
@@ -127,7 +127,7 @@ pub(super) fn plan_for(
         return None;
     }
     let wanted = facts.copies(row);
-    let urgency = |is_cleanup| Urgency { tidying: is_cleanup, ..Urgency::of(availability::margin(row, facts)) };
+    let urgency = |is_cleanup| Urgency { is_cleanup, ..Urgency::from_margin(availability::margin(row, facts)) };
     let counted: Vec<&VolumeFacts> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
     let planner = CopyPlanner { row, facts, counted: &counted, purpose, seed: block_seed(block, seed) };
     if hosts(counted.iter().copied()) < wanted {
@@ -211,7 +211,7 @@ impl CopyPlanner<'_> {
         }
         let may_hold = |member: &&VolumeFacts| is_eligible(member) && self.fits(&member.candidate);
         let with_room = |member: &VolumeFacts| Candidate {
-            free: facts.room(&member.candidate, purpose),
+            free: facts.usable_space(&member.candidate, purpose),
             ..member.candidate.clone()
         };
         let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_room).collect();
@@ -223,7 +223,7 @@ impl CopyPlanner<'_> {
     }
 
     fn fits(&self, volume: &Candidate) -> bool {
-        self.facts.room(volume, self.purpose) >= self.row.length && self.facts.admits(volume, self.row)
+        self.facts.usable_space(volume, self.purpose) >= self.row.length && self.facts.admits(volume, self.row)
     }
 
     fn medium(&self) -> Option<Medium> {

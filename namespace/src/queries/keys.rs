@@ -21,7 +21,7 @@ pub struct OpenedObject {
     pub opened: OpenedFile,
     pub etag: String,
     /// Whether the content is unchanged since the etag and properties were stored.
-    pub as_given: bool,
+    pub has_original_content: bool,
     /// The opaque metadata from its writer, which may be empty.
     pub properties: Vec<u8>,
     /// The raw value of the tags attribute, or empty if there are no tags.
@@ -132,14 +132,7 @@ fn open_row(
     let properties = bucket::properties(view, row)?;
     let tags = xattr::stored(view, row, bucket::TAGS)?;
     let part_list = if with_parts && has_original_content { upload::part_list(view, row)? } else { Vec::new() };
-    Ok(OpenedObject {
-        opened,
-        etag,
-        as_given: has_original_content,
-        properties,
-        tags: tags.unwrap_or_default(),
-        part_list,
-    })
+    Ok(OpenedObject { opened, etag, has_original_content, properties, tags: tags.unwrap_or_default(), part_list })
 }
 
 /// Returns a bucket. Fails if it does not exist or the caller cannot reach it.

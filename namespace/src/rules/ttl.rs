@@ -27,7 +27,7 @@ pub struct TtlWalk {
 /// The result of one step of a walk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TtlScanStep {
-    pub aged: Vec<ExpiredFile>,
+    pub expired: Vec<ExpiredFile>,
     /// Whether the walk is complete.
     pub is_done: bool,
 }
@@ -47,7 +47,7 @@ impl TtlWalk {
                 budget -= 1;
                 continue;
             };
-            let scanned = self.scan_page(view, (directory, after), now, budget, &mut step.aged)?;
+            let scanned = self.scan_page(view, (directory, after), now, budget, &mut step.expired)?;
             budget = budget.saturating_sub(scanned + 1);
         }
         Ok(step)

@@ -316,7 +316,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         (Format { cluster: CLUSTER, owner: None }.into(), "Format"),
         (BeginRecovery { block }.into(), "BeginRecovery"),
         (CommitRecovery { recovered: block_done() }.into(), "CommitRecovery"),
-        (RemoveAged { aged: Vec::new() }.into(), "RemoveAged"),
+        (RemoveAged { expired: Vec::new() }.into(), "RemoveAged"),
         (Delegate { directory: INODE, layout: LAYOUT, inline_max: ByteSize::ZERO }.into(), "Delegate ino_42"),
         (CommitDeferred { changes: Vec::new(), returned: Vec::new(), next_inode: INODE }.into(), "CommitDeferred"),
         (OpenJournal { inode: INODE, targets: Vec::new() }.into(), "OpenJournal ino_42"),

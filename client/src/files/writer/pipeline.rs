@@ -270,7 +270,7 @@ impl Pipeline {
                         hop.clone_from(renewed);
                     }
                 }
-                self.feed(Input::Resume { generation, token, chain })
+                self.feed(Input::Resume { generation, token, hops: chain })
             }
             exchanged = exchange(self.connection.as_mut(), &self.outgoing, &mut self.unflushed) => {
                 match exchanged {

@@ -196,9 +196,9 @@ fn dead_member_is_removed_and_its_id_is_not_reused() {
     assert_eq!(cluster.nodes[&remaining[0]].group.removed, [dead]);
     assert_eq!(cluster.nodes[&remaining[0]].group.member(dead), None);
     assert_eq!(cluster.change(&MembershipChange::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
-    assert_eq!(cluster.change(&MembershipChange::Remove(dead), 8), Err(ChangeError::Stranger(dead)));
+    assert_eq!(cluster.change(&MembershipChange::Remove(dead), 8), Err(ChangeError::NotMember(dead)));
     let leader = cluster.leader().expect("a leader");
-    assert_eq!(cluster.change(&MembershipChange::Remove(leader), 8), Err(ChangeError::Leads(leader)));
+    assert_eq!(cluster.change(&MembershipChange::Remove(leader), 8), Err(ChangeError::IsLeader(leader)));
 }
 
 /// The remaining live voters must form a majority.

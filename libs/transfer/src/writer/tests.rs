@@ -177,7 +177,7 @@ fn unacknowledged_packets_are_resent_after_hop_loss() {
     assert_eq!(writer.deadline(), None);
     assert_eq!(writer.handle(NOW, WriterInput::Finish), []);
     let chain = vec![hop(1), hop(3)];
-    let resume = WriterInput::Resume { generation: GenStamp::new(2), token: token(2), chain };
+    let resume = WriterInput::Resume { generation: GenStamp::new(2), token: token(2), hops: chain };
     assert_eq!(writer.handle(NOW, resume), [WriterOutput::Connect(hop(1))]);
     let from = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(8197) };
     assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(2, &[1, 3], Some(from))]);
@@ -199,7 +199,7 @@ fn resume_refers_to_last_ready_generation() {
     let resume = |generation, chain| WriterInput::Resume {
         generation: GenStamp::new(generation),
         token: token(generation),
-        chain,
+        hops: chain,
     };
     writer.handle(NOW, resume(2, vec![hop(2), hop(3)]));
     let out = writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "refused".to_owned() });
@@ -251,7 +251,7 @@ fn slow_hop_is_evicted_only_above_minimum_length() {
     assert_eq!(out, [WriterOutput::Disconnect, WriterOutput::Lost { failed, survivors, acked: ByteSize::ZERO }]);
     writer.handle(
         second(10),
-        WriterInput::Resume { generation: GenStamp::new(2), token: token(2), chain: vec![hop(1), hop(2)] },
+        WriterInput::Resume { generation: GenStamp::new(2), token: token(2), hops: vec![hop(1), hop(2)] },
     );
     writer.handle(second(10), WriterInput::Connected);
     assert_eq!(writer.handle(second(10), WriterInput::Frame(Control::Ready)), [send(0, 0, Flags::NONE, &bytes)]);
@@ -301,7 +301,7 @@ fn corrupted_packet_is_resent_to_same_hops() {
         let chain = all.into_iter().map(hop).collect();
         writer.handle(
             NOW,
-            WriterInput::Resume { generation: GenStamp::new(generation), token: token(generation), chain },
+            WriterInput::Resume { generation: GenStamp::new(generation), token: token(generation), hops: chain },
         );
         writer.handle(NOW, WriterInput::Connected);
         writer.handle(NOW, WriterInput::Frame(Control::Ready));

@@ -19,7 +19,7 @@ fn copy(orders: &DatanodeOrders, inode: u64, length: u64, live: usize, sources: 
 }
 
 const fn urgency(live: usize) -> Urgency {
-    Urgency { tidying: false, live, racks: 1 }
+    Urgency { is_cleanup: false, live, racks: 1 }
 }
 
 fn planned(target: BlockLocation, live: usize, task: v1::CopyReplica) -> PlannedCopy {

@@ -464,5 +464,5 @@ fn adopt(ctx: &LeaderContext, block: BlockId, row: &BlockRow, location: BlockLoc
 }
 
 fn adoption_urgency(row: &BlockRow, facts: &ClusterFacts) -> Urgency {
-    Urgency { tidying: false, live: repair::health(row, facts).live, racks: 0 }
+    Urgency { is_cleanup: false, live: repair::health(row, facts).live, racks: 0 }
 }

@@ -58,10 +58,10 @@ impl LeaderTask for TtlExpiry {
         }
         let Some(running) = &mut self.running else { return Ok(NextStep::Wait) };
         let step = running.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
-        if !step.aged.is_empty() {
-            running.removed += step.aged.len();
-            ctx.status.counters.record_done(BackgroundTask::Ttl, step.aged.len());
-            self.waiting = remove(ctx, RemoveAged { aged: step.aged });
+        if !step.expired.is_empty() {
+            running.removed += step.expired.len();
+            ctx.status.counters.record_done(BackgroundTask::Ttl, step.expired.len());
+            self.waiting = remove(ctx, RemoveAged { expired: step.expired });
         }
         if step.is_done {
             let took = running.started.elapsed();

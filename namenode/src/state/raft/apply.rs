@@ -159,7 +159,7 @@ impl Applier {
             let keys = namespace::query::token_keys(&*self.store).map_err(|error| error.to_string())?;
             self.observer.keys_changed(keys);
         }
-        for consensus::ProposalReplies { ticket, outcomes } in executed.answers {
+        for consensus::ProposalReplies { ticket, outcomes } in executed.replies {
             for outcome in &outcomes {
                 // A writer may be waiting for a copy that a former leader had planned. An audit would find it only after hours.
                 if let Err(namespace::Error::NotEnoughReplicas { block, .. }) = outcome {

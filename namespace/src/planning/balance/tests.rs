@@ -100,7 +100,7 @@ fn temporarily_unavailable_nodes_are_awaited() {
     ]);
     let node = |id| location(id).node;
     assert_eq!(awaited(&facts), BTreeSet::from([node(2), node(3), node(4)]));
-    facts.standings.insert(node(2), Availability::Draining);
+    facts.node_states.insert(node(2), Availability::Draining);
     assert_eq!(awaited(&facts), BTreeSet::from([node(3), node(4)]));
 }
 
@@ -156,7 +156,7 @@ fn only_healthy_blocks_move() {
     let mut with_suspect = all.clone();
     with_suspect.members.get_mut(&location(4).storage).expect("exists").liveness = Liveness::Suspect;
     let mut draining = all.clone();
-    draining.standings.insert(location(4).node, Availability::Draining);
+    draining.node_states.insert(location(4).node, Availability::Draining);
     for facts in [&with_suspect, &draining] {
         assert_eq!(plan_move(&good, facts), None);
         assert!(!is_sound(&step, &good, facts), "the earlier plan is stale");
@@ -201,7 +201,7 @@ fn case() -> impl Strategy<Value = (ClusterFacts, Vec<BlockRow>)> {
             })
             .collect();
         let count = members.len();
-        let facts = ClusterFacts { standings, ..facts(members) };
+        let facts = ClusterFacts { node_states: standings, ..facts(members) };
         let host = |id: &u8| facts.members[&location(*id).storage].candidate.host.clone();
         let rows = blocks.into_iter().map(|(ids, length)| {
             let mut hosts = BTreeSet::new();

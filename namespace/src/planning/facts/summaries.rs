@@ -89,9 +89,9 @@ impl ClusterFacts {
         let is_target = |member: &&VolumeFacts| {
             member.liveness <= Liveness::Held && self.availability(member.candidate.location) == Availability::InService
         };
-        let rooms = self.members.values().filter(is_target).map(|member| self.room(&member.candidate, purpose));
+        let rooms = self.members.values().filter(is_target).map(|member| self.usable_space(&member.candidate, purpose));
         let sum = || RoomSummary {
-            total: self.available().map(|volume| self.room(volume, purpose).get()).fold(0, u64::saturating_add),
+            total: self.available().map(|volume| self.usable_space(volume, purpose).get()).fold(0, u64::saturating_add),
             largest: rooms.max().unwrap_or(ByteSize::ZERO),
         };
         *self.summary(|summaries| &summaries.room[purpose as usize], sum)

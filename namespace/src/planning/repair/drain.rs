@@ -74,7 +74,7 @@ pub const MAX_LISTED_BLOCKERS: usize = 20;
 /// A block that delays a drain. Those that need an operator sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DrainBlocker {
-    pub hold: Reverse<DrainReason>,
+    pub reason: Reverse<DrainReason>,
     pub block: BlockId,
 }
 
@@ -85,7 +85,7 @@ pub struct DrainCounts {
     /// The counters of draining volumes.
     pub volumes: BTreeMap<StorageId, DrainTally>,
     /// The first [`MAX_LISTED_BLOCKERS`] blockers of each draining datanode.
-    pub held: BTreeMap<NodeId, BTreeSet<DrainBlocker>>,
+    pub blockers: BTreeMap<NodeId, BTreeSet<DrainBlocker>>,
 }
 
 impl DrainCounts {
@@ -116,13 +116,13 @@ impl DrainCounts {
             }
             let tally = self.tallies.entry(location.node).or_default();
             tally.replicas += 1;
-            if facts.standing(location.node) != Availability::Draining {
+            if facts.node_availability(location.node) != Availability::Draining {
                 continue;
             }
             let Some(reason) = *cached_reason.get_or_insert_with(&find_reason) else { continue };
             tally.count(reason);
-            let listed = self.held.entry(location.node).or_default();
-            listed.insert(DrainBlocker { hold: Reverse(reason), block });
+            let listed = self.blockers.entry(location.node).or_default();
+            listed.insert(DrainBlocker { reason: Reverse(reason), block });
             if listed.len() > MAX_LISTED_BLOCKERS {
                 listed.pop_last();
             }
@@ -148,28 +148,30 @@ fn sole_holder(row: &BlockRow, facts: &ClusterFacts) -> Option<NodeId> {
 /// The details of a block that delays a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainExplanation {
-    pub hold: DrainReason,
+    pub reason: DrainReason,
     /// Whether the datanode holds the only readable good replica.
     pub last: bool,
     /// Without a target: whether a datanode could take a copy if it had space. Otherwise every host already has one.
     pub lacks_room: bool,
     /// Without a source: the dead datanodes that last had good replicas.
-    pub silent: Vec<NodeId>,
+    pub dead_nodes: Vec<NodeId>,
 }
 
 /// Explains why a block delays the drain of `node`. Returns `None` if it does not.
 pub fn explain(block: BlockId, row: &BlockRow, facts: &ClusterFacts, node: NodeId) -> Option<DrainExplanation> {
-    if facts.standing(node) != Availability::Draining || row.replicas.iter().all(|location| location.node != node) {
+    if facts.node_availability(node) != Availability::Draining
+        || row.replicas.iter().all(|location| location.node != node)
+    {
         return None;
     }
     let reason = blocking_reason(block, row, facts)?;
     let is_committed = row.state == BlockState::Committed;
     let silent = row.replicas.iter().filter(|location| facts.live(location).is_none()).map(|location| location.node);
     Some(DrainExplanation {
-        hold: reason,
+        reason,
         last: is_committed && sole_holder(row, facts) == Some(node),
         lacks_room: reason == DrainReason::NoTarget && lacks_room(row, facts),
-        silent: if reason == DrainReason::NoSource { silent.collect() } else { Vec::new() },
+        dead_nodes: if reason == DrainReason::NoSource { silent.collect() } else { Vec::new() },
     })
 }
 

@@ -38,13 +38,13 @@ pub fn lost_without(stripe: &Stripe, facts: &ClusterFacts, node: NodeId) -> u64 
 }
 
 fn awaits_maintenance(stripe: &Stripe, facts: &ClusterFacts) -> bool {
-    stripe.columns.iter().any(|column| facts.standing(column.home.node) == Availability::Maintenance)
+    stripe.columns.iter().any(|column| facts.node_availability(column.home.node) == Availability::Maintenance)
 }
 
 /// Returns whether a stripe is complete, except for columns on datanodes in maintenance. These are not rebuilt.
 pub fn lacks_only_maintenance(stripe: &Stripe, facts: &ClusterFacts) -> bool {
     let is_expected =
-        |at: &BlockLocation| is_running(at, facts) || facts.standing(at.node) == Availability::Maintenance;
+        |at: &BlockLocation| is_running(at, facts) || facts.node_availability(at.node) == Availability::Maintenance;
     awaits_maintenance(stripe, facts) && stripe.blocks().all(|(_, row)| row.replicas.iter().any(is_expected))
 }
 
@@ -82,17 +82,17 @@ pub fn explain(
 ) -> Option<DrainExplanation> {
     let rows = stripe.columns.iter().flat_map(|column| column.blocks.iter().map(move |(id, row)| (*id, row, column)));
     let (_, row, column) = rows.into_iter().find(|(id, ..)| *id == block)?;
-    if facts.standing(node) != Availability::Draining || row.replicas.iter().all(|at| at.node != node) {
+    if facts.node_availability(node) != Availability::Draining || row.replicas.iter().all(|at| at.node != node) {
         return None;
     }
     let hold = blocking_reason((block, row), column, (work, &Erasures::of(stripe, facts)), facts)?;
     let silent =
         stripe.columns.iter().filter(|column| facts.live(&column.home).is_none()).map(|column| column.home.node);
     Some(DrainExplanation {
-        hold,
+        reason: hold,
         last: lost_without(stripe, facts, node) > 0,
         lacks_room: hold == DrainReason::NoTarget && work.stuck != Some(StuckReason::TooFewHosts),
-        silent: if hold == DrainReason::NoSource { silent.collect() } else { Vec::new() },
+        dead_nodes: if hold == DrainReason::NoSource { silent.collect() } else { Vec::new() },
     })
 }
 

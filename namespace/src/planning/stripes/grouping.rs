@@ -128,7 +128,7 @@ pub fn parity_homes(plan: &StripePlan, facts: &ClusterFacts, seed: u64) -> Resul
     }
     let length = parity_length(plan.code, plan.column_length);
     let medium = plan.goal.stage.medium;
-    let has_room = |volume: &Candidate| facts.room(volume, Purpose::FreeingSpace) >= length;
+    let has_room = |volume: &Candidate| facts.usable_space(volume, Purpose::FreeingSpace) >= length;
     let choose = |index: usize| {
         let is_free = |volume: &Candidate| volume.has_medium(medium) && occupancy.admits(volume);
         let search = || {

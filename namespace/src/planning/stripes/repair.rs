@@ -124,7 +124,7 @@ pub fn plan(
 ) -> StripeWork {
     let margin = margin(stripe, facts);
     let mut work = StripeWork {
-        urgency: Urgency::of(margin),
+        urgency: Urgency::from_margin(margin),
         salvage: Vec::new(),
         repair: Vec::new(),
         is_optional: false,
@@ -316,7 +316,7 @@ impl StripeRepairPlanner<'_> {
     fn has_room_for_copies(&self, rows: &[&BlockRow], mut needed: u64) -> bool {
         let usable = |volume: &Candidate| {
             let absent = rows.iter().filter(|row| !row.replicas.contains(&volume.location));
-            self.facts.room(volume, Purpose::FreeingSpace).get().min(absent.map(|row| row.length.get()).sum())
+            self.facts.usable_space(volume, Purpose::FreeingSpace).get().min(absent.map(|row| row.length.get()).sum())
         };
         self.facts.available().any(|volume| {
             needed = needed.saturating_sub(usable(volume));

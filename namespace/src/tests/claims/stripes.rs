@@ -239,7 +239,7 @@ fn rebuild_is_delayed_only_with_a_margin_of_two() {
 fn stripes_narrow_when_hosts_leave_and_widen_when_they_return() {
     let (mut world, _) = coded(9, "any:6+2", 60);
     assert_eq!(world.codes(), ["6+2".to_owned()].into());
-    world.facts.standings = (6..=9).map(|host| (location(host).node, Availability::Draining)).collect();
+    world.facts.node_states = (6..=9).map(|host| (location(host).node, Availability::Draining)).collect();
     let held = |world: &StripeWorld| {
         let mut counts = DrainCounts::default();
         for stripe in world.stripes() {
@@ -250,7 +250,7 @@ fn stripes_narrow_when_hosts_leave_and_widen_when_they_return() {
     assert!(matches!(held(&world), (waiting @ 1.., left) if left == waiting));
     world.settle();
     assert_eq!((world.codes(), held(&world)), (["3+2".to_owned()].into(), (0, 0)));
-    world.facts.standings.clear();
+    world.facts.node_states.clear();
     world.settle();
     assert_eq!(world.codes(), ["6+2".to_owned()].into());
 }
@@ -288,7 +288,7 @@ fn stopping_more_hosts_than_the_margin_makes_blocks_unreadable() {
         stripes::unreadable_after_stop(&stripe, &world.facts, &stopping.iter().copied().collect())
     };
     assert_eq!([&nodes[..2], &nodes[..3], &nodes[1..]].map(|stopping| unreadable(&world, stopping)), [0, 2, 1]);
-    world.facts.standings = nodes[2..].iter().map(|node| (*node, Availability::Maintenance)).collect();
+    world.facts.node_states = nodes[2..].iter().map(|node| (*node, Availability::Maintenance)).collect();
     assert!(stripes::is_exposed(&stripe, &world.facts));
     assert_eq!(unreadable(&world, &nodes[..1]), 1);
     assert_eq!(stripes::lost_without(&stripe, &world.facts, nodes[0]), 0);

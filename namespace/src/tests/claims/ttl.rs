@@ -20,7 +20,7 @@ impl TestNamespace {
         let now = Timestamp::from_nanos(self.clock);
         for _ in 0..10_000 {
             let step = walk.step(&self.state, now, budget).expect("readable");
-            found.extend(step.aged);
+            found.extend(step.expired);
             if step.is_done {
                 return found;
             }
@@ -31,7 +31,7 @@ impl TestNamespace {
     /// Finds and removes expired files, as the leader does.
     fn remove_expired(&mut self, budget: usize) {
         let expired = self.expired_files(budget);
-        self.run(RemoveAged { aged: expired }).expect("expiry cannot fail");
+        self.run(RemoveAged { expired }).expect("expiry cannot fail");
         invariants::check(&self.state);
     }
 
@@ -94,8 +94,8 @@ fn file_changed_after_scan_is_kept() {
     cluster.run(put(over("/d/replaced"), b"y")).expect("replaced");
     cluster.run_in(session, Append { place: at("/d/written"), holder: None }).expect("opened");
     cluster.run(ttl("/d/in", Some(100))).expect("set");
-    cluster.run(RemoveAged { aged: expired.clone() }).expect("expiry cannot fail");
-    cluster.run(RemoveAged { aged: expired }).expect("idempotent");
+    cluster.run(RemoveAged { expired: expired.clone() }).expect("expiry cannot fail");
+    cluster.run(RemoveAged { expired }).expect("idempotent");
     invariants::check(&cluster.state);
     for path in ["/d/touched", "/moved", "/d/replaced", "/d/written", "/d/in/lifted"] {
         assert!(cluster.exists(path), "{path}");
@@ -204,7 +204,7 @@ fn ttl_requires_permission_to_remove_subtree() {
     cluster.wait(1 << 30);
     assert_eq!(cluster.expired_files(9), []);
     let unknown = ExpiredFile { directory: InodeId::new(99), name: b"x".to_vec(), inode: InodeId::new(98) };
-    cluster.run(RemoveAged { aged: vec![unknown] }).expect("a missing file is ignored");
+    cluster.run(RemoveAged { expired: vec![unknown] }).expect("a missing file is ignored");
 }
 
 #[test]

@@ -42,7 +42,7 @@ impl Simulation {
         running.progress.formatted |= executed.formatted;
         running.applying = false;
         self.oracle.check_state(applied.index, node.store.state().hash());
-        for ProposalReplies { ticket, mut outcomes } in executed.answers {
+        for ProposalReplies { ticket, mut outcomes } in executed.replies {
             // A membership change has no outcome.
             let Some(outcome) = outcomes.pop() else { continue };
             self.oracle.check_reply(ticket.origin, applied.index, &outcome);

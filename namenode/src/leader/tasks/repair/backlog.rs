@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn full_backlog_keeps_most_urgent_and_requests_refill() {
         let block = |number| BlockId::new(InodeId::ROOT, number as u32);
-        let urgency = |live| Urgency { tidying: false, live, racks: 1 };
+        let urgency = |live| Urgency { is_cleanup: false, live, racks: 1 };
         let mut backlog = RepairBacklog::default();
         (0..CAPACITY).for_each(|number| backlog.push(urgency(2), block(number)));
         backlog.push(urgency(1), block(CAPACITY));

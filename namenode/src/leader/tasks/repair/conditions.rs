@@ -88,7 +88,7 @@ impl ConditionMonitor {
         let affected =
             health.members.iter().filter(|(_, member)| is_affected(member, health)).map(|(storage, _)| storage);
         // A survey must not declare a datanode drained whose volumes it has not read.
-        leaving.retain(|node| health.standing(*node) == Availability::Draining);
+        leaving.retain(|node| health.node_availability(*node) == Availability::Draining);
         let volumes = VolumeConditions {
             affected: affected.chain(&lost).copied().collect(),
             lost,

@@ -156,14 +156,14 @@ impl RepairPlanner {
         }
         if ctx.status.orders.is_copying(block) {
             if repair::health(row, facts).short() {
-                ctx.status.orders.expedite(block, Urgency::of(availability::margin(row, facts)));
+                ctx.status.orders.expedite(block, Urgency::from_margin(availability::margin(row, facts)));
             }
             return;
         }
         let mut planned = repair::plan(block, row, facts, SEED);
         if !row.bad.is_empty() && repair::health(row, facts).missing() && self.last_resort.begin(block) {
             verify_damaged(ctx, block, row, facts);
-            planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::of(Margin::LOST), step));
+            planned = repair::salvage(block, row, facts, SEED).map(|step| (Urgency::from_margin(Margin::LOST), step));
         }
         let Some((urgency, work)) = planned else {
             if let Some(step) = media::plan(block, row, facts, SEED) {

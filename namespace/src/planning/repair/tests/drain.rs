@@ -16,7 +16,7 @@ fn node(id: u8) -> NodeId {
 }
 
 fn with_states(mut facts: ClusterFacts, standings: &[(u8, Availability)]) -> ClusterFacts {
-    facts.standings = standings.iter().map(|(id, state)| (node(*id), *state)).collect();
+    facts.node_states = standings.iter().map(|(id, state)| (node(*id), *state)).collect();
     facts
 }
 
@@ -86,14 +86,14 @@ fn replica_in_maintenance_counts_for_its_rack() {
 #[test]
 fn maintenance_expires() {
     let service = ServiceState::Maintenance { until: Timestamp::from_nanos(10) };
-    assert_eq!(service.standing(Timestamp::from_nanos(9)), Maintenance);
-    assert_eq!(service.standing(Timestamp::from_nanos(10)), InService);
+    assert_eq!(service.availability_at(Timestamp::from_nanos(9)), Maintenance);
+    assert_eq!(service.availability_at(Timestamp::from_nanos(10)), InService);
     for (service, expected) in [
         (ServiceState::InService, InService),
         (ServiceState::Decommissioning, Draining),
         (ServiceState::Decommissioned, Draining),
     ] {
-        assert_eq!(service.standing(Timestamp::EPOCH), expected);
+        assert_eq!(service.availability_at(Timestamp::EPOCH), expected);
     }
 }
 
@@ -117,7 +117,7 @@ fn drain_blockers_are_counted_by_reason() {
     let first = DrainTally { replicas: 3, last: 1, written: 1, waiting: 2, ..DrainTally::default() };
     assert_eq!((counts.tallies[&node(1)], first.left()), (first, 3));
     assert_eq!(counts.tallies[&node(2)], DrainTally { replicas: 3, ..DrainTally::default() });
-    assert!(!counts.held.contains_key(&node(2)), "node 2 is not draining");
+    assert!(!counts.blockers.contains_key(&node(2)), "node 2 is not draining");
 }
 
 #[test]
@@ -146,12 +146,12 @@ fn listed_blockers_are_bounded_and_worst_first() {
     }
     counts.add(block(50), &writing, &draining);
     counts.add(block(51), &row(&[9], &[], &[]), &draining);
-    let blocker = |reason, number| DrainBlocker { hold: Reverse(reason), block: block(number) };
+    let blocker = |reason, number| DrainBlocker { reason: Reverse(reason), block: block(number) };
     assert_eq!(counts.tallies[&node(1)].left(), 2 * MAX_LISTED_BLOCKERS as u64 + 1);
-    let listed: Vec<DrainBlocker> = counts.held[&node(1)].iter().copied().collect();
+    let listed: Vec<DrainBlocker> = counts.blockers[&node(1)].iter().copied().collect();
     let waiting = (0..MAX_LISTED_BLOCKERS - 1).map(|number| blocker(DrainReason::Waiting, number));
     assert_eq!(listed, [blocker(DrainReason::Written, 50)].into_iter().chain(waiting).collect::<Vec<_>>());
-    assert_eq!(counts.held[&node(9)].iter().copied().collect::<Vec<_>>(), [blocker(DrainReason::NoSource, 51)]);
+    assert_eq!(counts.blockers[&node(9)].iter().copied().collect::<Vec<_>>(), [blocker(DrainReason::NoSource, 51)]);
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn drain_blocker_is_explained() {
     let alive = [(1, Alive), (2, Alive), (3, Alive)];
     let draining = |members: &[(u8, Liveness)]| with_states(facts(members), &[(1, Draining)]);
     let reason_for = |row: &BlockRow, facts: &ClusterFacts| drain::explain(BLOCK, row, facts, node(1));
-    let explanation = |reason| DrainExplanation { hold: reason, last: false, lacks_room: false, silent: Vec::new() };
+    let explanation = |reason| DrainExplanation { reason, last: false, lacks_room: false, dead_nodes: Vec::new() };
     let all = row(&[1, 2, 3], &[], &[]);
     assert_eq!(
         reason_for(&all, &draining(&alive)),
@@ -173,7 +173,7 @@ fn drain_blocker_is_explained() {
         Some(DrainExplanation { lacks_room: true, ..explanation(DrainReason::NoTarget) })
     );
     let silent = draining(&[(1, Dead), (2, Alive), (3, Dead)]);
-    let lost = DrainExplanation { silent: vec![node(1), node(3)], ..explanation(DrainReason::NoSource) };
+    let lost = DrainExplanation { dead_nodes: vec![node(1), node(3)], ..explanation(DrainReason::NoSource) };
     assert_eq!(reason_for(&row(&[1, 3], &[], &[]), &silent), Some(lost));
     assert_eq!(
         reason_for(&row(&[1], &[], &[]), &draining(&alive)),
@@ -229,7 +229,7 @@ proptest! {
         let stopping: BTreeSet<_> = stopping.into_iter().map(node).collect();
         let runs = |replica: &&BlockLocation| facts.members.get(&replica.storage).is_some_and(|member| member.liveness <= Liveness::Held);
         let (stopped, others): (Vec<&BlockLocation>, Vec<_>) = row.replicas.iter().filter(runs).partition(|replica| stopping.contains(&replica.node));
-        let survives = others.iter().any(|replica| facts.standing(replica.node) != Maintenance);
+        let survives = others.iter().any(|replica| facts.node_availability(replica.node) != Maintenance);
         prop_assert_eq!(availability::becomes_unreadable(&row, &facts, &stopping), !stopped.is_empty() && !survives);
     }
 
@@ -238,7 +238,7 @@ proptest! {
     fn healthy_blocks_have_their_replicas((facts, row) in drain_case()) {
         let health = health(&row, &facts);
         let members = row.replicas.iter().filter_map(|replica| facts.members.get(&replica.storage));
-        let reliable = members.filter(|member| match facts.standing(member.candidate.location.node) {
+        let reliable = members.filter(|member| match facts.node_availability(member.candidate.location.node) {
             InService => member.liveness != Dead,
             other => other == Maintenance,
         });
@@ -248,7 +248,7 @@ proptest! {
 
     #[test]
     fn plans_satisfy_invariants_during_drain((facts, row) in drain_case(), seed: u64) {
-        let state_of = |replica: &BlockLocation| facts.standing(replica.node);
+        let state_of = |replica: &BlockLocation| facts.node_availability(replica.node);
         let live: Vec<_> = row.replicas.iter().copied().filter(|replica| facts.live(replica).is_some()).collect();
         let stays = |replica: &&BlockLocation| state_of(replica) != Draining;
         match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
@@ -297,7 +297,7 @@ proptest! {
                 || row.bad.iter().chain(&row.leaving).any(|replica| replica.storage == member.candidate.location.storage)
         };
         let free = facts.members.values().filter(|member| {
-            member.liveness == Alive && facts.standing(member.candidate.location.node) == InService
+            member.liveness == Alive && facts.node_availability(member.candidate.location.node) == InService
         });
         match drain::blocking_reason(BLOCK, &row, &facts) {
             None => prop_assert!(counted >= usize::from(row.wanted)),

@@ -83,8 +83,8 @@ impl StripeWorld {
                 self.awaited.remove(&host);
             }
             StripeHistoryStep::ToggleDrain { host } => {
-                if self.facts.standings.remove(&location(host).node).is_none() {
-                    self.facts.standings.insert(location(host).node, Availability::Draining);
+                if self.facts.node_states.remove(&location(host).node).is_none() {
+                    self.facts.node_states.insert(location(host).node, Availability::Draining);
                 }
             }
             StripeHistoryStep::Damage { replica } if *faults < TOLERATED => {

@@ -161,7 +161,7 @@ fn parity_is_rebuilt_while_a_data_column_is_in_maintenance() {
     let mut world = StripeWorld::with_racks(&[1; 8], "any:2+2", 3);
     world.fill(2);
     let homes = world.stripe().homes();
-    world.facts.standings.insert(homes[0].node, Availability::Maintenance);
+    world.facts.node_states.insert(homes[0].node, Availability::Maintenance);
     assert_eq!(world.least_margin().hosts, 1);
     world.volume(homes[0]).liveness = Liveness::Dead;
     world.volume(homes[3]).liveness = Liveness::Dead;
@@ -244,11 +244,13 @@ impl StripeWorld {
             MarginEvent::Set { host, liveness } => self.volume(location(host)).liveness = liveness,
             MarginEvent::ToggleHang { host } if self.facts.hung_volumes.remove(&storage(host)) => {}
             MarginEvent::ToggleHang { host } => drop(self.facts.hung_volumes.insert(storage(host))),
-            MarginEvent::Toggle { host, .. } if self.facts.standings.remove(&location(host).node).is_some() => {}
-            MarginEvent::Toggle { host, standing } => drop(self.facts.standings.insert(location(host).node, standing)),
+            MarginEvent::Toggle { host, .. } if self.facts.node_states.remove(&location(host).node).is_some() => {}
+            MarginEvent::Toggle { host, standing } => {
+                drop(self.facts.node_states.insert(location(host).node, standing))
+            }
             MarginEvent::Recover => {
                 self.facts.members.values_mut().for_each(|member| member.liveness = Liveness::Alive);
-                self.facts.standings.clear();
+                self.facts.node_states.clear();
                 self.facts.hung_volumes.clear();
             }
             MarginEvent::Damage { replica } => {
@@ -266,7 +268,7 @@ impl StripeWorld {
     fn play(&mut self, step: &MarginStep) {
         let can_write = self.facts.members.values().any(|member| {
             member.liveness == Liveness::Alive
-                && self.facts.standing(member.candidate.location.node) == Availability::InService
+                && self.facts.node_availability(member.candidate.location.node) == Availability::InService
         });
         match step {
             MarginStep::Write { file, length } if can_write => drop(self.write(&format!("/{file}"), *length)),
