@@ -271,6 +271,7 @@ def lost_rack(browser):
         return findings and all(text in page for finding in findings for text in (finding["way_out"], *finding["commands"]))
 
     until("the overview has every remedy of doctor", has_remedies)
+    until("the space of snapshots is not offered for reclaiming", lambda: "Snapshots hold" in browser.text())
     claim("the lost datanodes are named", "r2a" in browser.text(".findings") and "Degraded" in browser.text(".hero"))
     browser.complaints()  # Earlier steps have provoked errors.
     for name in ("status", "datanodes", "namenodes", "jobs", "clients", "directory", "file"):

@@ -67,6 +67,8 @@ struct SpaceCard {
     others: Option<String>,
     /// The space that removed files still occupy, by category.
     removed: Vec<String>,
+    /// The space that only snapshots hold, which `admin reclaim` does not free.
+    snapshots: Option<String>,
 }
 
 struct RedundancyCard {
@@ -85,8 +87,7 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
     });
     let in_stripes = (occupancy.in_stripes > 0).then(|| format!("{} deleted in stripes", size(occupancy.in_stripes)));
     let overwritten = (occupancy.overwritten > 0).then(|| format!("{} overwritten", size(occupancy.overwritten)));
-    let snapshots = (occupancy.snapshots > 0).then(|| format!("{} in snapshots", size(occupancy.snapshots)));
-    trash.into_iter().chain(deleted).chain(in_stripes).chain(overwritten).chain(snapshots).collect()
+    trash.into_iter().chain(deleted).chain(in_stripes).chain(overwritten).collect()
 }
 
 /// Counts the findings in one sentence.
@@ -134,6 +135,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
             taken_percent: taken.max(used_percent),
             others: occupancy.as_ref().map(|occupancy| size(occupancy.others)),
             removed: occupancy.as_ref().map(removed).unwrap_or_default(),
+            snapshots: occupancy.as_ref().map(|occupancy| occupancy.snapshots).filter(|bytes| *bytes > 0).map(size),
         }
     });
     let blocks = overview.redundancy.as_ref().map(|blocks| RedundancyCard {
