@@ -78,7 +78,10 @@ impl RepairArgs {
 
         let admin = Admin::unconnected(&config);
         let report = admin.report().await?;
-        let lost = report.iter().find(|datanode| datanode.host == VICTIM).context("the victim has registered")?;
+        let lost = report
+            .iter()
+            .find(|datanode| datanode.host == VICTIM)
+            .context("the datanode to be killed has not registered")?;
         let lost_bytes: u64 = lost.storages.iter().map(|storage| storage.used.get()).sum();
         let replicas: u64 = lost.storages.iter().map(|storage| storage.replicas).sum();
         ensure!(lost_bytes > 0, "the datanode to be killed has no replicas; increase --size");
