@@ -18,7 +18,7 @@ pub(crate) struct CommandOutput {
 
 impl std::fmt::Debug for CommandOutput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Output").field("terminal", &self.terminal).finish_non_exhaustive()
+        f.debug_struct("CommandOutput").field("terminal", &self.terminal).finish_non_exhaustive()
     }
 }
 

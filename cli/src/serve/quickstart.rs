@@ -243,7 +243,7 @@ pub(crate) struct QuickstartCluster {
 
 impl std::fmt::Debug for QuickstartCluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cluster").field("addresses", &self.addresses).finish_non_exhaustive()
+        f.debug_struct("QuickstartCluster").field("addresses", &self.addresses).finish_non_exhaustive()
     }
 }
 

@@ -66,7 +66,7 @@ pub struct SiteBackend {
 
 impl std::fmt::Debug for NodeEndpoints {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Role").field("verdict_of", &self.verdict_of).finish_non_exhaustive()
+        f.debug_struct("NodeEndpoints").field("verdict_of", &self.verdict_of).finish_non_exhaustive()
     }
 }
 

@@ -35,7 +35,7 @@ pub(crate) struct S3Metrics {
 
 impl fmt::Debug for S3Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Metrics").finish_non_exhaustive()
+        f.debug_struct("S3Metrics").finish_non_exhaustive()
     }
 }
 

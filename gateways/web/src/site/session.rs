@@ -48,7 +48,7 @@ pub(crate) struct WebSession {
 
 impl fmt::Debug for WebSession {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Session")
+        f.debug_struct("WebSession")
             .field("user", &self.user)
             .field("access_key", &self.access_key)
             .finish_non_exhaustive()
