@@ -18,13 +18,13 @@ pub(crate) struct ActiveSettings {
     local: NamenodeSettings,
     store: Arc<StateStore>,
     /// The policies at the last call of [`Self::current`], and the settings computed from them.
-    cached: Mutex<(BTreeMap<Policy, u64>, Arc<NamenodeSettings>)>,
+    cache: Mutex<(BTreeMap<Policy, u64>, Arc<NamenodeSettings>)>,
 }
 
 impl ActiveSettings {
     pub(crate) fn new(local: NamenodeSettings, store: Arc<StateStore>) -> Self {
-        let cached = Mutex::new((BTreeMap::new(), Arc::new(local.clone())));
-        Self { local, store, cached }
+        let cache = Mutex::new((BTreeMap::new(), Arc::new(local.clone())));
+        Self { local, store, cache }
     }
 
     /// Returns this member's configuration, without the policies.
@@ -36,25 +36,25 @@ impl ActiveSettings {
     pub(crate) fn is_safe_mode(&self) -> bool {
         // Refreshes the cached policies.
         self.current();
-        let cached = self.cached.lock();
-        cached.0.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
+        let cache = self.cache.lock();
+        cache.0.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
     }
 
     /// Returns the effective settings. A policy takes effect as soon as its command is applied.
     pub(crate) fn current(&self) -> Arc<NamenodeSettings> {
         let policies = policy::all(&*self.store);
-        let mut cached = self.cached.lock();
+        let mut cache = self.cache.lock();
         match policies {
-            Ok(policies) if policies != cached.0 => {
+            Ok(policies) if policies != cache.0 => {
                 info!(?policies, "cluster policies changed");
                 let settings = Arc::new(apply_policies(&self.local, &policies));
-                *cached = (policies, settings);
+                *cache = (policies, settings);
             }
             Ok(_) => {}
             // An unreadable store is fatal, but other code reports that and stops the process.
             Err(error) => warn!(%error, "cannot read the cluster policies"),
         }
-        cached.1.clone()
+        cache.1.clone()
     }
 }
 

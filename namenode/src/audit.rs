@@ -118,8 +118,8 @@ impl AuditLog {
             return;
         }
         let count = entries.len() as u64;
-        let sent = self.messages.send_timeout(AuditMessage::Entries(entries), ENQUEUE_TIMEOUT).await;
-        if sent.is_err() && self.counters.lost.inc_by(count) == 0 {
+        let result = self.messages.send_timeout(AuditMessage::Entries(entries), ENQUEUE_TIMEOUT).await;
+        if result.is_err() && self.counters.lost.inc_by(count) == 0 {
             warn!("audit log queue is full; lines dropped");
         }
     }
@@ -149,23 +149,23 @@ impl AuditWriter {
     fn run(mut self) {
         let mut text = Vec::new();
         let mut messages = Vec::new();
-        let mut running = true;
-        while running && self.receiver.blocking_recv_many(&mut messages, QUEUE_CAPACITY) > 0 {
-            let mut written = 0;
+        let mut is_running = true;
+        while is_running && self.receiver.blocking_recv_many(&mut messages, QUEUE_CAPACITY) > 0 {
+            let mut line_count = 0;
             let mut paths = line::PathCache::default();
             for message in messages.drain(..) {
                 let AuditMessage::Entries(entries) = message else {
-                    running = false;
+                    is_running = false;
                     break;
                 };
                 for entry in &entries {
                     let entry = line::entry(entry, &self.store, &mut paths);
                     line::write(&entry, &mut text);
                     self.recent.push(entry);
-                    written += 1;
+                    line_count += 1;
                 }
             }
-            self.write(&text, written);
+            self.write(&text, line_count);
             text.clear();
         }
     }

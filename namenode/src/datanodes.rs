@@ -162,16 +162,16 @@ impl DatanodeTable {
     /// Replaces the rows and updates their indexes. Returns whether rows were only added.
     fn replace_rows(&mut self, rows: BTreeMap<NodeId, NodeRow>) -> bool {
         let mut only_adds = true;
-        for old in self.rows.values().filter(|old| rows.get(&old.id) != Some(old)) {
+        for old_row in self.rows.values().filter(|old_row| rows.get(&old_row.id) != Some(old_row)) {
             only_adds = false;
-            self.hosts.remove(&(old.host.clone(), old.id));
-            for storage in &old.storages {
+            self.hosts.remove(&(old_row.host.clone(), old_row.id));
+            for storage in &old_row.storages {
                 self.owners.remove(storage);
             }
         }
-        for new in rows.values().filter(|new| self.rows.get(&new.id) != Some(new)) {
-            self.hosts.insert((new.host.clone(), new.id));
-            self.owners.extend(new.storages.iter().map(|storage| (*storage, new.id)));
+        for new_row in rows.values().filter(|new_row| self.rows.get(&new_row.id) != Some(new_row)) {
+            self.hosts.insert((new_row.host.clone(), new_row.id));
+            self.owners.extend(new_row.storages.iter().map(|storage| (*storage, new_row.id)));
         }
         self.rows = rows;
         only_adds
@@ -308,19 +308,19 @@ impl DatanodeRegistry {
         self.classes.read().clone()
     }
 
-    /// Returns the number and the host of a datanode, for messages.
+    /// Returns the id and the host of a datanode, for messages.
     pub(crate) fn describe(&self, node: NodeId) -> String {
         let host = self.table().rows.get(&node).map(|row| format!(" ({})", row.host));
         format!("datanode {}{}", node.get(), host.unwrap_or_default())
     }
 
-    /// Returns the datanode with this host or number if it has no key and is not in service.
+    /// Returns the datanode with this host or id if it has no key and is being or has been decommissioned.
     pub(crate) fn expelled(&self, name: &str) -> Option<NodeId> {
         let table = self.table();
-        let mut matching = table.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
+        let mut matching_rows = table.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
         let is_leaving =
             |row: &NodeRow| matches!(row.service(), ServiceState::Decommissioning | ServiceState::Decommissioned);
-        matching.find(|row| is_leaving(row) && !table.keys.contains_key(&row.id)).map(|row| row.id)
+        matching_rows.find(|row| is_leaving(row) && !table.keys.contains_key(&row.id)).map(|row| row.id)
     }
 
     pub(crate) fn has_volume(&self, storage: StorageId) -> bool {
@@ -369,8 +369,8 @@ impl DatanodeRegistry {
             heartbeat;
         let DatanodeTable { rows, owners, heartbeats, last_heartbeat, heartbeats_resumed_at, .. } = &mut *table;
         let Some(row) = rows.get(&node) else { return false };
-        let moved = !transfer.is_empty() && transfer != row.transfer;
-        if moved || storages.iter().any(|report| !row.storages.contains(&report.storage)) {
+        let has_moved = !transfer.is_empty() && transfer != row.transfer;
+        if has_moved || storages.iter().any(|report| !row.storages.contains(&report.storage)) {
             return false;
         }
         let received_at = self.clock.now();
@@ -381,7 +381,7 @@ impl DatanodeRegistry {
         let has_returned = previous.as_ref().is_some_and(|previous| {
             // If no heartbeat arrived at all, this namenode was cut off, so the gap is not the datanode's fault.
             let was_silent = received_at - previous.received_at > self.suspect_after
-                && heartbeats_resumed_at.is_none_or(|ended| ended <= previous.received_at);
+                && heartbeats_resumed_at.is_none_or(|resumed_at| resumed_at <= previous.received_at);
             // A graceful restart does not count as flapping.
             !previous.stopped && (previous.instance != instance || was_silent)
         });
@@ -451,17 +451,17 @@ impl DatanodeRegistry {
     /// a while, so members disagree only if a connection is blocked.
     pub(crate) fn reachable_and_silent(&self) -> [Vec<NodeId>; 2] {
         let table = self.table();
-        let recent =
-            table.heartbeats.iter().filter(|(_, recent)| self.clock.since(recent.received_at) < self.suspect_after / 2);
+        let reachable_nodes =
+            table.heartbeats.iter().filter(|(_, entry)| self.clock.since(entry.received_at) < self.suspect_after / 2);
         let last_seen = |(node, loaded_at): (&NodeId, &Instant)| {
-            (*node, table.heartbeats.get(node).map_or(*loaded_at, |recent| recent.received_at))
+            (*node, table.heartbeats.get(node).map_or(*loaded_at, |entry| entry.received_at))
         };
-        let silent = table
+        let silent_nodes = table
             .loaded_at
             .iter()
             .map(last_seen)
             .filter(|(_, received_at)| self.clock.since(*received_at) > self.suspect_after + RECONNECT_TIME);
-        [recent.map(|(node, _)| *node).collect(), silent.map(|(node, _)| node).collect()]
+        [reachable_nodes.map(|(node, _)| *node).collect(), silent_nodes.map(|(node, _)| node).collect()]
     }
 
     /// Returns the id and address of a running datanode that has the identity of `registration` but another address,
@@ -472,8 +472,8 @@ impl DatanodeRegistry {
         let owners = registration.storages.iter().filter_map(|storage| table.owners.get(storage));
         let same_identity = owners.chain([&registration.id]).filter_map(|node| table.rows.get(node));
         let is_running = |row: &&NodeRow| table.heartbeats.get(&row.id).is_some_and(|entry| self.is_running(entry));
-        let conflicting = same_identity.filter(is_running).find(|row| row.transfer != registration.transfer);
-        let (node, address) = conflicting.map(|row| (row.id, row.transfer.clone()))?;
+        let conflicting_row = same_identity.filter(is_running).find(|row| row.transfer != registration.transfer);
+        let (node, address) = conflicting_row.map(|row| (row.id, row.transfer.clone()))?;
         let duplicates = table.duplicates.entry(node).or_default();
         duplicates.retain(|_, last_attempt| self.clock.since(*last_attempt) < DUPLICATE_TTL);
         if duplicates.len() < MAX_DUPLICATES {
@@ -496,10 +496,11 @@ impl DatanodeRegistry {
         let table = self.table();
         let now = wall_clock();
         let services = || table.rows.values().map(|row| (row.id, row.service()));
-        let leaving = services().filter(|(_, service)| *service == ServiceState::Decommissioning).map(|(node, _)| node);
+        let leaving_nodes =
+            services().filter(|(_, service)| *service == ServiceState::Decommissioning).map(|(node, _)| node);
         let has_expired =
             |service: &ServiceState| matches!(service, ServiceState::Maintenance { until } if *until <= now);
-        (leaving.collect(), services().filter(|(_, service)| has_expired(service)).collect())
+        (leaving_nodes.collect(), services().filter(|(_, service)| has_expired(service)).collect())
     }
 
     /// Returns the rack of each datanode in service, and the age of its last heartbeat if that exceeds `suspect_after`.
@@ -509,8 +510,8 @@ impl DatanodeRegistry {
             Some(self.heartbeat_age(table.heartbeats.get(node)))
                 .filter(|heartbeat_age| *heartbeat_age > self.suspect_after)
         };
-        let serving = table.rows.values().filter(|row| row.service() == ServiceState::InService);
-        serving.map(|row| (row.id, row.rack.clone(), heartbeat_age(&row.id))).collect()
+        let rows_in_service = table.rows.values().filter(|row| row.service() == ServiceState::InService);
+        rows_in_service.map(|row| (row.id, row.rack.clone(), heartbeat_age(&row.id))).collect()
     }
 
     /// Discards the last heartbeat of a datanode, so that it counts as silent since this process started and is no

@@ -105,7 +105,7 @@ impl HeartbeatDiagnostics {
             let pauses = VecDeque::new();
             let returns = VecDeque::new();
             let HeartbeatReport { instance, level, stopping: stopped, .. } = report;
-            let new = DatanodeHistory {
+            let history = DatanodeHistory {
                 last_heartbeat: now,
                 instance,
                 stopped,
@@ -116,7 +116,7 @@ impl HeartbeatDiagnostics {
                 returns,
                 unreachable,
             };
-            histories.insert(node, new);
+            histories.insert(node, history);
             return;
         };
         let pause = now.duration_since(history.last_heartbeat);
@@ -130,7 +130,7 @@ impl HeartbeatDiagnostics {
         } else {
             let pause = pause.saturating_sub(report.interval.saturating_sub(DEFAULT_INTERVAL));
             // Keep only pauses that can still become the maximum, so the queue is decreasing and stays short.
-            while history.pauses.back().is_some_and(|(_, shorter)| *shorter <= pause) {
+            while history.pauses.back().is_some_and(|(_, previous_pause)| *previous_pause <= pause) {
                 history.pauses.pop_back();
             }
             history.pauses.push_back((now, pause));
@@ -148,7 +148,7 @@ impl HeartbeatDiagnostics {
     }
 
     pub(crate) fn read(&self, now: Instant) -> Vec<(NodeId, DatanodeDiagnostics)> {
-        let is_within = |at: Instant, time| now.saturating_duration_since(at) <= time;
+        let is_within = |recorded_at: Instant, window| now.saturating_duration_since(recorded_at) <= window;
         let summarize = |history: &DatanodeHistory| DatanodeDiagnostics {
             skew: history.skew,
             version: history.version.clone(),
@@ -156,11 +156,11 @@ impl HeartbeatDiagnostics {
             pause: history
                 .pauses
                 .iter()
-                .filter(|(at, _)| is_within(*at, PAUSE_WINDOW))
+                .filter(|(recorded_at, _)| is_within(*recorded_at, PAUSE_WINDOW))
                 .map(|(_, pause)| *pause)
                 .max()
                 .unwrap_or_default(),
-            returns: history.returns.iter().filter(|at| is_within(**at, RETURN_WINDOW)).count(),
+            returns: history.returns.iter().filter(|recorded_at| is_within(**recorded_at, RETURN_WINDOW)).count(),
             unreachable: history.unreachable.clone(),
         };
         self.histories().iter().map(|(node, history)| (*node, summarize(history))).collect()
@@ -206,18 +206,23 @@ mod tests {
     fn returns_are_counted_within_their_window() {
         let diagnostics = HeartbeatDiagnostics::new(Duration::from_secs(5));
         let start = Instant::now();
-        let record = |at: u64, instance| {
-            diagnostics.record(NODE, report(instance, 7), start + Duration::from_secs(at), Timestamp::from_nanos(9));
+        let record = |seconds: u64, instance| {
+            diagnostics.record(
+                NODE,
+                report(instance, 7),
+                start + Duration::from_secs(seconds),
+                Timestamp::from_nanos(9),
+            );
         };
-        let returns = |at| diagnostics.read(start + Duration::from_secs(at))[0].1.returns;
-        for (at, instance) in [(0, 1), (1, 1), (2, 2), (3, 2), (10, 2)] {
-            record(at, instance);
+        let returns = |seconds| diagnostics.read(start + Duration::from_secs(seconds))[0].1.returns;
+        for (seconds, instance) in [(0, 1), (1, 1), (2, 2), (3, 2), (10, 2)] {
+            record(seconds, instance);
         }
         assert_eq!(returns(10), 2, "expected one restart and one timeout");
         assert_eq!(returns(605), 1);
         assert_eq!(returns(700), 0);
-        for at in 11..1000 {
-            record(at, at);
+        for seconds in 11..1000 {
+            record(seconds, seconds);
         }
         assert!(returns(1000) <= MAX_RETURNS);
     }
@@ -229,7 +234,7 @@ mod tests {
         for millis in [0, 1000, 4000, 5000, 7000] {
             diagnostics.record(NODE, report(1, 7), start + Duration::from_millis(millis), Timestamp::from_nanos(7));
         }
-        let pause = |at| diagnostics.read(start + Duration::from_secs(at))[0].1.pause;
+        let pause = |seconds| diagnostics.read(start + Duration::from_secs(seconds))[0].1.pause;
         assert_eq!(pause(7), Duration::from_secs(3));
         assert_eq!(pause(65), Duration::from_secs(2));
         assert_eq!(pause(90), Duration::ZERO);
@@ -252,9 +257,9 @@ mod tests {
     fn skew_is_signed_and_version_is_truncated() {
         let diagnostics = HeartbeatDiagnostics::new(Duration::from_secs(5));
         let now = Instant::now();
-        let long = "ü".repeat(500);
+        let long_version = "ü".repeat(500);
         let skew = |clock, time| {
-            let report = HeartbeatReport { version: &long, ..report(1, clock) };
+            let report = HeartbeatReport { version: &long_version, ..report(1, clock) };
             diagnostics.record(NODE, report, now, Timestamp::from_nanos(time));
             diagnostics.read(now)[0].1.skew
         };

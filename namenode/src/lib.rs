@@ -120,30 +120,30 @@ impl Namenode {
         config.check().map_err(NamenodeStartError::Config)?;
         let identity =
             member::identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
-        let resolved = config.address().resolve_all_own().await;
-        let addresses =
-            resolved.map_err(|source| NamenodeStartError::Resolve { address: config.address().clone(), source })?;
-        let bound = tls::Listener::bind(&addresses).await;
-        let listener = bound.map_err(|(address, source)| NamenodeStartError::Bind { address, source })?;
+        let resolve_result = config.address().resolve_all_own().await;
+        let addresses = resolve_result
+            .map_err(|source| NamenodeStartError::Resolve { address: config.address().clone(), source })?;
+        let bind_result = tls::Listener::bind(&addresses).await;
+        let listener = bind_result.map_err(|(address, source)| NamenodeStartError::Bind { address, source })?;
         let address = listener.local_addr()?;
         let metrics = NamenodeMetrics::new(registry);
         let failures = FailureReporter::new();
         let lifetime = ServiceLifetime::new(failures.clone());
         let stop = lifetime.stop.clone();
         let tasks = lifetime.tasks.clone();
-        let opening = {
+        let receiver = {
             let failures = failures.clone();
             let runtime = Runtime::current();
-            let (opened, opening) = oneshot::channel();
+            let (sender, receiver) = oneshot::channel();
             // Opening the stores can be slow, because it may replay the log. It needs a new thread: the log library
             // caches a block per thread, and would reuse that of another member's log opened on the same thread.
             std::thread::Builder::new().name("opening".to_owned()).spawn(move || {
                 // The caller may have been cancelled.
-                let _ = opened.send(start::open(config, identity, metrics, lifetime, &failures, &runtime));
+                let _ = sender.send(start::open(config, identity, metrics, lifetime, &failures, &runtime));
             })?;
-            opening
+            receiver
         };
-        let (service, threads, queues) = opening.await.map_err(std::io::Error::other)??;
+        let (service, threads, queues) = receiver.await.map_err(std::io::Error::other)??;
         rpc::connect(&service, queues);
         tasks.spawn(racks::refresh(
             Arc::clone(&service.datanodes.racks),

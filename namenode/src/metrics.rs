@@ -247,9 +247,12 @@ mod tests {
     ];
 
     /// Returns the metrics that the documentation names but `exported` lacks.
-    fn unknown<'a>(exported: &str, prefix: &str) -> Vec<&'a str> {
-        let known = telemetry::names_in(exported, prefix);
-        DOCS.iter().flat_map(|text| telemetry::names_in(text, prefix)).filter(|name| !known.contains(name)).collect()
+    fn missing_metrics<'a>(exported: &str, prefix: &str) -> Vec<&'a str> {
+        let exported_names = telemetry::names_in(exported, prefix);
+        DOCS.iter()
+            .flat_map(|text| telemetry::names_in(text, prefix))
+            .filter(|name| !exported_names.contains(name))
+            .collect()
     }
 
     #[test]
@@ -267,7 +270,7 @@ mod tests {
         metrics.observed.snapshots.add_example();
         let redundancy = Some(v1::Redundancy { margin: Some(v1::Margin::default()), ..Default::default() });
         metrics.observed.set(&v1::StatusReply { redundancy, ..Default::default() }, 0, false, &[("copy", 0)]);
-        assert_eq!(unknown(&telemetry::text(&registry), "ashlar_namenode_"), Vec::<&str>::new());
+        assert_eq!(missing_metrics(&telemetry::text(&registry), "ashlar_namenode_"), Vec::<&str>::new());
     }
 
     #[test]
@@ -283,7 +286,7 @@ mod tests {
         let status = v1::StatusReply { files: 7, term: 2, stalled: true, datanodes_dead: 1, ..Default::default() };
         let status = v1::StatusReply { safe_mode: Some(v1::SafeMode::default()), ..status };
         metrics.observed.set(&status, 5, true, &[("copy", 4)]);
-        let _waits = metrics.queues.apply.enter();
+        let _queue_guard = metrics.queues.apply.enter();
         let text = telemetry::text(&registry);
         for line in [
             "ashlar_namenode_operations_total{operation=\"Mkdir\",result=\"ok\"} 1",
@@ -298,7 +301,7 @@ mod tests {
             "ashlar_namenode_tasks{kind=\"copy\"} 4",
             "ashlar_namenode_queue_depth{queue=\"apply\"} 1",
         ] {
-            assert!(text.lines().any(|found| found == line), "{line} in {text}");
+            assert!(text.lines().any(|exported_line| exported_line == line), "{line} in {text}");
         }
     }
 }

@@ -24,14 +24,14 @@ impl Probe {
         service.metrics.observed.clients_with_kept_writes.set(i64::try_from(kept_writes).unwrap_or(i64::MAX));
         let reader = Arc::clone(&service);
         let observe = move || {
-            let observed = &reader.metrics.observed;
+            let gauges = &reader.metrics.observed;
             let state = reader.state.store.state();
             reader.metrics.leader.index_complete.set(namespace::replica_index::is_complete(&state.snapshot())?.into());
             let incidents = incident::unacknowledged(&state.snapshot())?;
             let lost_writes = incidents.iter().filter(|incident| incident.kind == IncidentKind::LostWrites).count();
-            observed.clients_with_lost_writes.set(i64::try_from(lost_writes).unwrap_or(i64::MAX));
-            observed.journals.observe(&state.snapshot())?;
-            observed.snapshots.observe(&state.snapshot(), wall_clock())
+            gauges.clients_with_lost_writes.set(i64::try_from(lost_writes).unwrap_or(i64::MAX));
+            gauges.journals.observe(&state.snapshot())?;
+            gauges.snapshots.observe(&state.snapshot(), wall_clock())
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(observe).await {
             tracing::warn!(%error, "cannot read the state for the metrics");

@@ -100,8 +100,8 @@ impl ReaderThread {
             // Read before the snapshot, so that the snapshot includes at least this index.
             let applied = self.progress.applied.get();
             let state = self.store.state();
-            let frozen = state.snapshot();
-            let snapshot = RowCache::new(&frozen);
+            let store_snapshot = state.snapshot();
+            let snapshot = RowCache::new(&store_snapshot);
             let classes = &*self.datanodes.classes();
             let mut results = QueryResults::default();
             let ancestry = AncestryCache::default();
@@ -129,7 +129,7 @@ impl ReaderThread {
                 }
             }
             drop(snapshot);
-            drop(frozen);
+            drop(store_snapshot);
             drop(state);
             on_complete(results);
         }

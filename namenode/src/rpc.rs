@@ -170,8 +170,8 @@ pub(crate) async fn serve(
 }
 
 /// Starts the task that connects to other members.
-pub(crate) fn connect(service: &Arc<ServiceContext>, opened: NewPeerQueues) {
-    service.lifetime.tasks.spawn(peers::connect(service.clone(), opened));
+pub(crate) fn connect(service: &Arc<ServiceContext>, new_queues: NewPeerQueues) {
+    service.lifetime.tasks.spawn(peers::connect(service.clone(), new_queues));
 }
 
 /// Formats an error with all its causes on one line.

@@ -280,8 +280,8 @@ impl NamenodeSettings {
         if self.repair.mass_failure_share == MASS_FAILURE_SHARE {
             table.remove("mass_failure_share");
         }
-        let shared = table.into_iter().filter(|(name, _)| !LOCAL_KEYS.contains(&name.as_str()));
-        shared.map(|(name, value)| (name, value.to_string())).collect()
+        let shared_settings = table.into_iter().filter(|(name, _)| !LOCAL_KEYS.contains(&name.as_str()));
+        shared_settings.map(|(name, value)| (name, value.to_string())).collect()
     }
 }
 
@@ -397,8 +397,8 @@ impl NamenodeConfig {
     pub(crate) fn advertised(&self) -> &NodeAddress {
         let address = self.address();
         let index = self.settings.member.node as usize - 1;
-        let listed = || self.namenodes.get(index).filter(|_| address.is_unspecified());
-        self.settings.member.advertise.as_ref().or_else(listed).unwrap_or(address)
+        let listed_address = || self.namenodes.get(index).filter(|_| address.is_unspecified());
+        self.settings.member.advertise.as_ref().or_else(listed_address).unwrap_or(address)
     }
 }
 
@@ -444,78 +444,85 @@ mod tests {
             ..config(namenodes, settings)
         };
         let wildcard = |port| Some(NodeAddress::Ip(([0, 0, 0, 0], port).into()));
-        let three = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"];
-        let second = with_keys(
-            &three,
+        let addresses = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"];
+        let second_member = with_keys(
+            &addresses,
             NamenodeSettings::default().but(|settings| {
                 settings.member.node = 2;
                 settings.member.listen = wildcard(1);
             }),
         );
-        assert_eq!(second.check(), Ok(()));
+        assert_eq!(second_member.check(), Ok(()));
         assert_eq!(
-            (second.address().to_string(), second.advertised().to_string()),
-            ("0.0.0.0:1".into(), three[1].into())
+            (second_member.address().to_string(), second_member.advertised().to_string()),
+            ("0.0.0.0:1".into(), addresses[1].into())
         );
-        let forwarded = with_keys(
-            &three,
+        let forwarded_member = with_keys(
+            &addresses,
             NamenodeSettings::default().but(|settings| settings.member.advertise = "10.9.9.9:7".parse().ok()),
         );
-        assert_eq!((forwarded.check(), forwarded.advertised().to_string()), (Ok(()), "10.9.9.9:7".into()));
+        assert_eq!(
+            (forwarded_member.check(), forwarded_member.advertised().to_string()),
+            (Ok(()), "10.9.9.9:7".into())
+        );
 
-        let joined = with_keys(
-            &three,
+        let joined_member = with_keys(
+            &addresses,
             NamenodeSettings::default().but(|settings| {
                 settings.member.node = 4;
                 settings.member.listen = wildcard(1);
             }),
         );
-        assert!(joined.check().expect_err("a wildcard address must be refused").contains("advertise"));
+        assert!(joined_member.check().expect_err("a wildcard address must be refused").contains("advertise"));
         let keyless =
             config(&["127.0.0.1:1"], NamenodeSettings::default().but(|settings| settings.member.listen = wildcard(1)));
         assert!(keyless.check().expect_err("a non-loopback address requires keys").contains("--add-keys"));
         let keys_only = NamenodeSettings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
-        assert_eq!(with_keys(&three, keys_only.clone()).check(), Ok(()));
+        assert_eq!(with_keys(&addresses, keys_only.clone()).check(), Ok(()));
         assert!(
             config(&["127.0.0.1:1"], keys_only)
                 .check()
                 .expect_err("key access requires credentials")
                 .contains("cluster_key")
         );
-        let other = Credentials { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
-        let wrong_key = NamenodeConfig { credentials: Some(other), ..second };
+        let node_credentials = Credentials { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
+        let wrong_key = NamenodeConfig { credentials: Some(node_credentials), ..second_member };
         assert!(wrong_key.check().expect_err("a node key must be refused").contains("cluster.key"));
     }
 
     #[test]
     fn bad_configuration_is_refused_with_its_reason() {
-        let good = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"];
-        assert_eq!(config(&good, NamenodeSettings::default()).check(), Ok(()));
+        let addresses = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"];
+        assert_eq!(config(&addresses, NamenodeSettings::default()).check(), Ok(()));
         let refusal = |namenodes: &[&str], settings| config(namenodes, settings).check().expect_err("must be refused");
         assert!(refusal(&[], NamenodeSettings::default()).contains("1 to 9"));
-        let later = NamenodeSettings::default().but(|settings| {
+        let added_member = NamenodeSettings::default().but(|settings| {
             settings.member.node = 4;
             settings.member.listen = "127.0.0.1:4".parse().ok();
         });
-        assert_eq!(config(&good, later).check(), Ok(()));
+        assert_eq!(config(&addresses, added_member).check(), Ok(()));
         assert!(
             refusal(&["10.0.0.1:1"], NamenodeSettings::default()).contains("without keys is limited to one machine")
         );
         assert!(
-            refusal(&good, NamenodeSettings::default().but(|settings| settings.member.node = 4)).contains("position")
+            refusal(&addresses, NamenodeSettings::default().but(|settings| settings.member.node = 4))
+                .contains("position")
         );
         assert!(
-            refusal(&good, NamenodeSettings::default().but(|settings| settings.files.replication = 0))
+            refusal(&addresses, NamenodeSettings::default().but(|settings| settings.files.replication = 0))
                 .contains("at least 1")
         );
         let short_abort = NamenodeSettings::default().but(|settings| settings.log.stall_abort = Duration::from_secs(1));
-        assert!(refusal(&good, short_abort).contains("stall_abort"));
+        assert!(refusal(&addresses, short_abort).contains("stall_abort"));
         let limits =
             NamenodeSettings::default().but(|settings| settings.sessions.lease_hard_limit = Duration::from_secs(1));
-        assert!(refusal(&good, limits).contains("lease_soft_limit"));
+        assert!(refusal(&addresses, limits).contains("lease_soft_limit"));
         assert!(
-            refusal(&good, NamenodeSettings::default().but(|settings| settings.files.block_size = ByteSize::new(5)))
-                .contains("4096")
+            refusal(
+                &addresses,
+                NamenodeSettings::default().but(|settings| settings.files.block_size = ByteSize::new(5))
+            )
+            .contains("4096")
         );
     }
 

@@ -96,13 +96,13 @@ pub(crate) fn open(
     let (readers, queries) =
         ReaderPool::start(&store, &progress, &datanodes, &watches, &metrics.queues.readers, failures)?;
     let (locks, lock_thread) = LockQueue::new(&metrics.queues.locks);
-    let (events, received) = leader::channel(&metrics.queues.duties);
+    let (events, event_receiver) = leader::channel(&metrics.queues.duties);
 
     let inbox = Inbox::new(&metrics.queues.raft);
     let (outbox, messages) = Outbox::new(inbox.sender(), metrics.losses.messages.clone());
     let exports = SnapshotExports::new();
-    let (fetches, fetched) = watch::channel(None);
-    let parts = raft::RaftDependencies {
+    let (fetches, fetch_receiver) = watch::channel(None);
+    let dependencies = raft::RaftDependencies {
         store: store.clone(),
         progress: progress.clone(),
         inbox,
@@ -126,9 +126,10 @@ pub(crate) fn open(
         metrics: metrics.clone(),
     };
     let log = raft::open_log(&member_dir)?;
-    // The log and the state must exist before this mark, and the mark before the first vote.
+    // The log and the state must exist before the directory is marked as `begun`, which must precede the first vote.
     identity::begin(&settings.member.dir, &identity)?;
-    let raft = RaftThreads::start(&member_dir, log, membership(&member, &identity), parts, observer, failures)?;
+    let raft =
+        RaftThreads::start(&member_dir, log, raft_member_config(&member, &identity), dependencies, observer, failures)?;
 
     locks.connect(raft.handle());
     let lock_thread = {
@@ -148,9 +149,9 @@ pub(crate) fn open(
         member.settings.clone(),
         status.clone(),
     );
-    let (urgent_events, urgent_received) = leader::channel(&metrics.queues.duties);
-    let bulk = Leader { lane: Lane::Bulk, events: received, context: context.clone(), tenure: Arc::default() };
-    let urgent = Leader { lane: Lane::Urgent, events: urgent_received, context, tenure: bulk.tenure.clone() };
+    let (urgent_events, urgent_receiver) = leader::channel(&metrics.queues.duties);
+    let bulk = Leader { lane: Lane::Bulk, events: event_receiver, context: context.clone(), tenure: Arc::default() };
+    let urgent = Leader { lane: Lane::Urgent, events: urgent_receiver, context, tenure: bulk.tenure.clone() };
     let leader =
         [failures.thread("leader", move || bulk.run())?, failures.thread("leader-urgent", move || urgent.run())?];
     runtime.spawn(leader::forward_leadership(raft.handle().watch(), urgent_events.clone()));
@@ -178,7 +179,7 @@ pub(crate) fn open(
         metrics,
         lifetime,
     });
-    let snapshots = rpc::fetch(&service, runtime, fetched, failures)?;
+    let snapshots = rpc::fetch(&service, runtime, fetch_receiver, failures)?;
     let threads = NamenodeThreads {
         raft,
         service: service.clone(),
@@ -197,14 +198,14 @@ fn open_datanodes(
     store: &StateStore,
     clock: Arc<RunningClock>,
 ) -> Result<DatanodeRegistry, NamenodeStartError> {
-    let unreadable = |error: ViewError| StoreError::Rocks { action: "read", reason: error.to_string() };
+    let read_error = |error: ViewError| StoreError::Rocks { action: "read", reason: error.to_string() };
     let datanodes =
         DatanodeRegistry::open(config.cluster, &config.settings, clock).map_err(NamenodeStartError::Config)?;
-    datanodes.load(namespace::query::nodes(store).map_err(unreadable)?);
-    datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(unreadable)?);
-    datanodes.load_drains(namespace::query::draining_volumes(store).map_err(unreadable)?);
-    datanodes.load_classes(namespace::class::ClassTable::load(store).map_err(unreadable)?);
-    datanodes.tokens.load(namespace::query::token_keys(store).map_err(unreadable)?);
+    datanodes.load(namespace::query::nodes(store).map_err(read_error)?);
+    datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(read_error)?);
+    datanodes.load_drains(namespace::query::draining_volumes(store).map_err(read_error)?);
+    datanodes.load_classes(namespace::class::ClassTable::load(store).map_err(read_error)?);
+    datanodes.tokens.load(namespace::query::token_keys(store).map_err(read_error)?);
     Ok(datanodes)
 }
 
@@ -230,12 +231,12 @@ fn open_member(
         connector: config
             .credentials
             .as_ref()
-            .map(|local| RpcConnector::new(local).with_old_key(config.old_key.clone())),
+            .map(|credentials| RpcConnector::new(credentials).with_old_key(config.old_key.clone())),
         config,
     })
 }
 
-fn membership(member: &MemberContext, identity: &DirectoryIdentity) -> RaftMemberConfig {
+fn raft_member_config(member: &MemberContext, identity: &DirectoryIdentity) -> RaftMemberConfig {
     let config = &member.config;
     let settings = &member.config.settings;
     RaftMemberConfig {

@@ -46,10 +46,10 @@ async fn single_member_keeps_its_state_across_restart() {
     cluster.stop(1).await;
     cluster.start_member(1).await;
     let mut client = StreamTestClient::connect(&cluster, session).await;
-    let ReplyResult::Opened(opened) = client.read(client::open("/a/small")).await else {
+    let ReplyResult::Opened(file) = client.read(client::open("/a/small")).await else {
         panic!("expected an opened file")
     };
-    assert_eq!(opened.inline.as_deref(), Some(b"content".as_slice()));
+    assert_eq!(file.inline.as_deref(), Some(b"content".as_slice()));
     assert_eq!(code(&client.read(stat("/b")).await), Some(Code::NotFound));
     // The session and its stored results survive the restart (invariant 2).
     assert!(matches!(client.read(Kind::KeepAlive(v1::KeepAlive {})).await, ReplyResult::Done(_)));
@@ -63,31 +63,34 @@ async fn updates_survive_the_leader_and_are_applied_once() {
     let mut cluster = NamenodeCluster::start(3).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     let session = client.open_session().await;
-    let first = client.update(1, mkdir("/once", false)).await;
-    assert_eq!(code(&first), None);
+    let first_reply = client.update(1, mkdir("/once", false)).await;
+    assert_eq!(code(&first_reply), None);
     for sequence in 2..=50 {
         assert_eq!(code(&client.update(sequence, put(&format!("/once/{sequence}"), b"x")).await), None);
     }
-    let old = cluster.leader().await;
-    cluster.stop(old).await;
+    let old_leader = cluster.leader().await;
+    cluster.stop(old_leader).await;
 
     let mut client = StreamTestClient::connect(&cluster, session).await;
-    assert_ne!(cluster.leader().await, old);
+    assert_ne!(cluster.leader().await, old_leader);
     // Resend the update, as if its reply had been lost with the leader.
-    assert_eq!(client.update(1, mkdir("/once", false)).await, first);
+    assert_eq!(client.update(1, mkdir("/once", false)).await, first_reply);
     let ReplyResult::Attributes(row) = client.read(stat("/once")).await else { panic!("expected attributes") };
     assert_eq!(row.usage.map(|usage| usage.entries), Some(49));
     assert_eq!(code(&client.update(51, put("/once/51", b"x")).await), None);
 
-    cluster.start_member(old).await;
+    cluster.start_member(old_leader).await;
     let applied = cluster.status(cluster.leader().await).await.applied;
     let cluster_ref = &cluster;
-    eventually("the returned member catches up", || async move { cluster_ref.status(old).await.applied >= applied })
-        .await;
+    eventually(
+        "the returned member catches up",
+        || async move { cluster_ref.status(old_leader).await.applied >= applied },
+    )
+    .await;
 
     // Now that it has caught up, another member may stop.
-    let next = cluster.leader().await;
-    cluster.stop(next).await;
+    let next_leader = cluster.leader().await;
+    cluster.stop(next_leader).await;
     let mut client = StreamTestClient::connect(&cluster, session).await;
     let ReplyResult::Attributes(row) = client.read(stat("/once")).await else { panic!("expected attributes") };
     assert_eq!(row.usage.map(|usage| usage.entries), Some(50));
@@ -106,10 +109,10 @@ async fn follower_redirects_to_the_leader() {
     assert_eq!(not_leader.leader, cluster.address(leader).to_string());
     assert_eq!(batch.welcome, None);
 
-    let foreign = v1::Hello { cluster: vec![9; 16], ..hello.clone() };
-    assert!(client::hello(cluster.address(leader), foreign).await.is_err());
-    let newer = v1::Hello { protocol: 99, ..hello };
-    assert!(client::hello(cluster.address(leader), newer).await.is_err());
+    let foreign_hello = v1::Hello { cluster: vec![9; 16], ..hello.clone() };
+    assert!(client::hello(cluster.address(leader), foreign_hello).await.is_err());
+    let newer_hello = v1::Hello { protocol: 99, ..hello };
+    assert!(client::hello(cluster.address(leader), newer_hello).await.is_err());
     cluster.stop_all().await;
 }
 
@@ -183,24 +186,24 @@ async fn leadership_is_transferred_on_request_and_on_shutdown() {
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     assert_eq!(code(&client.update(1, mkdir("/a", false)).await), None);
-    let old = cluster.leader().await;
-    let next = old % 3 + 1;
-    assert!(cluster.transfer(next, next).await.is_err(), "a follower must refuse a transfer");
-    assert!(cluster.transfer(old, 9).await.is_err(), "the target must be a member");
-    let reply = cluster.transfer(old, next).await.expect("leadership transferred");
-    assert_eq!(reply.leader, next);
+    let old_leader = cluster.leader().await;
+    let next_leader = old_leader % 3 + 1;
+    assert!(cluster.transfer(next_leader, next_leader).await.is_err(), "a follower must refuse a transfer");
+    assert!(cluster.transfer(old_leader, 9).await.is_err(), "the target must be a member");
+    let reply = cluster.transfer(old_leader, next_leader).await.expect("leadership transferred");
+    assert_eq!(reply.leader, next_leader);
     // A transfer from the leader to itself is a no-op, which succeeds once it serves.
     let deadline = std::time::Instant::now() + cluster::DEADLINE;
-    while cluster.transfer(next, next).await.map_or(0, |reply| reply.leader) != next {
+    while cluster.transfer(next_leader, next_leader).await.map_or(0, |reply| reply.leader) != next_leader {
         assert!(std::time::Instant::now() < deadline, "timed out waiting for the new leader");
         cluster::pause().await;
     }
-    cluster.stop(next).await;
-    let mut others = Vec::new();
+    cluster.stop(next_leader).await;
+    let mut reported_leaders = Vec::new();
     for node in cluster.running() {
-        others.push(cluster.status(node).await.leader);
+        reported_leaders.push(cluster.status(node).await.leader);
     }
-    assert!(others.iter().any(|leader| *leader != next && *leader != 0), "{others:?}");
+    assert!(reported_leaders.iter().any(|leader| *leader != next_leader && *leader != 0), "{reported_leaders:?}");
     cluster.stop_all().await;
 }
 

@@ -35,12 +35,12 @@ struct TokenSigningKey {
     row: TokenKey,
     key: Key,
     /// A cache of the keys derived for individual datanodes, by their public keys.
-    derived: BTreeMap<PublicKey, Key>,
+    derived_keys: BTreeMap<PublicKey, Key>,
 }
 
 impl TokenSigningKey {
     fn new(row: TokenKey) -> Self {
-        Self { key: Key::new(row.id, &row.secret), row, derived: BTreeMap::new() }
+        Self { key: Key::new(row.id, &row.secret), row, derived_keys: BTreeMap::new() }
     }
 }
 
@@ -119,19 +119,19 @@ impl TokenSigner {
         now: Timestamp,
     ) -> Option<v1::Token> {
         let mut signing_keys = self.signing_keys();
-        let is_settled = |entry: &TokenSigningKey| entry.row.created.saturating_add(PROPAGATION_TIME) <= now;
-        let signer = signing_keys.iter().rposition(is_settled).unwrap_or(0);
-        let TokenSigningKey { key, derived, .. } = signing_keys.get_mut(signer)?;
+        let has_propagated = |entry: &TokenSigningKey| entry.row.created.saturating_add(PROPAGATION_TIME) <= now;
+        let signer = signing_keys.iter().rposition(has_propagated).unwrap_or(0);
+        let TokenSigningKey { key, derived_keys, .. } = signing_keys.get_mut(signer)?;
         let expires = now.saturating_add(self.lifetime);
-        let public_keys = || audience.iter().filter_map(|verifier| verifier.key);
+        let public_keys = || audience.iter().filter_map(|recipient| recipient.key);
         if public_keys().next().is_none() {
             return Some((&key.sign(subject, right, expires)).into());
         }
         for public in public_keys() {
-            derived.entry(public).or_insert_with(|| Key::new(key.id(), &key.secret_of(public.as_bytes())));
+            derived_keys.entry(public).or_insert_with(|| Key::new(key.id(), &key.secret_of(public.as_bytes())));
         }
         let with_keys =
-            audience.iter().map(|verifier| (verifier.node, verifier.key.map_or(&*key, |key| &derived[&key])));
+            audience.iter().map(|recipient| (recipient.node, recipient.key.map_or(&*key, |key| &derived_keys[&key])));
         Some((&key.sign_for(subject, right, expires, with_keys)).into())
     }
 
@@ -234,21 +234,20 @@ mod tests {
     fn keyed_datanodes_get_derived_token_keys() {
         let tokens = tokens();
         tokens.load(vec![key(1, 50)]);
-        let keyed = |number: u8| TokenRecipient {
-            node: NodeId::new(number.into()),
-            key: Some(PublicKey::from_bytes([number; 32])),
-        };
+        let keyed_recipient =
+            |id: u8| TokenRecipient { node: NodeId::new(id.into()), key: Some(PublicKey::from_bytes([id; 32])) };
         let keyless = TokenRecipient { node: NodeId::new(3), key: None };
-        let audience = [keyed(1), keyed(2), keyless];
+        let audience = [keyed_recipient(1), keyed_recipient(2), keyless];
         let token = proto::token(tokens.sign((BLOCK, GENERATION), Right::Read, &audience, at(60)));
         let subject = Subject { cluster: CLUSTER, block: BLOCK, generation: GENERATION };
-        let read = |keys: Vec<v1::TokenKey>| keys.iter().map(|key| proto::token_key(key).expect("a key")).collect();
+        let decode_keys =
+            |keys: Vec<v1::TokenKey>| keys.iter().map(|key| proto::token_key(key).expect("a key")).collect();
         let check = |keys: DatanodeKeys| keys.check(&token, &subject, &[Right::Read], at(60));
-        let own = |number| read(tokens.keys_of(PublicKey::from_bytes([number; 32])));
-        for number in [1, 2] {
-            assert_eq!(check(DatanodeKeys::own(NodeId::new(number.into()), own(number))), Ok(()));
+        let own_keys = |id| decode_keys(tokens.keys_of(PublicKey::from_bytes([id; 32])));
+        for id in [1, 2] {
+            assert_eq!(check(DatanodeKeys::own(NodeId::new(id.into()), own_keys(id))), Ok(()));
         }
-        assert_eq!(check(DatanodeKeys::shared(keyless.node, read(tokens.keys()))), Ok(()));
-        assert_eq!(check(DatanodeKeys::own(NodeId::new(2), own(1))), Err(TokenError::Forged.into()));
+        assert_eq!(check(DatanodeKeys::shared(keyless.node, decode_keys(tokens.keys()))), Ok(()));
+        assert_eq!(check(DatanodeKeys::own(NodeId::new(2), own_keys(1))), Err(TokenError::Forged.into()));
     }
 }

@@ -34,7 +34,7 @@ impl RotatingFile {
     /// partial.
     pub(super) fn newest_lines(&self) -> io::Result<Vec<u8>> {
         match self.length {
-            0 => match File::open(numbered(&self.target.path, 1)) {
+            0 => match File::open(rotated_path(&self.target.path, 1)) {
                 Ok(previous) => tail(&previous, TAIL_BYTES),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
                 Err(error) => Err(error),
@@ -64,8 +64,8 @@ impl RotatingFile {
     fn rotate(&mut self) -> io::Result<()> {
         let AuditTarget { path, keep, .. } = &self.target;
         // Oldest first, so that only the oldest file is overwritten.
-        for number in (0..*keep).rev() {
-            match std::fs::rename(numbered(path, number), numbered(path, number + 1)) {
+        for index in (0..*keep).rev() {
+            match std::fs::rename(rotated_path(path, index), rotated_path(path, index + 1)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
@@ -79,12 +79,12 @@ impl RotatingFile {
     }
 }
 
-fn numbered(path: &Path, number: u32) -> PathBuf {
-    if number == 0 {
+fn rotated_path(path: &Path, index: u32) -> PathBuf {
+    if index == 0 {
         return path.to_owned();
     }
     let mut name = OsString::from(path);
-    name.push(format!(".{number}"));
+    name.push(format!(".{index}"));
     name.into()
 }
 
@@ -116,7 +116,7 @@ mod tests {
         for line in ["first\n", "second\n", "third\n", "fourth\n"] {
             file.write(line.as_bytes()).expect("written");
         }
-        let read = |number| std::fs::read_to_string(numbered(&path, number)).ok();
+        let read = |index| std::fs::read_to_string(rotated_path(&path, index)).ok();
         let text = |text: &str| Some(text.to_owned());
         assert_eq!([0, 1, 2, 3].map(read), [text("fourth\n"), text("third\n"), text("second\n"), None], "invariant 4");
         // A restarted process appends to the same file.

@@ -23,8 +23,8 @@ pub(super) struct PathCache(HashMap<InodeId, Option<Arc<[u8]>>>);
 impl PathCache {
     /// Returns the current path of an inode, or `None` if it has no name.
     fn find(&mut self, store: &StateStore, inode: InodeId) -> Option<Arc<[u8]>> {
-        if let Some(cached) = self.0.get(&inode) {
-            return cached.clone();
+        if let Some(cached_path) = self.0.get(&inode) {
+            return cached_path.clone();
         }
         let path = self.read(&store.state().snapshot(), inode).unwrap_or_else(|error| {
             warn!(%inode, %error, "cannot read the path of an audited inode");
@@ -159,7 +159,7 @@ pub(super) fn read(line: &[u8]) -> Option<v1::AuditEntry> {
         "ok" => 0,
         name => Code::ALL.iter().find(|code| code.name() == name).unwrap_or(&Code::Unknown).number(),
     };
-    let bytes = |text: Cow<'_, str>, in_hex: Option<String>| match in_hex {
+    let bytes = |text: Cow<'_, str>, hex_digits: Option<String>| match hex_digits {
         Some(digits) => hex::decode(digits).ok(),
         None => Some(text.into_owned().into_bytes()),
     };
@@ -225,8 +225,8 @@ mod tests {
             "invariant 3"
         );
         assert_eq!(read(&text), Some(entry));
-        for invalid in [&text[..text.len() / 2], b"", b"{}", b"null", &[0xff; 9]] {
-            assert_eq!(read(invalid), None);
+        for invalid_line in [&text[..text.len() / 2], b"", b"{}", b"null", &[0xff; 9]] {
+            assert_eq!(read(invalid_line), None);
         }
     }
 }

@@ -137,8 +137,8 @@ impl LockThread {
 
 impl LockQueue {
     /// Creates an empty queue. [`Self::connect`] must be called before the first request.
-    pub(crate) fn new(waiting: &Arc<telemetry::QueueGauge>) -> (Arc<Self>, LockThread) {
-        let (messages, receiver) = queue::unbounded(waiting);
+    pub(crate) fn new(gauge: &Arc<telemetry::QueueGauge>) -> (Arc<Self>, LockThread) {
+        let (messages, receiver) = queue::unbounded(gauge);
         let queue = Self {
             queue: Mutex::default(),
             interest: Mutex::default(),
@@ -170,17 +170,17 @@ impl LockQueue {
     pub(crate) fn adopt(&self, session: SessionId, stream: u64) {
         let mut queue = self.queue();
         queue.streams.insert(session, stream);
-        self.drop_waits(&mut queue, |wait| wait.session == session && wait.stream != stream);
+        self.remove_waits(&mut queue, |wait| wait.session == session && wait.stream != stream);
     }
 
     /// Drops the waits of a closed stream without replying to them.
     pub(crate) fn stream_closed(&self, stream: u64) {
         let mut queue = self.queue();
         queue.streams.retain(|_, latest| *latest != stream);
-        self.drop_waits(&mut queue, |wait| wait.stream == stream);
+        self.remove_waits(&mut queue, |wait| wait.stream == stream);
     }
 
-    fn drop_waits(&self, queue: &mut WaitTable, should_drop: impl Fn(&LockWait) -> bool) {
+    fn remove_waits(&self, queue: &mut WaitTable, should_drop: impl Fn(&LockWait) -> bool) {
         let keys: Vec<WaitKey> =
             queue.waits.iter().filter(|(_, (wait, _))| should_drop(wait)).map(|(key, _)| *key).collect();
         for key in keys {
@@ -217,15 +217,15 @@ impl LockQueue {
         let key = (wait.inode, queue.next);
         *self.interest().waiter_counts.entry(wait.inode).or_default() += 1;
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let attempting = WaitState::Attempting { retry: false, cancelled: false };
+        let state = WaitState::Attempting { retry: false, cancelled: false };
         let request = wait.request.clone();
-        queue.waits.insert(key, (wait, attempting));
-        self.attempt(key, request);
+        queue.waits.insert(key, (wait, state));
+        self.propose_attempt(key, request);
     }
 
     /// Proposes one attempt. The caller holds the queue's mutex, so that invariant 3 also holds for the order of the
     /// log.
-    fn attempt(self: &Arc<Self>, key: WaitKey, request: Request) {
+    fn propose_attempt(self: &Arc<Self>, key: WaitKey, request: Request) {
         let messages = self.messages.clone();
         // The send fails only when the thread has stopped, and by then all streams are closed.
         let on_complete = Box::new(move |outcome| drop(messages.send(LockMessage::Outcome(key, outcome))));
@@ -246,7 +246,7 @@ impl LockQueue {
         }
         for key in cancelled_keys {
             if let Some(wait) = self.take(&mut queue, key) {
-                (wait.on_complete)(interrupted(inode));
+                (wait.on_complete)(interrupted_outcome(inode));
             }
         }
     }
@@ -260,9 +260,9 @@ impl LockQueue {
         if !interest.waiter_counts.contains_key(&inode) {
             return;
         }
-        let idle = interest.released.is_empty();
+        let was_idle = interest.released.is_empty();
         interest.released.insert(inode);
-        if idle {
+        if was_idle {
             let _ = self.messages.send(LockMessage::Released);
         }
     }
@@ -280,11 +280,11 @@ impl LockQueue {
             if matches!(&outcomes[..], [Err(namespace::Error::LockConflict { .. })]));
         let result = match *wait_state {
             _ if !has_conflict => LockWaitOutcome::Proposal(outcome),
-            WaitState::Attempting { cancelled: true, .. } => interrupted(key.0),
+            WaitState::Attempting { cancelled: true, .. } => interrupted_outcome(key.0),
             WaitState::Attempting { retry: true, .. } => {
                 *wait_state = WaitState::Attempting { retry: false, cancelled: false };
                 let request = wait.request.clone();
-                self.attempt(key, request);
+                self.propose_attempt(key, request);
                 return Ok(());
             }
             WaitState::Attempting { retry: false, .. } | WaitState::Waiting => {
@@ -304,9 +304,9 @@ impl LockQueue {
 
     /// Proposes the waits that no longer conflict after the recent releases (invariant 1).
     fn retry_waiters(self: &Arc<Self>, state: &impl View) -> Result<(), ViewError> {
-        let released = std::mem::take(&mut self.interest().released);
+        let released_inodes = std::mem::take(&mut self.interest().released);
         let mut queue = self.queue();
-        for inode in released {
+        for inode in released_inodes {
             let mut tables = BTreeMap::new();
             let mut attempts = Vec::new();
             for (key, (wait, wait_state)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
@@ -328,22 +328,22 @@ impl LockQueue {
                 }
             }
             for (key, request) in attempts {
-                self.attempt(key, request);
+                self.propose_attempt(key, request);
             }
         }
         Ok(())
     }
 }
 
-fn interrupted(inode: InodeId) -> LockWaitOutcome {
+fn interrupted_outcome(inode: InodeId) -> LockWaitOutcome {
     LockWaitOutcome::Refused(Code::Interrupted, format!("the wait for a lock on {inode} was cancelled"))
 }
 
 /// Returns whether a new wait closes a cycle of owners (invariant 4). As with fcntl(2), only range locks count: a
 /// whole-file lock belongs to an open file, and any process that shares it may unlock it.
 fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bool, ViewError> {
-    let (first, _) = &queue.waits[&key];
-    if first.lock.family == LockFamily::Whole {
+    let (new_wait, _) = &queue.waits[&key];
+    if new_wait.lock.family == LockFamily::Whole {
         return Ok(false);
     }
     let mut by_owner: BTreeMap<LockOwner, Vec<&LockWait>> = BTreeMap::new();
@@ -352,16 +352,16 @@ fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bo
             by_owner.entry(wait.owner()).or_default().push(wait);
         }
     }
-    let mut seen = BTreeSet::new();
-    let mut waits = vec![first];
-    while let Some(wait) = waits.pop() {
+    let mut visited_owners = BTreeSet::new();
+    let mut stack = vec![new_wait];
+    while let Some(wait) = stack.pop() {
         let table = LockTable::load(state, wait.inode, LockFamily::Ranges)?;
-        for held in table.conflicts(wait.owner(), wait.lock.range, wait.kind) {
-            if held.owner == first.owner() {
+        for conflict in table.conflicts(wait.owner(), wait.lock.range, wait.kind) {
+            if conflict.owner == new_wait.owner() {
                 return Ok(true);
             }
-            if seen.insert(held.owner) {
-                waits.extend(by_owner.get(&held.owner).into_iter().flatten());
+            if visited_owners.insert(conflict.owner) {
+                stack.extend(by_owner.get(&conflict.owner).into_iter().flatten());
             }
         }
     }

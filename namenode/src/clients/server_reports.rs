@@ -19,27 +19,27 @@ type ReportTable = BTreeMap<String, (v1::ServerReport, Instant)>;
 pub(crate) struct ServerReports(Mutex<ReportTable>);
 
 impl ServerReports {
-    fn unexpired(&self, now: Instant) -> MutexGuard<'_, ReportTable> {
+    fn unexpired_reports(&self, now: Instant) -> MutexGuard<'_, ReportTable> {
         let mut reports = self.0.lock();
-        reports.retain(|_, (_, reported)| now.duration_since(*reported) < LIFETIME);
+        reports.retain(|_, (_, reported_at)| now.duration_since(*reported_at) < LIFETIME);
         reports
     }
 
     pub(crate) fn record(&self, report: &v1::ServerReport, now: Instant) {
         // Control characters are removed because the text is printed on an operator's terminal.
-        let printable =
+        let sanitize =
             |text: &str| text.chars().filter(|character| !character.is_control()).take(MAX_TEXT).collect::<String>();
-        let mut reports = self.unexpired(now);
-        let server = printable(&report.server);
+        let mut reports = self.unexpired_reports(now);
+        let server = sanitize(&report.server);
         if reports.len() < MAX_SERVERS || reports.contains_key(&server) {
-            let problem = printable(&report.problem);
-            let remedy = report.remedy.as_deref().map(printable);
+            let problem = sanitize(&report.problem);
+            let remedy = report.remedy.as_deref().map(sanitize);
             reports.insert(server.clone(), (v1::ServerReport { server, problem, remedy }, now));
         }
     }
 
     pub(crate) fn current(&self, now: Instant) -> Vec<v1::ServerReport> {
-        self.unexpired(now).values().map(|(report, _)| report.clone()).collect()
+        self.unexpired_reports(now).values().map(|(report, _)| report.clone()).collect()
     }
 
     /// Returns the current reports that name a problem.

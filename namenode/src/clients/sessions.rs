@@ -35,14 +35,14 @@ impl SessionActivity {
         self.last_seen().clear();
     }
 
-    /// Returns the sessions in `existing` that have been inactive for longer than `timeout`. An unknown session counts
+    /// Returns the sessions in `sessions` that have been inactive for longer than `timeout`. An unknown session counts
     /// as active now.
-    pub(crate) fn timed_out(&self, existing: &[SessionId], timeout: Duration) -> Vec<SessionId> {
+    pub(crate) fn timed_out(&self, sessions: &[SessionId], timeout: Duration) -> Vec<SessionId> {
         let now = self.clock.now();
         let mut last_seen = self.last_seen();
         let is_timed_out =
             |session: &&SessionId| now.duration_since(*last_seen.entry(**session).or_insert(now)) > timeout;
-        existing.iter().filter(is_timed_out).copied().collect()
+        sessions.iter().filter(is_timed_out).copied().collect()
     }
 
     /// Returns how long a session has been inactive. An unknown session counts as active now.
@@ -51,9 +51,9 @@ impl SessionActivity {
         now.duration_since(*self.last_seen().entry(session).or_insert(now))
     }
 
-    /// Drops the records of sessions that no longer exist, to bound memory. `existing` must be sorted.
-    pub(crate) fn retain(&self, existing: &[SessionId]) {
-        self.last_seen().retain(|session, _| existing.binary_search(session).is_ok());
+    /// Drops the records of sessions that no longer exist, to bound memory. `sessions` must be sorted.
+    pub(crate) fn retain(&self, sessions: &[SessionId]) {
+        self.last_seen().retain(|session, _| sessions.binary_search(session).is_ok());
     }
 }
 
@@ -64,17 +64,17 @@ mod tests {
     #[test]
     fn new_leader_grants_full_session_timeout() {
         let sessions = SessionActivity::default();
-        let existing = [SessionId::new(1), SessionId::new(2)];
-        assert!(sessions.timed_out(&existing, Duration::from_secs(60)).is_empty());
+        let session_ids = [SessionId::new(1), SessionId::new(2)];
+        assert!(sessions.timed_out(&session_ids, Duration::from_secs(60)).is_empty());
         sessions.touch(SessionId::new(2));
-        let touched = sessions.last_seen()[&SessionId::new(2)];
-        while touched.elapsed() <= Duration::from_millis(1) {
+        let touched_at = sessions.last_seen()[&SessionId::new(2)];
+        while touched_at.elapsed() <= Duration::from_millis(1) {
             std::hint::spin_loop();
         }
-        assert_eq!(sessions.timed_out(&existing, Duration::from_millis(1)), existing);
-        sessions.retain(&existing[..1]);
+        assert_eq!(sessions.timed_out(&session_ids, Duration::from_millis(1)), session_ids);
+        sessions.retain(&session_ids[..1]);
         assert_eq!(sessions.last_seen().len(), 1);
         sessions.reset_timeouts();
-        assert!(sessions.timed_out(&existing, Duration::ZERO).is_empty());
+        assert!(sessions.timed_out(&session_ids, Duration::ZERO).is_empty());
     }
 }

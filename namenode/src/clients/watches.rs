@@ -84,8 +84,8 @@ impl Watches {
 
     pub(crate) fn stream_closed(&self, stream: u64) {
         let mut registry = self.registry();
-        let Some(ended) = registry.streams.remove(&stream) else { return };
-        for inode in ended.inodes {
+        let Some(watches) = registry.streams.remove(&stream) else { return };
+        for inode in watches.inodes {
             self.remove_from_index(&mut registry, stream, inode);
         }
     }
@@ -128,8 +128,8 @@ impl Watches {
         let mut registry = self.registry();
         let WatchRegistry { streams, by_inode } = &mut *registry;
         for change in changes {
-            for number in by_inode.get(&change.inode).into_iter().flatten() {
-                let stream = streams.get_mut(number).expect("a watch belongs to a stream");
+            for stream_id in by_inode.get(&change.inode).into_iter().flatten() {
+                let stream = streams.get_mut(stream_id).expect("a watch belongs to a stream");
                 if origin.is_some() && stream.session == origin || stream.overflowed {
                     continue;
                 }
@@ -156,8 +156,8 @@ impl Watches {
         let mut registry = self.registry();
         let WatchRegistry { streams, by_inode } = &mut *registry;
         let mut is_watched = false;
-        for number in by_inode.get(&directory).into_iter().flatten() {
-            let stream = streams.get_mut(number).expect("a watch belongs to a stream");
+        for stream_id in by_inode.get(&directory).into_iter().flatten() {
+            let stream = streams.get_mut(stream_id).expect("a watch belongs to a stream");
             if stream.session != Some(except) {
                 is_watched = true;
                 stream.unwatch_requests.insert(directory);

@@ -29,8 +29,8 @@ impl LoadSampler {
 }
 
 /// Returns the load between two samples, or no load if a counter has decreased.
-fn delta(before: v1::Served, now: v1::Served) -> ClientLoad {
-    match (now.pieces.checked_sub(before.pieces), now.micros.checked_sub(before.micros)) {
+fn delta(previous: v1::Served, current: v1::Served) -> ClientLoad {
+    match (current.pieces.checked_sub(previous.pieces), current.micros.checked_sub(previous.micros)) {
         (Some(requests), Some(micros)) => ClientLoad { requests, took: Duration::from_micros(micros) },
         _ => ClientLoad::default(),
     }

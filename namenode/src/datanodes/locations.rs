@@ -124,7 +124,7 @@ impl DatanodeRegistry {
         let v1::Reader { host, boot } = reader;
         let host_rack = table.row_of_host(host).map(|row| row.rack.clone());
         let rack = host_rack.or_else(|| self.racks.lookup(host, None));
-        let mut ranked: Vec<(Liveness, v1::Location)> = locations
+        let mut ranked_locations: Vec<(Liveness, v1::Location)> = locations
             .iter()
             .filter_map(|location| {
                 let entry = table.heartbeats.get(&location.node);
@@ -140,7 +140,7 @@ impl DatanodeRegistry {
                 Some((liveness, v1::Location { distance, silent, local, ..table.to_wire(location)? }))
             })
             .collect();
-        ranked.sort_by_key(|(liveness, wire)| (*liveness, wire.distance));
-        ranked.into_iter().map(|(_, wire)| wire).collect()
+        ranked_locations.sort_by_key(|(liveness, wire)| (*liveness, wire.distance));
+        ranked_locations.into_iter().map(|(_, wire)| wire).collect()
     }
 }

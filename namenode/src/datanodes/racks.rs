@@ -56,12 +56,12 @@ struct RackTable {
     /// The modification time of the file from which `map` was read.
     modified: Option<SystemTime>,
     /// The former racks of hosts that were removed from the map, kept until their datanodes register again.
-    dropped: RackMap,
+    former_racks: RackMap,
     /// The map entries that have matched a lookup; `None` once the unmatched ones have been logged.
-    matched: Option<BTreeSet<String>>,
-    scripted: RackMap,
+    matched_hosts: Option<BTreeSet<String>>,
+    script_racks: RackMap,
     /// The hosts that the script has yet to resolve.
-    unresolved: BTreeSet<String>,
+    unresolved_hosts: BTreeSet<String>,
 }
 
 impl RackResolver {
@@ -80,7 +80,7 @@ impl RackResolver {
         }
         if racks.map.is_none() {
             // A map that was removed from the configuration is treated as if all hosts had left it.
-            racks.table().dropped = read(&dir.join(FALLBACK_FILE)).unwrap_or_default();
+            racks.table().former_racks = read(&dir.join(FALLBACK_FILE)).unwrap_or_default();
         }
         Ok(racks)
     }
@@ -99,20 +99,20 @@ impl RackResolver {
     pub(super) fn lookup(&self, host: &str, ip: Option<&str>) -> Option<String> {
         let mut table = self.table();
         let names = [Some(host), ip].into_iter().flatten().map(str::to_lowercase);
-        let mapped = names
+        let map_entry = names
             .into_iter()
             .find_map(|name| table.map.get_key_value(&name).map(|(name, rack)| (name.clone(), rack.clone())));
-        if let Some((name, rack)) = mapped {
-            if let Some(matched) = &mut table.matched {
-                matched.insert(name);
+        if let Some((name, rack)) = map_entry {
+            if let Some(matched_hosts) = &mut table.matched_hosts {
+                matched_hosts.insert(name);
             }
             return Some(rack);
         }
-        if let Some(rack) = table.scripted.get(host) {
+        if let Some(rack) = table.script_racks.get(host) {
             return Some(rack.clone());
         }
-        if self.script.is_some() && !host.is_empty() && table.unresolved.len() < MAX_HOSTS {
-            table.unresolved.insert(host.to_owned());
+        if self.script.is_some() && !host.is_empty() && table.unresolved_hosts.len() < MAX_HOSTS {
+            table.unresolved_hosts.insert(host.to_owned());
         }
         None
     }
@@ -120,11 +120,11 @@ impl RackResolver {
     /// Returns whether the rack with which a datanode is registered is still correct.
     pub(super) fn is_current(&self, host: &str, ip: Option<&str>, rack: &str) -> bool {
         match self.lookup(host, ip) {
-            Some(matched) => matched == rack,
+            Some(current_rack) => current_rack == rack,
             None => {
                 let table = self.table();
                 let mut names = [Some(host), ip].into_iter().flatten().map(str::to_lowercase);
-                !names.any(|name| table.dropped.get(&name).is_some_and(|dropped| dropped == rack))
+                !names.any(|name| table.former_racks.get(&name).is_some_and(|former_rack| former_rack == rack))
             }
         }
     }
@@ -135,7 +135,7 @@ impl RackResolver {
             return Some(rack);
         }
         for name in [Some(host), ip].into_iter().flatten() {
-            self.table().dropped.remove(&name.to_lowercase());
+            self.table().former_racks.remove(&name.to_lowercase());
         }
         self.script.as_ref()?;
         self.query_script(&[host.to_owned()]);
@@ -145,26 +145,27 @@ impl RackResolver {
     /// Reloads the map if its file has been modified.
     fn read_map(&self) -> Result<(), String> {
         let Some(path) = &self.map else { return Ok(()) };
-        let failed = |error: std::io::Error| format!("rack_map {}: {error}", path.display());
-        let metadata = fs::metadata(path).map_err(failed)?;
-        let modified = metadata.modified().map_err(failed)?;
+        let map_error = |error: std::io::Error| format!("rack_map {}: {error}", path.display());
+        let metadata = fs::metadata(path).map_err(map_error)?;
+        let modified = metadata.modified().map_err(map_error)?;
         if self.table().modified == Some(modified) {
             return Ok(());
         }
         let map = read(path)?;
         info!(hosts = map.len(), path = %path.display(), "rack map loaded");
         // Compare with the stored copy, because a host may have left the map while this process was down.
-        let previous = read(&self.dir.join(FALLBACK_FILE)).unwrap_or_default();
+        let previous_map = read(&self.dir.join(FALLBACK_FILE)).unwrap_or_default();
         let lines: String = map.iter().map(|(host, rack)| format!("{host} {rack}\n")).collect();
         if let Err(error) = identity::replace(&self.dir, FALLBACK_FILE, &lines) {
             warn!(%error, "cannot store the fallback copy of the rack map");
         }
         let mut table = self.table();
         table.map = map;
-        let dropped: RackMap = previous.into_iter().filter(|(host, _)| !table.map.contains_key(host)).collect();
-        table.dropped.extend(dropped);
+        let former_racks: RackMap =
+            previous_map.into_iter().filter(|(host, _)| !table.map.contains_key(host)).collect();
+        table.former_racks.extend(former_racks);
         table.modified = Some(modified);
-        table.matched = Some(BTreeSet::new());
+        table.matched_hosts = Some(BTreeSet::new());
         Ok(())
     }
 
@@ -172,10 +173,11 @@ impl RackResolver {
     /// because only the leader receives registrations.
     fn log_unmatched_entries(&self) {
         let mut table = self.table();
-        if let Some(matched) = table.matched.take_if(|matched| !matched.is_empty()) {
-            let strangers: Vec<&String> = table.map.keys().filter(|name| !matched.contains(*name)).collect();
-            if !strangers.is_empty() {
-                info!(?strangers, "rack map entries match no datanode");
+        if let Some(matched_hosts) = table.matched_hosts.take_if(|matched_hosts| !matched_hosts.is_empty()) {
+            let unmatched_hosts: Vec<&String> =
+                table.map.keys().filter(|name| !matched_hosts.contains(*name)).collect();
+            if !unmatched_hosts.is_empty() {
+                info!(strangers = ?unmatched_hosts, "rack map entries match no datanode");
             }
         }
     }
@@ -187,9 +189,9 @@ impl RackResolver {
             match run_script(script, hosts) {
                 Ok(racks) => {
                     let mut table = self.table();
-                    table.unresolved.retain(|host| !hosts.contains(host));
-                    let capacity = MAX_HOSTS.saturating_sub(table.scripted.len());
-                    table.scripted.extend(hosts.iter().cloned().zip(racks).take(capacity));
+                    table.unresolved_hosts.retain(|host| !hosts.contains(host));
+                    let capacity = MAX_HOSTS.saturating_sub(table.script_racks.len());
+                    table.script_racks.extend(hosts.iter().cloned().zip(racks).take(capacity));
                 }
                 Err(problem) => warn!(script = %script.display(), problem, "rack script failed"),
             }
@@ -205,24 +207,24 @@ impl RackResolver {
         self.table().problem = problem;
         let hosts = {
             let table = self.table();
-            table.scripted.keys().chain(&table.unresolved).cloned().collect::<Vec<_>>()
+            table.script_racks.keys().chain(&table.unresolved_hosts).cloned().collect::<Vec<_>>()
         };
         self.query_script(&hosts);
     }
 }
 
-/// Returns the rack of a registering datanode. Falls back to the `reported` one.
+/// Returns the rack of a registering datanode, or `reported_rack` if neither the map nor the script provides one.
 pub(crate) async fn resolve_datanode(
     racks: &Arc<RackResolver>,
     host: &str,
     transfer: &str,
-    reported: String,
+    reported_rack: String,
 ) -> String {
     let racks = Arc::clone(racks);
     let host = host.to_owned();
     let ip = ip_of(transfer).map(str::to_owned);
-    let matched = tokio::task::spawn_blocking(move || racks.resolve(&host, ip.as_deref())).await;
-    matched.ok().flatten().unwrap_or(reported)
+    let result = tokio::task::spawn_blocking(move || racks.resolve(&host, ip.as_deref())).await;
+    result.ok().flatten().unwrap_or(reported_rack)
 }
 
 /// Reloads the map and reruns the script every `interval`, until `stop` is cancelled.
@@ -245,14 +247,14 @@ pub(super) fn ip_of(transfer: &str) -> Option<&str> {
 
 /// Reads and parses a map file, in any of the encodings that text editors commonly use.
 pub(crate) fn read(path: &Path) -> Result<RackMap, String> {
-    let failed = |reason: &dyn std::fmt::Display| format!("rack_map {}: {reason}", path.display());
+    let map_error = |reason: &dyn std::fmt::Display| format!("rack_map {}: {reason}", path.display());
     let mut bytes = Vec::new();
-    let file = fs::File::open(path).map_err(|error| failed(&error))?;
-    file.take(MAX_MAP_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    let file = fs::File::open(path).map_err(|error| map_error(&error))?;
+    file.take(MAX_MAP_BYTES + 1).read_to_end(&mut bytes).map_err(|error| map_error(&error))?;
     if bytes.len() as u64 > MAX_MAP_BYTES {
-        return Err(failed(&format_args!("it is longer than {MAX_MAP_BYTES} bytes")));
+        return Err(map_error(&format_args!("it is longer than {MAX_MAP_BYTES} bytes")));
     }
-    let text = types::text::decode(&bytes).map_err(|error| failed(&error))?;
+    let text = types::text::decode(&bytes).map_err(|error| map_error(&error))?;
     parse(&text).map_err(|(line, problem)| format!("rack_map {}:{line}: {problem}", path.display()))
 }
 

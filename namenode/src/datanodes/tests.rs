@@ -77,32 +77,32 @@ fn targets_are_alive_have_space_and_are_not_excluded() {
     for (node, free) in [(1, 500), (2, 500), (3, 50)] {
         assert!(datanodes.handle_heartbeat(heartbeat(node, free)));
     }
-    let chosen = |request| datanodes.targets(&request).map(|targets| targets.len());
-    assert_eq!(chosen(request(3, &[])), Ok(2), "one is full and one has sent no heartbeat");
-    let too_few = NotEnoughDatanodes { available: 1, min_replicas: 2, requested: 3, block_size: ByteSize::new(100) };
-    assert_eq!(chosen(request(3, &[2])), Err(too_few));
+    let target_count = |request| datanodes.targets(&request).map(|targets| targets.len());
+    assert_eq!(target_count(request(3, &[])), Ok(2), "one is full and one has sent no heartbeat");
+    let error = NotEnoughDatanodes { available: 1, min_replicas: 2, requested: 3, block_size: ByteSize::new(100) };
+    assert_eq!(target_count(request(3, &[2])), Err(error));
 }
 
 #[test]
 fn leaving_and_maintenance_nodes_are_not_targets() {
     let datanodes = datanodes(&NamenodeSettings::default());
-    let set = |node, service| NodeRow { service: Some(service), ..row(node) };
+    let row_with_service = |node, service| NodeRow { service: Some(service), ..row(node) };
     let past = Timestamp::from_nanos(1);
-    let later = Timestamp::from_nanos(u64::MAX);
+    let future = Timestamp::from_nanos(u64::MAX);
     datanodes.load(vec![
         row(1),
-        set(2, ServiceState::Decommissioning),
-        set(3, ServiceState::Decommissioned),
-        set(4, ServiceState::Maintenance { until: later }),
-        set(5, ServiceState::Maintenance { until: past }),
+        row_with_service(2, ServiceState::Decommissioning),
+        row_with_service(3, ServiceState::Decommissioned),
+        row_with_service(4, ServiceState::Maintenance { until: future }),
+        row_with_service(5, ServiceState::Maintenance { until: past }),
     ]);
     for node in 1..=5 {
         assert!(datanodes.handle_heartbeat(heartbeat(node, 500)));
     }
-    let chosen = datanodes.targets(&request(5, &[])).expect("two datanodes are in service");
-    assert_eq!(chosen.iter().map(|target| target.node.get()).collect::<BTreeSet<_>>(), BTreeSet::from([1, 5]));
-    let expired = (NodeId::new(5), ServiceState::Maintenance { until: past });
-    assert_eq!(datanodes.services(), (BTreeSet::from([NodeId::new(2)]), vec![expired]));
+    let targets = datanodes.targets(&request(5, &[])).expect("two datanodes are in service");
+    assert_eq!(targets.iter().map(|target| target.node.get()).collect::<BTreeSet<_>>(), BTreeSet::from([1, 5]));
+    let expired_maintenance = (NodeId::new(5), ServiceState::Maintenance { until: past });
+    assert_eq!(datanodes.services(), (BTreeSet::from([NodeId::new(2)]), vec![expired_maintenance]));
 }
 
 #[test]
@@ -125,14 +125,18 @@ fn clone_is_refused_while_original_is_running() {
     let mut datanodes = datanodes(&settings);
     datanodes.load(vec![row(1), row(2)]);
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
-    let moved = |row: NodeRow| NodeRow { transfer: "127.0.0.1:9".to_owned(), ..row };
-    let first = Some((NodeId::new(1), "127.0.0.1:1".to_owned()));
-    assert_eq!(datanodes.detect_duplicate(&moved(row(1))), first, "the same node");
-    assert_eq!(datanodes.detect_duplicate(&moved(NodeRow { id: NodeId::new(0), ..row(1) })), first, "the same disk");
+    let with_new_address = |row: NodeRow| NodeRow { transfer: "127.0.0.1:9".to_owned(), ..row };
+    let original = Some((NodeId::new(1), "127.0.0.1:1".to_owned()));
+    assert_eq!(datanodes.detect_duplicate(&with_new_address(row(1))), original, "the same node");
+    assert_eq!(
+        datanodes.detect_duplicate(&with_new_address(NodeRow { id: NodeId::new(0), ..row(1) })),
+        original,
+        "the same disk"
+    );
     assert_eq!(datanodes.detect_duplicate(&row(1)), None, "a restart is not a duplicate");
-    assert_eq!(datanodes.detect_duplicate(&moved(row(2))), None, "no heartbeat yet");
+    assert_eq!(datanodes.detect_duplicate(&with_new_address(row(2))), None, "no heartbeat yet");
     datanodes.suspect_after = Duration::ZERO;
-    assert_eq!(datanodes.detect_duplicate(&moved(row(1))), None, "the original has timed out");
+    assert_eq!(datanodes.detect_duplicate(&with_new_address(row(1))), None, "the original has timed out");
 }
 
 #[test]
@@ -145,15 +149,15 @@ fn reader_gets_local_replica_first_and_suspect_last() {
     datanodes.started = Instant::now().checked_sub(Duration::from_secs(60)).expect("uptime exceeds one minute");
     datanodes.handle_heartbeat(heartbeat(1, 1));
     datanodes.handle_heartbeat(heartbeat(2, 1));
-    let all: Vec<BlockLocation> =
+    let locations: Vec<BlockLocation> =
         (1..=3).map(|n| BlockLocation { node: NodeId::new(n), storage: storage(n) }).collect();
     let reader = |host: &str, boot: &[u8]| v1::Reader { host: host.to_owned(), boot: boot.to_vec() };
-    let order = datanodes.for_reader(&all, &reader("host2", &[]));
+    let order = datanodes.for_reader(&locations, &reader("host2", &[]));
     assert_eq!((order[0].node, order[0].silent), (2, false));
     assert_eq!((order[2].node, order[2].silent), (3, true), "node 3 has sent no heartbeat");
     assert!(order.iter().all(|wire| wire.local.is_none()), "a matching host name must not imply locality");
-    assert_eq!(datanodes.for_reader(&all, &reader("", &[])).len(), 3);
-    let order = datanodes.for_reader(&all, &reader("another name", &socket().boot));
+    assert_eq!(datanodes.for_reader(&locations, &reader("", &[])).len(), 3);
+    let order = datanodes.for_reader(&locations, &reader("another name", &socket().boot));
     let sockets: Vec<_> = order.iter().map(|wire| (wire.local.clone(), wire.distance)).collect();
     assert_eq!(
         sockets,
@@ -177,11 +181,11 @@ fn reader_gets_distance_of_each_replica() {
     for node in 1..=3 {
         assert!(datanodes.handle_heartbeat(heartbeat(node, 1)));
     }
-    let all: Vec<BlockLocation> =
+    let locations: Vec<BlockLocation> =
         (1..=3).map(|n| BlockLocation { node: NodeId::new(n), storage: storage(n) }).collect();
     let distances = |host: &str| {
         let reader = v1::Reader { host: host.to_owned(), boot: vec![1; 16] };
-        let distances = datanodes.for_reader(&all, &reader).into_iter().map(|wire| (wire.node, wire.distance));
+        let distances = datanodes.for_reader(&locations, &reader).into_iter().map(|wire| (wire.node, wire.distance));
         distances.collect::<Vec<_>>()
     };
     assert_eq!(distances("host3"), [(3, 0), (1, 2), (2, 4)]);
@@ -215,15 +219,19 @@ fn flapping_node_is_target_of_last_resort() {
     datanodes.load((1..=4).map(row).collect());
     let handle_heartbeat = |node, instance| datanodes.handle_heartbeat(Heartbeat { instance, ..heartbeat(node, 500) });
     assert!((1..=4).all(|node| handle_heartbeat(node, 1)));
-    let chosen = |request| {
+    let target_nodes = |request| {
         let targets = datanodes.targets(&request).expect("enough datanodes");
         targets.into_iter().map(|target| target.node.get()).collect::<BTreeSet<_>>()
     };
     assert!(!handle_heartbeat(1, 2) && handle_heartbeat(1, 2), "a new process must register once");
-    assert_eq!(chosen(request(4, &[])), BTreeSet::from([1, 2, 3, 4]), "a single restart is not flapping");
+    assert_eq!(target_nodes(request(4, &[])), BTreeSet::from([1, 2, 3, 4]), "a single restart is not flapping");
     assert!(!handle_heartbeat(1, 3));
-    assert_eq!(chosen(request(4, &[])), BTreeSet::from([2, 3, 4]));
-    assert_eq!(chosen(request(4, &[2, 3])), BTreeSet::from([1, 4]), "the flapping node is needed to reach the minimum");
+    assert_eq!(target_nodes(request(4, &[])), BTreeSet::from([2, 3, 4]));
+    assert_eq!(
+        target_nodes(request(4, &[2, 3])),
+        BTreeSet::from([1, 4]),
+        "the flapping node is needed to reach the minimum"
+    );
     assert_eq!(datanodes.repair_facts().members[&storage(1)].liveness, Liveness::Held);
     let report = datanodes.report(|_| None);
     assert_eq!((report[0].returns, report[1].returns), (2, 0));
@@ -252,18 +260,18 @@ fn graceful_stop_is_immediate_and_not_flapping() {
         &NamenodeSettings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)),
     );
     datanodes.load((1..=2).map(row).collect());
-    let first = || datanodes.report(|_| None).remove(0);
-    assert_eq!(first().liveness(), v1::Liveness::Suspect, "no heartbeat has arrived");
+    let first_report = || datanodes.report(|_| None).remove(0);
+    assert_eq!(first_report().liveness(), v1::Liveness::Suspect, "no heartbeat has arrived");
     datanodes.handle_heartbeat(heartbeat(2, 500));
     for instance in 1..5 {
         let handle_heartbeat =
             |stopping| datanodes.handle_heartbeat(Heartbeat { instance, stopping, ..heartbeat(1, 500) });
         handle_heartbeat(false);
-        assert_eq!((first().liveness(), first().held_ms), (v1::Liveness::Alive, 0));
+        assert_eq!((first_report().liveness(), first_report().held_ms), (v1::Liveness::Alive, 0));
         assert_eq!(datanodes.write_refusal(&request(2, &[])), None);
         handle_heartbeat(true);
         handle_heartbeat(false);
-        assert_eq!((first().liveness(), first().stopped), (v1::Liveness::Suspect, true));
+        assert_eq!((first_report().liveness(), first_report().stopped), (v1::Liveness::Suspect, true));
         assert_eq!(datanodes.write_refusal(&request(2, &[])).map(|refusal| refusal.full), Some(false));
     }
 }

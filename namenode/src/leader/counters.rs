@@ -33,7 +33,7 @@ pub(crate) struct TaskCount {
 
 #[derive(Debug, Default)]
 struct TermCounts {
-    since: Option<Instant>,
+    started_at: Option<Instant>,
     counts: [TaskCount; BackgroundTask::ALL.len()],
     blocked: [Vec<String>; BackgroundTask::ALL.len()],
 }
@@ -49,7 +49,7 @@ impl TaskCounters {
 
     /// Resets the counts at the start of a term.
     pub(super) fn begin(&self) {
-        *self.0.lock() = TermCounts { since: Some(Instant::now()), ..TermCounts::default() };
+        *self.0.lock() = TermCounts { started_at: Some(Instant::now()), ..TermCounts::default() };
     }
 
     /// Discards the counts when this member stops leading.
@@ -81,8 +81,8 @@ impl TaskCounters {
     /// Returns the age of the term and the counts of each task, or `None` if this member is not the leader.
     pub(crate) fn read(&self) -> Option<(Duration, Vec<(BackgroundTask, TaskCount)>)> {
         let counts = self.0.lock();
-        let since = counts.since?.elapsed();
-        Some((since, BackgroundTask::ALL.into_iter().map(|task| (task, counts.counts[task as usize])).collect()))
+        let term_age = counts.started_at?.elapsed();
+        Some((term_age, BackgroundTask::ALL.into_iter().map(|task| (task, counts.counts[task as usize])).collect()))
     }
 }
 

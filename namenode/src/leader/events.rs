@@ -59,8 +59,8 @@ impl LeaderEvent {
     }
 }
 
-pub(crate) fn channel(waiting: &Arc<telemetry::QueueGauge>) -> (Sender<LeaderEvent>, Receiver<LeaderEvent>) {
-    queue::bounded(QUEUE_CAPACITY, waiting)
+pub(crate) fn channel(gauge: &Arc<telemetry::QueueGauge>) -> (Sender<LeaderEvent>, Receiver<LeaderEvent>) {
+    queue::bounded(QUEUE_CAPACITY, gauge)
 }
 
 /// Sends an event now and after each change of leadership, until the raft thread has ended.

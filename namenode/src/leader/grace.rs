@@ -117,12 +117,12 @@ impl GracePeriod {
         self.state().compacted
     }
 
-    pub(super) fn set_compacted(&self, reclaimed: Option<Timestamp>) {
-        self.state().compacted = reclaimed;
+    pub(super) fn set_compacted(&self, requested_at: Option<Timestamp>) {
+        self.state().compacted = requested_at;
     }
 
-    pub(super) fn set_scanned(&self, reclaimed: Option<Timestamp>) {
-        self.state().scanned = reclaimed;
+    pub(super) fn set_scanned(&self, requested_at: Option<Timestamp>) {
+        self.state().scanned = requested_at;
     }
 
     /// Returns whether compaction, and then a scan of all blocks, have followed a request to reclaim space.
@@ -155,11 +155,12 @@ impl GracePeriod {
         let mut state = self.state();
         state.set_period(period);
         let since = *state.since.get_or_insert(now);
-        let reclaimed = state.reclaimed.map(|removed| removed.saturating_add(period));
+        let reclaimed = state.reclaimed.map(|removed_at| removed_at.saturating_add(period));
         // Once the period has been in effect for its own length, it has elapsed for all earlier removals.
         let period_elapsed = now.duration_since(since) >= period || reclaimed.is_some();
-        let superseded = backups.completed.max(saturating_sub(time, MAX_RETENTION)).min(saturating_sub(time, period));
-        state.released = superseded.max(state.reclaimed.unwrap_or_default());
+        let superseded_until =
+            backups.completed.max(saturating_sub(time, MAX_RETENTION)).min(saturating_sub(time, period));
+        state.released = superseded_until.max(state.reclaimed.unwrap_or_default());
         DueRanges {
             retained_from: time.saturating_add(RETAINED / 2),
             released: state.released,
@@ -178,8 +179,8 @@ impl DueRanges {
     /// within seconds.
     fn deletion_time(self, due_time: Timestamp) -> Timestamp {
         if due_time > self.retained_from {
-            let removed = saturating_sub(due_time, RETAINED);
-            return if removed <= self.released { self.until } else { removed.saturating_add(MAX_RETENTION) };
+            let removed_at = saturating_sub(due_time, RETAINED);
+            return if removed_at <= self.released { self.until } else { removed_at.saturating_add(MAX_RETENTION) };
         }
         if self.beyond.is_some_and(|beyond| due_time > beyond) { self.until } else { due_time.max(self.until) }
     }
@@ -191,19 +192,20 @@ impl DueRanges {
         storage: StorageId,
         limit: usize,
     ) -> Result<Vec<DeletedReplica>, ViewError> {
-        let mut found = query::due_deletes(state, storage, self.until, limit)?;
-        let shortened = self.beyond.filter(|beyond| *beyond >= self.until).map(|beyond| (beyond, self.retained_from));
-        let released = (self.retained_from, self.released.saturating_add(RETAINED));
-        for (after, until) in shortened.into_iter().chain([released]) {
-            if found.len() < limit {
+        let mut replicas = query::due_deletes(state, storage, self.until, limit)?;
+        let shortened_range =
+            self.beyond.filter(|beyond| *beyond >= self.until).map(|beyond| (beyond, self.retained_from));
+        let released_range = (self.retained_from, self.released.saturating_add(RETAINED));
+        for (after, until) in shortened_range.into_iter().chain([released_range]) {
+            if replicas.len() < limit {
                 let block = BlockId::new(InodeId::new(u64::MAX), u32::MAX);
                 let generation = GenStamp::new(u64::MAX);
-                let last = DeletedReplica { due: after, block, generation };
-                let later = query::removals(state, storage, Some(&last), limit - found.len())?;
-                found.extend(later.into_iter().take_while(|replica| replica.due <= until));
+                let cursor = DeletedReplica { due: after, block, generation };
+                let page = query::removals(state, storage, Some(&cursor), limit - replicas.len())?;
+                replicas.extend(page.into_iter().take_while(|replica| replica.due <= until));
             }
         }
-        Ok(found)
+        Ok(replicas)
     }
 
     /// Returns the oldest replicas of a storage that together free `bytes`, out of the first `limit`. Skips replicas
@@ -214,14 +216,14 @@ impl DueRanges {
         storage: StorageId,
         (mut bytes, limit): (u64, usize),
     ) -> Result<Vec<DeletedReplica>, ViewError> {
-        let mut found = Vec::new();
+        let mut replicas = Vec::new();
         for (replica, length) in query::removals_with_lengths(state, storage, None, limit)? {
             if bytes > 0 && replica.due <= self.retained_from && length > ByteSize::ZERO {
                 bytes = bytes.saturating_sub(length.get());
-                found.push(replica);
+                replicas.push(replica);
             }
         }
-        Ok(found)
+        Ok(replicas)
     }
 }
 
@@ -261,9 +263,9 @@ mod tests {
         Timestamp::EPOCH.saturating_add(SECOND * u32::try_from(seconds).expect("seconds fit in u32"))
     }
 
-    /// Returns whether `due` covers a replica that was removed at `removed` with a grace period of `period`.
-    fn is_due(due: DueRanges, removed: u64, period: u64) -> bool {
-        let due_time = at(removed + period);
+    /// Returns whether `due` covers a replica that was removed at `removed_at` with a grace period of `period`.
+    fn is_due(due: DueRanges, removed_at: u64, period: u64) -> bool {
+        let due_time = at(removed_at + period);
         due_time <= due.until || due.beyond.is_some_and(|beyond| due_time > beyond)
     }
 

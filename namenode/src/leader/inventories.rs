@@ -31,7 +31,7 @@ struct StorageInventory {
     instance: u64,
     node: NodeId,
     /// The sequence number of the next change expected from this datanode process.
-    next: u64,
+    next_sequence: u64,
     /// Whether the whole storage needs a comparison.
     due: bool,
 }
@@ -47,7 +47,7 @@ struct InventoryReports {
     storages: HashMap<StorageId, StorageInventory>,
     volumes_by_node: HashMap<NodeId, BTreeSet<StorageId>>,
     /// The digests of volumes that are due.
-    ready: BTreeMap<StorageId, Vec<Digest>>,
+    ready_digests: BTreeMap<StorageId, Vec<Digest>>,
     pages: HashMap<StorageId, BTreeMap<Bucket, PendingPage>>,
     /// Whether a comparison is in progress.
     is_comparing: bool,
@@ -76,30 +76,30 @@ impl Inventories {
     ) -> u64 {
         let ReplicaChangeBatch { storage, instance, first, deltas } = changes;
         let state = &mut *self.state();
-        let mut fresh = || {
+        let mut new_inventory = || {
             state.volumes_by_node.entry(node).or_default().insert(*storage);
-            state.ready.remove(storage);
-            StorageInventory { instance: *instance, node, next: *first, due: true }
+            state.ready_digests.remove(storage);
+            StorageInventory { instance: *instance, node, next_sequence: *first, due: true }
         };
-        let volume = state.storages.entry(*storage).or_insert_with(&mut fresh);
-        if (volume.instance, volume.node) != (*instance, node) || volume.next < *first {
-            *volume = fresh();
+        let volume = state.storages.entry(*storage).or_insert_with(&mut new_inventory);
+        if (volume.instance, volume.node) != (*instance, node) || volume.next_sequence < *first {
+            *volume = new_inventory();
         }
-        let duplicates = usize::try_from(volume.next - first).unwrap_or(usize::MAX);
+        let duplicates = usize::try_from(volume.next_sequence - first).unwrap_or(usize::MAX);
         for delta in deltas.iter().skip(duplicates) {
             if delta.is_some_and(|delta| !enqueue(delta)) {
                 break;
             }
-            volume.next += 1;
+            volume.next_sequence += 1;
         }
-        volume.next
+        volume.next_sequence
     }
 
     /// Stores the digests of a storage if it is due and the next comparison has room for it.
     pub(crate) fn record_digests(&self, storage: StorageId, digests: Vec<Digest>) {
         let mut state = self.state();
-        if state.ready.len() < MAX_READY && state.storages.get(&storage).is_some_and(|volume| volume.due) {
-            state.ready.insert(storage, digests);
+        if state.ready_digests.len() < MAX_READY && state.storages.get(&storage).is_some_and(|volume| volume.due) {
+            state.ready_digests.insert(storage, digests);
         }
     }
 
@@ -111,13 +111,13 @@ impl Inventories {
         let mut pages = Vec::new();
         for storage in state.volumes_by_node.get(&node).into_iter().flatten() {
             let Some(volume) = state.storages.get(storage).filter(|volume| volume.node == node) else { continue };
-            if volume.due && state.ready.len() < MAX_READY && !state.ready.contains_key(storage) {
+            if volume.due && state.ready_digests.len() < MAX_READY && !state.ready_digests.contains_key(storage) {
                 digests.push(storage.as_bytes().to_vec());
             }
-            let pending = state.pages.get_mut(storage).into_iter().flatten();
-            let open = pending
+            let pending_pages = state.pages.get_mut(storage).into_iter().flatten();
+            let due_pages = pending_pages
                 .filter(|(_, page)| page.requested_at.is_none_or(|requested_at| now - requested_at >= PAGE_RETRY));
-            for (bucket, page) in open.take(MAX_PAGES_PER_REPLY - pages.len()) {
+            for (bucket, page) in due_pages.take(MAX_PAGES_PER_REPLY - pages.len()) {
                 page.requested_at = Some(now);
                 pages.push(v1::PageRequest {
                     storage: storage.as_bytes().to_vec(),
@@ -133,7 +133,7 @@ impl Inventories {
     pub(super) fn mark_all_due(&self) {
         let mut state = self.state();
         state.storages.values_mut().for_each(|volume| volume.due = true);
-        state.ready.clear();
+        state.ready_digests.clear();
     }
 
     /// Marks the current comparison as complete. All resulting orders must have been issued.
@@ -150,18 +150,18 @@ impl Inventories {
 
     /// Returns the number of volumes that are due and have sent their digests.
     pub(super) fn count_ready(&self) -> usize {
-        self.state().ready.len()
+        self.state().ready_digests.len()
     }
 
     /// Starts a comparison: returns the digests that have arrived, and marks their storages as no longer due.
     pub(super) fn take_due(&self) -> BTreeMap<StorageId, Vec<Digest>> {
         let mut state = self.state();
         state.is_comparing = true;
-        let ready = std::mem::take(&mut state.ready);
-        for storage in ready.keys() {
+        let ready_digests = std::mem::take(&mut state.ready_digests);
+        for storage in ready_digests.keys() {
             state.storages.entry(*storage).and_modify(|volume| volume.due = false);
         }
-        ready
+        ready_digests
     }
 
     /// Returns the datanode that reports a storage.
@@ -216,18 +216,18 @@ mod tests {
         capacity: usize,
         changes: &ReplicaChangeBatch,
     ) -> (Vec<ReplicaChange>, u64, bool) {
-        let mut accepted = Vec::new();
-        let next = inventories.record_changes(NODE, changes, |delta| {
-            let fits = accepted.len() < capacity;
-            if fits {
-                accepted.push(delta);
+        let mut accepted_changes = Vec::new();
+        let next_sequence = inventories.record_changes(NODE, changes, |delta| {
+            let has_capacity = accepted_changes.len() < capacity;
+            if has_capacity {
+                accepted_changes.push(delta);
             }
-            fits
+            has_capacity
         });
-        let due = !inventories.requests_for(NODE).0.is_empty();
+        let is_due = !inventories.requests_for(NODE).0.is_empty();
         inventories.record_digests(STORAGE, Vec::new());
         inventories.take_due();
-        (accepted, next, due)
+        (accepted_changes, next_sequence, is_due)
     }
 
     /// Checks invariant 1.
@@ -263,8 +263,8 @@ mod tests {
     #[test]
     fn volume_over_limit_stays_due() {
         let inventories = Inventories::default();
-        for number in 0..=MAX_READY as u8 {
-            let storage = StorageId::from_bytes([number; 16]);
+        for index in 0..=MAX_READY as u8 {
+            let storage = StorageId::from_bytes([index; 16]);
             inventories.record_changes(NODE, &ReplicaChangeBatch { storage, ..changes(7, 0, &[]) }, |_| true);
             inventories.record_digests(storage, Vec::new());
         }

@@ -73,28 +73,30 @@ pub(crate) struct Tenure {
     /// The Raft term, or `None` while this member does not lead.
     term: Option<u64>,
     /// The number of leadership changes. A lane may miss some of them.
-    number: u64,
+    epoch: u64,
 }
 
 impl Leader {
     /// Runs rounds of tasks until the stop event. Fails if the state cannot be read.
     pub(crate) fn run(mut self) -> Result<(), String> {
-        let shared = self.tenure.clone();
-        let mut current = Tenure::default();
+        let shared_tenure = self.tenure.clone();
+        let mut current_tenure = Tenure::default();
         let mut tasks = Vec::new();
         // A follower sleeps until `LeaderEvent::LeadershipChanged`.
         let mut timeout = None;
         while let Some(mut events) = RoundEvents::gather(&self.events, timeout) {
             self.follow_leadership();
-            let tenure = shared.read();
-            if *tenure != current {
-                current = *tenure;
-                tasks =
-                    current.term.map(|_| self.lane.tasks(Instant::now(), &self.context.settings)).unwrap_or_default();
+            let tenure = shared_tenure.read();
+            if *tenure != current_tenure {
+                current_tenure = *tenure;
+                tasks = current_tenure
+                    .term
+                    .map(|_| self.lane.tasks(Instant::now(), &self.context.settings))
+                    .unwrap_or_default();
             }
             timeout = None;
-            if current.term.is_some() {
-                let is_busy = self.round(&mut tasks, &mut events).map_err(|error| error.to_string())?;
+            if current_tenure.term.is_some() {
+                let is_busy = self.run_round(&mut tasks, &mut events).map_err(|error| error.to_string())?;
                 timeout = Some(if is_busy && !self.context.safe_mode { Duration::ZERO } else { IDLE_WAIT });
             }
         }
@@ -112,7 +114,7 @@ impl Leader {
         if tenure.term == term {
             return;
         }
-        *tenure = Tenure { term, number: tenure.number + 1 };
+        *tenure = Tenure { term, epoch: tenure.epoch + 1 };
         match term {
             Some(term) => {
                 info!(term, "became leader; starting background tasks");
@@ -123,7 +125,7 @@ impl Leader {
     }
 
     /// Runs one step of each task. Returns whether any task has more work ready.
-    fn round(&mut self, tasks: &mut [NamedTask], events: &mut RoundEvents) -> Result<bool, ViewError> {
+    fn run_round(&mut self, tasks: &mut [NamedTask], events: &mut RoundEvents) -> Result<bool, ViewError> {
         let started = Instant::now();
         self.context.begin_round()?;
         let metrics = &self.context.metrics.leader;
@@ -132,10 +134,10 @@ impl Leader {
             if !self.context.is_suspended(task.kind()) || task.runs_while_suspended() {
                 let step_started = Instant::now();
                 is_busy |= task.step(&self.context, events)? == NextStep::Now;
-                let took = step_started.elapsed();
-                metrics.add_step(name, took);
-                if took > SLOW_STEP {
-                    debug!(task = name, ?took, "slow step of a background task");
+                let elapsed = step_started.elapsed();
+                metrics.add_step(name, elapsed);
+                if elapsed > SLOW_STEP {
+                    debug!(task = name, took = ?elapsed, "slow step of a background task");
                 }
             }
         }

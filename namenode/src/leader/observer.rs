@@ -36,7 +36,7 @@ pub(crate) struct ApplyObserver {
 
 impl ApplyObserver {
     /// Queues an event, or drops it if the queue is full: the tasks also find their work in the state.
-    fn hint(&self, event: LeaderEvent) {
+    fn try_send_event(&self, event: LeaderEvent) {
         if self.events.try_send(event).is_err() {
             self.metrics.losses.events.inc();
         }
@@ -44,10 +44,15 @@ impl ApplyObserver {
 }
 
 impl StateObserver for ApplyObserver {
-    fn nodes_changed(&mut self, nodes: Vec<NodeRow>, keyed: Vec<KeyedNode>, draining: BTreeSet<StorageId>) {
+    fn nodes_changed(
+        &mut self,
+        nodes: Vec<NodeRow>,
+        keyed_nodes: Vec<KeyedNode>,
+        draining_volumes: BTreeSet<StorageId>,
+    ) {
         self.datanodes.load(nodes);
-        self.datanodes.load_keys(keyed);
-        self.datanodes.load_drains(draining);
+        self.datanodes.load_keys(keyed_nodes);
+        self.datanodes.load_drains(draining_volumes);
     }
 
     fn keys_changed(&mut self, keys: Vec<TokenKey>) {
@@ -82,18 +87,18 @@ impl StateObserver for ApplyObserver {
     }
 
     fn garbage_added(&mut self) {
-        self.hint(LeaderEvent::Garbage);
+        self.try_send_event(LeaderEvent::Garbage);
     }
 
     fn membership_changed(&mut self, group: &Group) {
         self.roster.set_group(group.clone());
-        let own = self.roster.local().node;
-        if group.removed.contains(&own) {
-            self.quarantine.enter(&format!("node {own} was removed from the cluster"));
+        let local_node = self.roster.local().node;
+        if group.removed.contains(&local_node) {
+            self.quarantine.enter(&format!("node {local_node} was removed from the cluster"));
         }
     }
 
     fn under_replicated(&mut self, block: BlockId) {
-        self.hint(LeaderEvent::UnderReplicated(block));
+        self.try_send_event(LeaderEvent::UnderReplicated(block));
     }
 }

@@ -196,10 +196,10 @@ impl DatanodeOrders {
         row: &BlockRow,
         waiter: Sender<VerificationResult>,
     ) {
-        let new = || AwaitedCheck { length: row.length, waiters: Vec::new() };
+        let new_check = || AwaitedCheck { length: row.length, waiters: Vec::new() };
         self.tasks()
             .awaited_checks
-            .entry(location.node, (location.storage, block, row.generation), new)
+            .entry(location.node, (location.storage, block, row.generation), new_check)
             .waiters
             .push(waiter);
     }
@@ -292,10 +292,10 @@ impl DatanodeOrders {
     }
 
     /// Orders up to `capacity` of these deletions, skipping those that are already ordered.
-    pub(super) fn offer_deletions(&self, location: BlockLocation, due: &[DeletedReplica], capacity: usize) {
+    pub(super) fn offer_deletions(&self, location: BlockLocation, due_replicas: &[DeletedReplica], capacity: usize) {
         let deletions = &mut self.tasks().deletions;
         let limit = deletions.len() + capacity;
-        for replica in due {
+        for replica in due_replicas {
             if deletions.len() < limit {
                 deletions.entry(location.node, (location.storage, replica.block, replica.generation), || replica.due);
             }

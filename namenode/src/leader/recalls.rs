@@ -27,7 +27,7 @@ pub(crate) struct Recalls {
 struct Recall {
     /// When the recall was first sent, or `None` once the delegation has ended.
     open_since: Option<Instant>,
-    last: Instant,
+    last_sent_at: Instant,
 }
 
 impl Recalls {
@@ -44,7 +44,7 @@ impl Recalls {
         for delegation in delegations {
             let mut recalls = self.recalls();
             let since = recalls.get(delegation).and_then(|recall| recall.open_since).unwrap_or(now);
-            recalls.insert(*delegation, Recall { open_since: Some(since), last: now });
+            recalls.insert(*delegation, Recall { open_since: Some(since), last_sent_at: now });
             self.watches.recall(delegation.session, delegation.directory);
         }
     }
@@ -57,15 +57,15 @@ impl Recalls {
 
     /// Returns whether a recent recall keeps the session from getting a delegation or a write journal of this inode.
     pub(crate) fn is_paused(&self, inode: InodeId, session: SessionId, now: Instant) -> bool {
-        self.recalls().iter().any(|(recalled, Recall { last, .. })| {
-            recalled.directory == inode || recalled.session == session && now < *last + SESSION_PAUSE
+        self.recalls().iter().any(|(delegation, Recall { last_sent_at, .. })| {
+            delegation.directory == inode || delegation.session == session && now < *last_sent_at + SESSION_PAUSE
         })
     }
 
     /// Returns the outstanding recalls with their age, and discards completed ones whose pause is over.
     pub(super) fn open(&self, now: Instant) -> Vec<(Delegation, Duration)> {
         let mut recalls = self.recalls();
-        recalls.retain(|_, recall| recall.open_since.is_some() || now < recall.last + DIRECTORY_PAUSE);
+        recalls.retain(|_, recall| recall.open_since.is_some() || now < recall.last_sent_at + DIRECTORY_PAUSE);
         recalls.iter().filter_map(|(delegation, recall)| Some((*delegation, now - recall.open_since?))).collect()
     }
 
@@ -86,13 +86,16 @@ mod tests {
     fn recall_pauses_directory_longer_than_holder() {
         let recalls = Recalls::default();
         let start = Instant::now();
-        let [directory, other] = [7, 8].map(InodeId::new);
-        let [session, another] = [1, 2].map(SessionId::new);
+        let [directory, other_directory] = [7, 8].map(InodeId::new);
+        let [session, other_session] = [1, 2].map(SessionId::new);
         let delegation = Delegation { directory, session };
         recalls.recall(&[delegation], start);
-        assert!(recalls.is_contended(other, session, start) && !recalls.is_contended(other, another, start));
+        assert!(
+            recalls.is_contended(other_directory, session, start)
+                && !recalls.is_contended(other_directory, other_session, start)
+        );
         let later = start + SESSION_PAUSE;
-        assert!(!recalls.is_contended(other, session, later));
+        assert!(!recalls.is_contended(other_directory, session, later));
         recalls.recall(&[delegation], later);
         assert_eq!(
             recalls.open(later),
@@ -100,8 +103,8 @@ mod tests {
             "a repeated recall must not extend the deadline"
         );
         recalls.ended(delegation);
-        assert!(recalls.open(later).is_empty() && recalls.is_contended(directory, another, later));
+        assert!(recalls.open(later).is_empty() && recalls.is_contended(directory, other_session, later));
         let end = later + DIRECTORY_PAUSE;
-        assert!(recalls.open(end).is_empty() && !recalls.is_contended(directory, another, end));
+        assert!(recalls.open(end).is_empty() && !recalls.is_contended(directory, other_session, end));
     }
 }

@@ -46,9 +46,9 @@ impl FailureReporter {
         error!(part, reason, "the namenode has to stop");
         self.announce(&reason);
         self.first.send_if_modified(|first| {
-            let unset = first.is_none();
+            let is_first = first.is_none();
             first.get_or_insert(NamenodeFailure { part, reason });
-            unset
+            is_first
         });
     }
 
@@ -66,9 +66,9 @@ impl FailureReporter {
     /// Sends the reason for stopping to the other members. Later calls have no effect.
     pub(crate) fn announce(&self, reason: &str) {
         self.stop_reason.send_if_modified(|first| {
-            let unset = first.is_none();
+            let is_first = first.is_none();
             first.get_or_insert_with(|| reason.to_owned());
-            unset
+            is_first
         });
     }
 

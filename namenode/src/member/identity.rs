@@ -78,10 +78,10 @@ pub(crate) const QUARANTINE_REMEDY: &str = "Move the directory away, remove the 
                                   with a new one (ashlar init --join)";
 
 impl DirectoryIdentity {
-    /// Returns the initial Raft group. For a version 1 directory, that is the members from 1 to `configured`.
-    pub(crate) fn founders(&self, configured: usize) -> Group {
+    /// Returns the initial Raft group. For a version 1 directory, that is the members from 1 to `member_count`.
+    pub(crate) fn founders(&self, member_count: usize) -> Group {
         if self.version == 1 {
-            let voters: Vec<u64> = (1..=configured as u64).collect();
+            let voters: Vec<u64> = (1..=member_count as u64).collect();
             return Group::of(&voters);
         }
         let member =
@@ -99,16 +99,16 @@ fn random_disk_id() -> Result<DiskId, IdentityError> {
 /// Formats `dirs` as the founding members of `cluster`, numbered from 1. Idempotent. Fails if a directory has another
 /// identity, or if only some are formatted.
 pub fn found(dirs: &[PathBuf], cluster: ClusterId) -> Result<(), IdentityError> {
-    let mut formatted = Vec::new();
+    let mut identity_files = Vec::new();
     for (dir, node) in dirs.iter().zip(1..) {
         match check(dir, cluster, node) {
-            Ok(_) => formatted.push(dir.join(IDENTITY_FILE)),
+            Ok(_) => identity_files.push(dir.join(IDENTITY_FILE)),
             Err(IdentityError::Missing { .. }) => {}
             Err(error) => return Err(error),
         }
     }
-    match formatted.pop() {
-        Some(_) if formatted.len() + 1 == dirs.len() => return Ok(()),
+    match identity_files.pop() {
+        Some(_) if identity_files.len() + 1 == dirs.len() => return Ok(()),
         Some(path) => return Err(IdentityError::Partial { path }),
         None => {}
     }
@@ -200,7 +200,7 @@ pub(crate) fn create_private(dir: &Path) -> io::Result<()> {
 
 /// Restricts a world-accessible directory, as older releases created it. Leaves a directory alone if it belongs to
 /// another user, or if it only grants group access, which is an operator's choice.
-fn restrict(dir: &Path) -> io::Result<()> {
+fn restrict_permissions(dir: &Path) -> io::Result<()> {
     let directory = File::open(dir)?;
     let metadata = directory.metadata()?;
     let old = metadata.mode() & 0o7777;
@@ -216,22 +216,22 @@ fn restrict(dir: &Path) -> io::Result<()> {
 /// and the log are opened.
 pub(crate) fn admit(dir: &Path, cluster: ClusterId, node: u64) -> Result<DirectoryIdentity, IdentityError> {
     let identity = check(dir, cluster, node)?;
-    if let Err(error) = restrict(dir) {
+    if let Err(error) = restrict_permissions(dir) {
         warn!(path = %dir.display(), %error, "other users may be able to read this directory");
     }
-    let quarantined = |reason: String| IdentityError::Quarantined { dir: dir.to_owned(), reason };
+    let quarantine_error = |reason: String| IdentityError::Quarantined { dir: dir.to_owned(), reason };
     let marker = dir.join(QUARANTINE_FILE);
     match fs::read_to_string(&marker) {
-        Ok(reason) => return Err(quarantined(reason.trim().to_owned())),
+        Ok(reason) => return Err(quarantine_error(reason.trim().to_owned())),
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(source) => return Err(IdentityError::Io { path: marker, source }),
     }
     let is_missing = |name: &&str| !dir.join(name).exists();
     // The state directory is briefly absent while a Raft snapshot is installed.
-    let installing = dir.join("state-install").exists();
+    let is_installing = dir.join("state-install").exists();
     match ["log/watermark", "state/CURRENT"].iter().find(|name| is_missing(name)) {
-        Some(name) if identity.begun && !(installing && name.starts_with("state")) => {
-            Err(quarantined(format!("it has taken part in the cluster, and {name} is gone")))
+        Some(name) if identity.begun && !(is_installing && name.starts_with("state")) => {
+            Err(quarantine_error(format!("it has taken part in the cluster, and {name} is gone")))
         }
         _ => Ok(identity),
     }
@@ -244,9 +244,9 @@ pub(crate) fn begin(dir: &Path, identity: &DirectoryIdentity) -> Result<(), Iden
     }
     for subdir in ["log", "state"] {
         let path = dir.join(subdir);
-        // Sync the directories first, so that a power loss cannot keep the mark and lose their files.
-        let synced = File::open(&path).and_then(|subdir| subdir.sync_all());
-        synced.map_err(|source| IdentityError::Io { path, source })?;
+        // Sync the directories first, so that a power loss cannot keep the `begun` flag and lose their files.
+        let result = File::open(&path).and_then(|subdir| subdir.sync_all());
+        result.map_err(|source| IdentityError::Io { path, source })?;
     }
     write(dir, &DirectoryIdentity { begun: true, ..identity.clone() })
 }

@@ -14,18 +14,18 @@ pub(crate) struct Quarantine {
     dir: PathBuf,
     failures: FailureReporter,
     /// Whether the quarantine was entered. Several threads may try at once, and the first reason wins.
-    entered: Arc<Mutex<bool>>,
+    is_quarantined: Arc<Mutex<bool>>,
 }
 
 impl Quarantine {
     pub(crate) fn new(dir: &Path, failures: &FailureReporter) -> Self {
-        Self { dir: dir.to_owned(), failures: failures.clone(), entered: Arc::default() }
+        Self { dir: dir.to_owned(), failures: failures.clone(), is_quarantined: Arc::default() }
     }
 
     /// Records the quarantine and stops the member. The record is written first, so that the next start finds it.
     pub(crate) fn enter(&self, reason: &str) {
-        let mut entered = self.entered.lock();
-        if std::mem::replace(&mut *entered, true) {
+        let mut is_quarantined = self.is_quarantined.lock();
+        if std::mem::replace(&mut *is_quarantined, true) {
             return;
         }
         let result = identity::quarantine(&self.dir, reason);

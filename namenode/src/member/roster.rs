@@ -97,7 +97,7 @@ impl PeerRefusal {
 #[derive(Debug, Default)]
 struct MemberContact {
     instance: u64,
-    last: Option<Instant>,
+    last_seen: Option<Instant>,
     address: Option<NodeAddress>,
     persisted: u64,
     program: ProgramVersion,
@@ -116,16 +116,21 @@ pub(crate) struct Roster {
     local: LocalMember,
     /// The configured addresses, in order of node id. They serve for the founders until an address is recorded or
     /// reported.
-    configured: Vec<NodeAddress>,
+    configured_addresses: Vec<NodeAddress>,
     table: Mutex<MemberTable>,
     /// Whether no membership change is in its joint phase.
     settled: watch::Sender<bool>,
 }
 
 impl Roster {
-    pub(crate) fn new(local: LocalMember, configured: Vec<NodeAddress>, group: Group) -> Self {
+    pub(crate) fn new(local: LocalMember, configured_addresses: Vec<NodeAddress>, group: Group) -> Self {
         let settled = watch::Sender::new(group.outgoing.is_empty());
-        Self { local, configured, table: Mutex::new(MemberTable { group, contacts: BTreeMap::new() }), settled }
+        Self {
+            local,
+            configured_addresses,
+            table: Mutex::new(MemberTable { group, contacts: BTreeMap::new() }),
+            settled,
+        }
     }
 
     pub(crate) const fn local(&self) -> &LocalMember {
@@ -178,7 +183,9 @@ impl Roster {
             return Err(PeerRefusal::DiskMismatch { node, recorded: disk, reported });
         }
         let contact = table.contacts.entry(node).or_default();
-        if contact.instance != hello.instance && contact.last.is_some_and(|last| now - last < CONTACT_TIMEOUT) {
+        if contact.instance != hello.instance
+            && contact.last_seen.is_some_and(|last_seen| now - last_seen < CONTACT_TIMEOUT)
+        {
             return Err(PeerRefusal::SecondProcess(node));
         }
         if hello.persisted < contact.persisted {
@@ -196,7 +203,7 @@ impl Roster {
             contact.program.clone_from(&hello.program);
         }
         contact.instance = instance;
-        contact.last = Some(now);
+        contact.last_seen = Some(now);
         contact.persisted = persisted;
         contact.stop = None;
         Ok(())
@@ -214,14 +221,16 @@ impl Roster {
     pub(crate) fn stopped(&self, now: Instant) -> Vec<(u64, String, Duration)> {
         let table = self.table();
         let members = table.contacts.iter().filter(|(node, _)| table.group.member(**node).is_some());
-        let stopped = members.filter_map(|(node, contact)| Some((*node, contact.stop.as_ref()?)));
-        stopped.map(|(node, (reason, at))| (node, reason.clone(), now.saturating_duration_since(*at))).collect()
+        let stops = members.filter_map(|(node, contact)| Some((*node, contact.stop.as_ref()?)));
+        stops
+            .map(|(node, (reason, stopped_at))| (node, reason.clone(), now.saturating_duration_since(*stopped_at)))
+            .collect()
     }
 
     /// Records that the stream of a process has ended, so that another process may replace it immediately.
     pub(crate) fn record_disconnect(&self, node: u64, instance: u64) {
         if let Some(contact) = self.table().contacts.get_mut(&node).filter(|contact| contact.instance == instance) {
-            contact.last = None;
+            contact.last_seen = None;
         }
     }
 
@@ -232,8 +241,10 @@ impl Roster {
             return Some(ProgramVersion::local());
         }
         let table = self.table();
-        let contact =
-            table.contacts.get(&node).filter(|contact| contact.last.is_some_and(|last| now - last < CONTACT_TIMEOUT));
+        let contact = table
+            .contacts
+            .get(&node)
+            .filter(|contact| contact.last_seen.is_some_and(|last_seen| now - last_seen < CONTACT_TIMEOUT));
         contact.map(|contact| contact.program.clone())
     }
 
@@ -258,12 +269,12 @@ impl Roster {
     /// Returns the possible addresses of a member, the most likely first.
     pub(crate) fn addresses(&self, node: u64) -> Vec<NodeAddress> {
         let table = self.table();
-        let reported = table.contacts.get(&node).and_then(|contact| contact.address.clone());
-        let recorded = table.group.member(node).and_then(|member| member.address.parse().ok());
+        let reported_address = table.contacts.get(&node).and_then(|contact| contact.address.clone());
+        let recorded_address = table.group.member(node).and_then(|member| member.address.parse().ok());
         let index = usize::try_from(node).ok().and_then(|node| node.checked_sub(1));
-        let configured = index.and_then(|index| self.configured.get(index)).cloned();
+        let configured_address = index.and_then(|index| self.configured_addresses.get(index)).cloned();
         let mut addresses = Vec::new();
-        for address in [reported, recorded, configured].into_iter().flatten() {
+        for address in [reported_address, recorded_address, configured_address].into_iter().flatten() {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -285,7 +296,7 @@ impl Roster {
     /// Returns the members whose reported address differs from the recorded one, with the reported address.
     pub(crate) fn unrecorded(&self) -> Vec<(u64, String)> {
         let table = self.table();
-        let reported = |node: u64| {
+        let reported_address = |node: u64| {
             if node == self.local.node {
                 Some(&self.local.address)
             } else {
@@ -293,11 +304,11 @@ impl Roster {
             }
         };
         let members = table.group.members.iter();
-        let differing = members.filter_map(|member| {
-            let reported = reported(member.node)?.to_string();
-            (reported != member.address).then_some((member.node, reported))
+        let changed_addresses = members.filter_map(|member| {
+            let reported_address = reported_address(member.node)?.to_string();
+            (reported_address != member.address).then_some((member.node, reported_address))
         });
-        differing.collect()
+        changed_addresses.collect()
     }
 }
 

@@ -135,7 +135,7 @@ impl ObservedGauges {
         is_leader: bool,
         tasks: &[(&'static str, usize)],
     ) {
-        let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+        let gauge = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         self.member.term.set(gauge(status.term));
         self.member.is_leader.set(i64::from(is_leader));
         self.member.commit.set(gauge(status.commit));
@@ -149,10 +149,10 @@ impl ObservedGauges {
         self.contents.bytes.set(gauge(status.bytes));
         self.contents.blocks.set(gauge(status.blocks));
         self.contents.sessions.set(gauge(status.sessions));
-        for (state, number) in
+        for (state, value) in
             [("alive", status.datanodes_alive), ("suspect", status.datanodes_suspect), ("dead", status.datanodes_dead)]
         {
-            self.contents.datanodes.get_or_create(&StateLabel { state }).set(i64::from(number));
+            self.contents.datanodes.get_or_create(&StateLabel { state }).set(i64::from(value));
         }
         // A former leader resets these gauges instead of exporting stale values.
         let redundancy = status.redundancy.clone().unwrap_or_default();
@@ -171,8 +171,8 @@ impl ObservedGauges {
         self.leader.mass_failure.set(redundancy.mass_failure.into());
         self.leader.pending_copies.set(gauge(redundancy.pending_copies));
         self.leader.scan_age.set(redundancy.scan_age_ms as f64 / 1000.0);
-        for (kind, number) in tasks {
-            self.leader.tasks.get_or_create(&KindLabel { kind }).set(gauge(*number as u64));
+        for (kind, value) in tasks {
+            self.leader.tasks.get_or_create(&KindLabel { kind }).set(gauge(*value as u64));
         }
     }
 

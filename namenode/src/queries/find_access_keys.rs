@@ -39,10 +39,10 @@ impl QueryHandler for FindAccessKeys {
     }
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let found = match self {
+        let keys = match self {
             Self::Id(id) => vec![(id.clone(), query::access_key(ctx.state, ctx.caller, id)?)],
             Self::After(after) => query::access_keys(ctx.state, ctx.caller, after, PAGE)?,
         };
-        Ok(wire::access_keys(found))
+        Ok(wire::access_keys(keys))
     }
 }

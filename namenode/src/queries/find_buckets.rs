@@ -39,10 +39,10 @@ impl QueryHandler for FindBuckets {
     }
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let found = match self {
+        let buckets = match self {
             Self::Name(name) => vec![query::bucket(ctx.state, ctx.caller, name)?],
             Self::After(after) => query::buckets(ctx.state, after, PAGE)?,
         };
-        Ok(wire::buckets(found, ctx.classes))
+        Ok(wire::buckets(buckets, ctx.classes))
     }
 }

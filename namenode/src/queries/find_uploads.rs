@@ -66,7 +66,7 @@ impl QueryHandler for FindUploads {
                 query::uploads(ctx.state, ctx.caller, bucket, &request).map(|page| wire::uploads(page, ctx.classes))
             }
             Self::Parts { upload, after, max } => {
-                query::parts(ctx.state, ctx.caller, upload, *after, *max).map(|found| wire::parts(found, ctx.classes))
+                query::parts(ctx.state, ctx.caller, upload, *after, *max).map(|page| wire::parts(page, ctx.classes))
             }
         }
     }

@@ -39,11 +39,11 @@ impl QueryHandler for FindUsers {
     }
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let found = match self {
+        let users = match self {
             Self::Name(name) => vec![(name.clone(), query::user(ctx.state, name)?)],
             Self::After(after) => query::users(ctx.state, after, PAGE)?,
         };
-        Ok(wire::users(found))
+        Ok(wire::users(users))
     }
 }
 

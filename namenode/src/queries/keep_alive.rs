@@ -30,8 +30,8 @@ impl QueryHandler for KeepAlive {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let session = ctx.session.unwrap_or_default();
-        let before = session.get().checked_sub(1).map(SessionId::new);
-        if query::sessions(ctx.state, before, 1)?.first() == Some(&session) {
+        let previous_id = session.get().checked_sub(1).map(SessionId::new);
+        if query::sessions(ctx.state, previous_id, 1)?.first() == Some(&session) {
             return Ok(wire::empty_reply());
         }
         let message = format!("{session} has ended; open a new session and reopen the files");

@@ -41,7 +41,7 @@ impl QueryHandler for Open {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let open = if self.even_if_removed { query::open_even_if_removed } else { query::open };
-        let opened = open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
-        Ok(wire::opened(opened, &self.reader, ctx.datanodes))
+        let file = open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
+        Ok(wire::opened(file, &self.reader, ctx.datanodes))
     }
 }

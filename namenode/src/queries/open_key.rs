@@ -50,12 +50,12 @@ impl QueryHandler for OpenKey {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let Self { bucket, key, offset, length, with_parts, reader, with_version, version } = self;
-        let found = if *with_version {
+        let opened_version = if *with_version {
             query::open_version(ctx.state, ctx.caller, (bucket, key), *version, (*offset, *length), *with_parts)?
         } else {
             let object = query::open_key(ctx.state, ctx.caller, bucket, key, *offset, *length, *with_parts)?;
             query::OpenedVersion { version: None, object: Some(object) }
         };
-        Ok(wire::opened_object(found, reader, ctx.datanodes))
+        Ok(wire::opened_object(opened_version, reader, ctx.datanodes))
     }
 }

@@ -33,10 +33,10 @@ impl QueryHandler for Watch {
     }
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let allowed = query::may_watch(ctx.state, ctx.caller, self.inode);
-        if allowed.is_err() {
+        let result = query::may_watch(ctx.state, ctx.caller, self.inode);
+        if result.is_err() {
             ctx.watches.unwatch(ctx.stream, self.inode);
         }
-        allowed.map(|()| wire::empty_reply())
+        result.map(|()| wire::empty_reply())
     }
 }

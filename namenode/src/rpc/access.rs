@@ -72,7 +72,7 @@ pub(crate) struct AccessControl {
     /// The previous cluster key, which keeps its rights during a rotation.
     old_key: Option<OldKey>,
     /// The trusted uids: 0, the user of this process, and the configured ones.
-    trusted: BTreeSet<u32>,
+    trusted_uids: BTreeSet<u32>,
     users: LocalUsers,
     /// The state, from which keys and the supergroup are read.
     store: Arc<StateStore>,
@@ -81,16 +81,16 @@ pub(crate) struct AccessControl {
 
 impl AccessControl {
     pub(crate) fn new(config: &NamenodeConfig, store: Arc<StateStore>) -> Result<Self, String> {
-        let mut trusted = trusted_users(&config.settings)?;
-        trusted.extend([0, rustix::process::geteuid().as_raw()]);
+        let mut trusted_uids = trusted_users(&config.settings)?;
+        trusted_uids.extend([0, rustix::process::geteuid().as_raw()]);
         let cluster_key = config.credentials.as_ref().map(|credentials| credentials.cluster_key);
         let mode = config.settings.access.local_access;
-        let old_key = config.old_key.as_ref().map(|old| OldKey::new(old.public()));
+        let old_key = config.old_key.as_ref().map(|key_pair| OldKey::new(key_pair.public()));
         Ok(Self {
             mode,
             cluster_key,
             old_key,
-            trusted,
+            trusted_uids,
             users: LocalUsers::default(),
             store,
             refused: RefusedHosts::default(),
@@ -111,7 +111,10 @@ impl AccessControl {
         }
     }
 
-    /// Returns the identity that follows from the connection alone, without looking up the owner of its socket.
+    /// Returns the identity of a peer whose socket owner is not looked up: its client key if it presented one,
+    /// otherwise `Unchecked` with `local_access = "trusted"`, and `Unknown` (a key is required) in the other modes.
+    ///
+    /// If [`Self::is_checked`] holds, use [`Self::identify`] for a local connection without TLS.
     pub(super) fn identity_without_lookup(&self, stream: &AcceptedStream) -> PeerIdentity {
         match stream.client_key() {
             Some(key) => PeerIdentity::Key(key),
@@ -128,7 +131,7 @@ impl AccessControl {
             Some(PeerIdentity::Unknown(reason)) => return Ok(Requester::Unidentified(Arc::clone(reason))),
             None => return Ok(Requester::Unidentified("unknown connection".into())),
         };
-        if self.trusted.contains(&uid) {
+        if self.trusted_uids.contains(&uid) {
             return Ok(Requester::Trusted(Some(uid)));
         }
         self.users.find(uid).await.map(Requester::User).map_err(|error| {
@@ -169,7 +172,7 @@ impl AccessControl {
         let place = PathRef { base: InodeId::ROOT, path: path.to_vec() };
         let caller = AccessContext::of_query(&*self.store, Some(&user.principal)).map_err(QueryError::View);
         match caller.and_then(|caller| query::stat(&*self.store, caller, &place)) {
-            Ok(found) if found.uid == user.principal.uid => Ok(()),
+            Ok(attributes) if attributes.uid == user.principal.uid => Ok(()),
             Ok(_) => Err(Status::permission_denied(format!("{user} is not its owner; {}", user.remedy()))),
             Err(QueryError::Refused(error)) => Err(Status::invalid_argument(error.to_string())),
             Err(QueryError::View(error)) => Err(Status::internal(error.to_string())),

@@ -282,7 +282,7 @@ impl v1::admin_server::Admin for AdminService {
             && !self.0.clients.access.is_superuser(&user)?
         {
             // The paths may belong to other users.
-            reply.jobs.iter_mut().flat_map(|job| &mut job.held).for_each(|held| held.path.clear());
+            reply.jobs.iter_mut().flat_map(|job| &mut job.held).for_each(|block| block.path.clear());
         }
         Ok(Response::new(reply))
     }
@@ -311,9 +311,9 @@ impl v1::admin_server::Admin for AdminService {
 
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
         let is_leader = self.0.state.raft.leadership().serving;
-        let (leaving, _) = self.0.datanodes.services();
+        let (leaving_nodes, _) = self.0.datanodes.services();
         let redundancy = &self.0.leader.redundancy;
-        let tally = |node| match leaving.contains(&node) {
+        let tally = |node| match leaving_nodes.contains(&node) {
             _ if !is_leader => None,
             true => redundancy.drain_tally(node),
             false => redundancy.tally(node),
@@ -468,7 +468,7 @@ impl AdminService {
         }
         let mut nodes = service.datanodes.registered();
         if node != 0 {
-            nodes.retain(|registered| registered.get() == node);
+            nodes.retain(|id| id.get() == node);
             if nodes.is_empty() {
                 return Err(Status::not_found(format!("no datanode {node} has registered")));
             }

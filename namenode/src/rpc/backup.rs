@@ -35,18 +35,18 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
     let service = service.clone();
     service.clone().lifetime.tasks.spawn(async move {
         let started = wall_clock();
-        record(&service, None).await;
-        let sent = match tokio::time::timeout(CHECKPOINT_TIMEOUT, checkpoint(&service)).await {
+        record_backup(&service, None).await;
+        let result = match tokio::time::timeout(CHECKPOINT_TIMEOUT, wait_for_checkpoint(&service)).await {
             Ok(export) => {
-                let sending = service.clone();
+                let sender_service = service.clone();
                 let chunks = chunks.clone();
-                let sent = tokio::task::spawn_blocking(move || send_all(&sending, &export, &chunks)).await;
-                sent.unwrap_or_else(|error| Err(error.to_string()))
+                let result = tokio::task::spawn_blocking(move || send_all(&sender_service, &export, &chunks)).await;
+                result.unwrap_or_else(|error| Err(error.to_string()))
             }
             Err(_) => Err("cannot create a checkpoint of the state; see the namenode log".to_owned()),
         };
-        match sent {
-            Ok(()) => record(&service, Some(started)).await,
+        match result {
+            Ok(()) => record_backup(&service, Some(started)).await,
             Err(error) => {
                 warn!(error, "backup incomplete");
                 // The caller may be gone.
@@ -59,14 +59,14 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
 
 /// Records the start or the completion of a backup, so that compaction retains its blocks. This fails without a leader
 /// or below cluster level 3, but the backup is still useful then.
-async fn record(service: &ServiceContext, completed: Option<Timestamp>) {
+async fn record_backup(service: &ServiceContext, completed: Option<Timestamp>) {
     let recorded = tokio::time::timeout(RECORD_TIMEOUT, jobs::submit(service, RecordBackup { completed }.into())).await;
     if !matches!(recorded, Ok(Ok(_))) {
         info!(?recorded, "the backup is not recorded, so compaction does not retain its blocks");
     }
 }
 
-async fn checkpoint(service: &ServiceContext) -> Arc<SnapshotExport> {
+async fn wait_for_checkpoint(service: &ServiceContext) -> Arc<SnapshotExport> {
     let min_index = service.state.progress.applied.get();
     loop {
         if let Some(export) = service.state.exports.export_or_order(min_index) {
@@ -82,17 +82,18 @@ fn send_all(
     chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>,
 ) -> Result<(), String> {
     let mut emit = |data| chunks.blocking_send(Ok(v1::BackupChunk { data })).is_ok();
-    let disconnected = || "the client disconnected".to_owned();
+    let disconnect_error = || "the client disconnected".to_owned();
     if !emit(backup::header(&export.manifest)) {
-        return Err(disconnected());
+        return Err(disconnect_error());
     }
     for file in &export.manifest.files {
-        let sent = send(service, export, file, 0, &mut emit).map_err(|error| format!("{}: {error}", file.name))?;
-        if sent != file.length {
+        let bytes_sent =
+            send(service, export, file, 0, &mut emit).map_err(|error| format!("{}: {error}", file.name))?;
+        if bytes_sent != file.length {
             return Err(if service.lifetime.stop.is_cancelled() {
                 "the namenode is shutting down".to_owned()
             } else {
-                disconnected()
+                disconnect_error()
             });
         }
     }

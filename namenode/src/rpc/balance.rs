@@ -34,12 +34,12 @@ pub(super) async fn start(service: &ServiceContext, request: v1::BalanceRequest)
         };
         let store = service.state.store.clone();
         let datanodes = service.datanodes.clone();
-        let planned = tokio::task::spawn_blocking(move || {
-            let planned = estimate(&store, &datanodes, threshold_permille, bandwidth);
+        let task = tokio::task::spawn_blocking(move || {
+            let result = estimate(&store, &datanodes, threshold_permille, bandwidth);
             drop(permit);
-            planned
+            result
         });
-        let outline = planned
+        let outline = task
             .await
             .map_err(|error| Status::internal(error.to_string()))?
             .map_err(|error| Status::internal(error.to_string()))?;
@@ -65,13 +65,14 @@ fn estimate(
     let mut planner = MovePlanner::default();
     let batch = loop {
         // Each page uses a new snapshot, so that none is held for long.
-        let complete = planner.step(&store.state().snapshot(), datanodes, threshold_permille)?;
-        if let Some(batch) = complete.or_else(|| if Instant::now() >= deadline { planner.finish() } else { None }) {
+        let finished_batch = planner.step(&store.state().snapshot(), datanodes, threshold_permille)?;
+        if let Some(batch) = finished_batch.or_else(|| if Instant::now() >= deadline { planner.finish() } else { None })
+        {
             break batch;
         }
     };
     let plan = &batch.plan;
-    let planned_bytes: u64 = batch.moves.iter().map(|step| step.length.get()).sum();
+    let planned_bytes: u64 = batch.moves.iter().map(|planned_move| planned_move.length.get()).sum();
     let bytes = planned_bytes + batch.later_bytes;
     let moves = (batch.moves.len() as u128 * u128::from(bytes)).checked_div(planned_bytes.into()).unwrap_or(0) as u64;
     let mut traffic: BTreeMap<(bool, NodeId), u64> = BTreeMap::new();
@@ -79,7 +80,7 @@ fn estimate(
         *traffic.entry((volume.used > volume.used_before, volume.location.node)).or_default() +=
             volume.used.abs_diff(volume.used_before);
     }
-    let busiest = traffic.values().max().copied().unwrap_or(0);
+    let max_node_bytes = traffic.values().max().copied().unwrap_or(0);
     let volume = |volume: &namespace::balance::BalancedVolume| v1::BalanceVolume {
         node: volume.location.node.get(),
         storage: volume.location.storage.as_bytes().to_vec(),
@@ -91,7 +92,7 @@ fn estimate(
     Ok(v1::BalanceOutline {
         moves,
         bytes,
-        eta_ms: u64::try_from(u128::from(busiest) * 1000 / u128::from(bandwidth)).unwrap_or(u64::MAX),
+        eta_ms: u64::try_from(u128::from(max_node_bytes) * 1000 / u128::from(bandwidth)).unwrap_or(u64::MAX),
         mean_millionths: plan.mean(),
         volumes: plan.volumes().map(volume).collect(),
     })

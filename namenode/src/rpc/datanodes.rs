@@ -39,23 +39,23 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         let requester = Requester::from_request(&request);
         let subject =
             if let Requester::Invited { name, .. } = &requester { format!("node {name}") } else { String::new() };
-        let joined = super::identities::join(&self.0, &requester, request.get_ref()).await;
-        self.0.audit_operator(from, String::new(), "JoinNode", subject, joined).await.map(Response::new)
+        let result = super::identities::join(&self.0, &requester, request.get_ref()).await;
+        self.0.audit_operator(from, String::new(), "JoinNode", subject, result).await.map(Response::new)
     }
 
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
         // A datanode without its own key is identified by its volumes.
-        let keyed = match Requester::from_request(&request) {
+        let key_identity = match Requester::from_request(&request) {
             Requester::Datanode { node, .. } => RpcPeer::key_of(&request).map(|key| (key, node)),
             _ => None,
         };
         let peer = request.extensions().get::<RpcPeer>().cloned();
         let node = NodeId::new(request.get_ref().node);
-        let result = match self.register_node(request.into_inner(), keyed).await {
+        let result = match self.register_node(request.into_inner(), key_identity).await {
             Ok(node) => v1::register_reply::Result::Node(node.get()),
-            Err(error) => v1::register_reply::Result::Error(self.refuse(peer, node, error)),
+            Err(error) => v1::register_reply::Result::Error(self.record_refusal(peer, node, error)),
         };
-        Ok(Response::new(v1::RegisterReply { result: Some(result), namenodes: self.members() }))
+        Ok(Response::new(v1::RegisterReply { result: Some(result), namenodes: self.namenode_addresses() }))
     }
 
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
@@ -70,7 +70,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         if !requester.is_datanode(node) {
             // The datanode claims the id of another one, or has none yet.
             reply.unknown = leadership.serving;
-            reply.namenodes = self.members();
+            reply.namenodes = self.namenode_addresses();
             return Ok(Response::new(reply));
         }
         match self.handle_heartbeat(request, key, leadership.serving, &mut reply.heard) {
@@ -99,9 +99,9 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
             Ok(true) => {}
             // A follower may simply not have applied the registration yet.
             Ok(false) => reply.unknown = leadership.serving,
-            Err(error) => reply.error = Some(self.refuse(peer, node, error)),
+            Err(error) => reply.error = Some(self.record_refusal(peer, node, error)),
         }
-        reply.namenodes = self.members();
+        reply.namenodes = self.namenode_addresses();
         Ok(Response::new(reply))
     }
 
@@ -114,10 +114,10 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         let node = NodeId::new(node);
         let block = self
             .check_cluster(&cluster)
-            .and_then(|()| proto::block_id(block, "LocateStripeRequest.block").map_err(invalid));
+            .and_then(|()| proto::block_id(block, "LocateStripeRequest.block").map_err(invalid_argument));
         let layout = match block {
             Ok(block) if requester.is_datanode(node) => {
-                self.0.read(move |service| locate(service, block, node)).await?
+                self.0.read(move |service| locate_layout(service, block, node)).await?
             }
             Ok(_) => Err(proto::error(Code::Denied, format!("the caller is not {node}"))),
             Err(error) => Err(error),
@@ -129,7 +129,7 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
 }
 
 /// Returns the stripe of a block with the tokens to read it, if the datanode holds some of its parity.
-fn locate(
+fn locate_layout(
     service: &ServiceContext,
     block: BlockId,
     node: NodeId,
@@ -145,18 +145,18 @@ fn locate(
     Ok(Ok(layout))
 }
 
-fn invalid(error: WireError) -> v1::Error {
+fn invalid_argument(error: WireError) -> v1::Error {
     proto::error(Code::InvalidArgument, error)
 }
 
 impl DatanodeService {
     /// Returns the addresses of all namenodes. Followers send them too, so that a datanode can discover the leader.
-    fn members(&self) -> Vec<String> {
+    fn namenode_addresses(&self) -> Vec<String> {
         self.0.member.roster.member_addresses().iter().map(ToString::to_string).collect()
     }
 
     /// Records a lasting refusal for operators, and returns it.
-    fn refuse(&self, peer: Option<RpcPeer>, node: NodeId, error: v1::Error) -> v1::Error {
+    fn record_refusal(&self, peer: Option<RpcPeer>, node: NodeId, error: v1::Error) -> v1::Error {
         if let Some(peer) = peer.filter(|_| error.typed_code().kind() != ErrorKind::Retry) {
             let node = Some(node).filter(|node| self.0.datanodes.is_registered_at(*node, ""));
             self.0.clients.access.refused.record(peer.address.ip(), node, &error.message, Instant::now());
@@ -201,21 +201,21 @@ impl DatanodeService {
         ))
     }
 
-    /// Registers a datanode. `keyed` has its own key, if any, and the id under which that key is already registered.
+    /// Registers a datanode. `key_identity` has its own key, if any, and the id under which that key is already registered.
     async fn register_node(
         &self,
         request: v1::RegisterRequest,
-        keyed: Option<(PublicKey, Option<NodeId>)>,
+        key_identity: Option<(PublicKey, Option<NodeId>)>,
     ) -> Result<NodeId, v1::Error> {
         self.check_cluster(&request.cluster)?;
         if !self.0.state.raft.leadership().serving {
             let leader = self.0.not_leader().leader;
             return Err(proto::error(Code::NotLeader, format!("the leader is at {leader:?}")));
         }
-        let mut node = wire::node_row(request).map_err(invalid)?;
-        if let Some((_, Some(registered))) = keyed {
+        let mut node = wire::node_row(request).map_err(invalid_argument)?;
+        if let Some((_, Some(registered_id))) = key_identity {
             // The key determines the id, not the request: another process may have a copy of the key.
-            node.id = registered;
+            node.id = registered_id;
         }
         node.rack = racks::resolve_datanode(&self.0.datanodes.racks, &node.host, &node.transfer, node.rack).await;
         let host = node.host.clone();
@@ -227,7 +227,7 @@ impl DatanodeService {
             );
             return Err(proto::error(Code::Busy, reason));
         }
-        let key = keyed.map(|(key, _)| identity::PublicKey::from_bytes(*key.as_bytes()));
+        let key = key_identity.map(|(key, _)| identity::PublicKey::from_bytes(*key.as_bytes()));
         match self.0.propose(vec![Command::RegisterDatanode(RegisterDatanode { node, key })]).await {
             Ok(results) => match results.outcomes.into_iter().next() {
                 Some(Ok(Reply::Node { node })) => {
@@ -260,7 +260,7 @@ impl DatanodeService {
         if request.results.len() + request.bad.len() + request.suspects.len() > MAX_RESULTS {
             return Err(proto::error(Code::TooLarge, "too many results in one heartbeat"));
         }
-        let heartbeat = Heartbeat { key, ..wire::heartbeat(&request).map_err(invalid)? };
+        let heartbeat = Heartbeat { key, ..wire::heartbeat(&request).map_err(invalid_argument)? };
         let node = heartbeat.node;
         let clock = (request.clock != 0).then(|| Timestamp::from_nanos(request.clock));
         let level = ClusterLevel::reported(request.level);
@@ -273,26 +273,30 @@ impl DatanodeService {
         if self.0.datanodes.is_registered_at(node, &heartbeat.transfer) {
             self.0.datanodes.diagnostics.record(node, report, Instant::now(), wall_clock());
         }
-        let required = self.0.state.progress.level.get();
-        if level < required {
+        let required_level = self.0.state.progress.level.get();
+        if level < required_level {
             let reason =
-                format!("its program supports cluster level {level}, but the cluster has {required}: upgrade it");
+                format!("its program supports cluster level {level}, but the cluster has {required_level}: upgrade it");
             return Err(proto::error(Code::Incompatible, reason));
         }
-        let (results, unknown): (Vec<_>, Vec<_>) = request
+        let (results, unknown_reports): (Vec<_>, Vec<_>) = request
             .results
             .into_iter()
             .partition(|result| result.task.as_ref().is_some_and(|task| task.kind.is_some()));
-        let results = results.into_iter().map(wire::task_outcome).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        let bad = request.bad.into_iter().map(wire::bad_replica).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+        let results =
+            results.into_iter().map(wire::task_outcome).collect::<Result<Vec<_>, _>>().map_err(invalid_argument)?;
+        let bad_replicas =
+            request.bad.into_iter().map(wire::bad_replica).collect::<Result<Vec<_>, _>>().map_err(invalid_argument)?;
         let suspects =
-            request.suspects.into_iter().map(wire::suspect).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        let batches = wire::deltas(request.deltas, request.instance).map_err(invalid)?;
-        let unknown =
-            unknown.len() + batches.iter().flat_map(|batch| &batch.deltas).filter(|delta| delta.is_none()).count();
-        self.0.metrics.losses.unknown_reports.inc_by(unknown as u64);
-        let digests = request.digests.iter().map(wire::digests).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        let pages = request.pages.into_iter().map(wire::page).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+            request.suspects.into_iter().map(wire::suspect).collect::<Result<Vec<_>, _>>().map_err(invalid_argument)?;
+        let batches = wire::deltas(request.deltas, request.instance).map_err(invalid_argument)?;
+        let unknown_reports = unknown_reports.len()
+            + batches.iter().flat_map(|batch| &batch.deltas).filter(|delta| delta.is_none()).count();
+        self.0.metrics.losses.unknown_reports.inc_by(unknown_reports as u64);
+        let digests =
+            request.digests.iter().map(wire::digests).collect::<Result<Vec<_>, _>>().map_err(invalid_argument)?;
+        let pages =
+            request.pages.into_iter().map(wire::page).collect::<Result<Vec<_>, _>>().map_err(invalid_argument)?;
         let storages: Vec<StorageId> = heartbeat.storages.iter().map(|report| report.storage).collect();
         let is_own = |storage: &StorageId| storages.contains(storage);
         if !self.0.datanodes.handle_heartbeat(heartbeat) {
@@ -303,8 +307,9 @@ impl DatanodeService {
             let results = results.into_iter().filter(|outcome| !is_foreign(outcome));
             let results = results.inspect(|outcome| self.0.leader.orders.free_slot(node, outcome));
             let results = results.map(|outcome| LeaderEvent::Result { node, outcome });
-            let bad = bad.into_iter().filter(|replica| is_own(&replica.storage)).map(LeaderEvent::Bad);
-            for event in results.chain(bad).chain(suspects.into_iter().map(LeaderEvent::Suspected)) {
+            let bad_replicas =
+                bad_replicas.into_iter().filter(|replica| is_own(&replica.storage)).map(LeaderEvent::Bad);
+            for event in results.chain(bad_replicas).chain(suspects.into_iter().map(LeaderEvent::Suspected)) {
                 // If the queue is full the event is dropped, and the tasks rediscover it.
                 let queue = if event.is_urgent() { &self.0.urgent_events } else { &self.0.events };
                 if queue.try_send(event).is_err() {

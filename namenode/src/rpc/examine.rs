@@ -56,12 +56,13 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
 
 pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::ExamineNetworkReply {
     let roster = &service.member.roster;
-    let others = roster
+    let peer_addresses = roster
         .member_addresses()
         .into_iter()
         .filter(|address| !passive && *address != roster.local().address)
         .map(String::from);
-    let attempts = others.map(|address| async { tls::reachability::check(&address).await.is_err().then_some(address) });
+    let attempts =
+        peer_addresses.map(|address| async { tls::reachability::check(&address).await.is_err().then_some(address) });
     let unreachable_members = join_all(attempts).await.into_iter().flatten().collect();
     let [heard_datanodes, silent_datanodes] =
         service.datanodes.reachable_and_silent().map(|nodes| nodes.into_iter().map(NodeId::get).collect());
@@ -74,8 +75,12 @@ pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::Exam
         certificates,
         gateways: service.clients.gateways.current(Instant::now()),
         kept_writes: service.clients.kept_writes.problems(Instant::now()),
-        cluster_key: config.credentials.as_ref().map(|own| own.cluster_key.to_string()).unwrap_or_default(),
-        old_cluster_key: config.old_key.as_ref().map(|old| old.public().to_string()).unwrap_or_default(),
+        cluster_key: config
+            .credentials
+            .as_ref()
+            .map(|credentials| credentials.cluster_key.to_string())
+            .unwrap_or_default(),
+        old_cluster_key: config.old_key.as_ref().map(|key_pair| key_pair.public().to_string()).unwrap_or_default(),
         old_key_peers: service.clients.access.old_key_peers(),
     }
 }
@@ -84,17 +89,17 @@ pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::Exam
 fn find_stuck(service: &ServiceContext) -> Result<Vec<v1::StuckFile>, ViewError> {
     let guard = service.state.store.state();
     let state = guard.snapshot();
-    let mut stuck = service.leader.stalled.read();
-    for (inode, file) in &mut stuck {
+    let mut stuck_files = service.leader.stalled.read();
+    for (inode, file) in &mut stuck_files {
         file.path = query::path(&state, *inode)?.unwrap_or_default();
     }
     let sessions = query::sessions(&state, None, MAX_SESSIONS)?;
-    let idle: Vec<SessionId> = service
+    let idle_sessions: Vec<SessionId> = service
         .clients
         .sessions
         .timed_out(&sessions, service.member.config.settings.sessions.session_timeout / IDLE_DIVISOR);
-    for session in idle {
-        let limit = MAX_FILES.saturating_sub(stuck.len());
+    for session in idle_sessions {
+        let limit = MAX_FILES.saturating_sub(stuck_files.len());
         for inode in query::open_files(&state, session, None, limit)? {
             let file = v1::StuckFile {
                 inode: inode.get(),
@@ -105,10 +110,10 @@ fn find_stuck(service: &ServiceContext) -> Result<Vec<v1::StuckFile>, ViewError>
                 nodes: Vec::new(),
                 journal: false,
             };
-            stuck.push((inode, file));
+            stuck_files.push((inode, file));
         }
     }
-    Ok(stuck.into_iter().map(|(_, file)| file).collect())
+    Ok(stuck_files.into_iter().map(|(_, file)| file).collect())
 }
 
 fn millis(time: Duration) -> u64 {

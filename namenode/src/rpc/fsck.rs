@@ -86,26 +86,26 @@ fn walk(
         QueryError::Refused(error) => Status::invalid_argument(error.to_string()),
         QueryError::View(error) => data_loss(error),
     })?;
-    let mut pending = Vec::new();
+    let mut unsent_findings = Vec::new();
     let mut last_sent = Instant::now();
     let mut verifier = BlockVerifier::new();
-    let mut outside = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
+    let mut outside_blocks = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
     let mut index = IndexCheck::default();
     let mut is_tree_done = false;
     let mut protections = ProtectionCache::new(&state, &facts);
     loop {
         let mut findings = Vec::new();
-        let done = match &mut outside {
-            Some(outside) if is_tree_done => {
+        let is_done = match &mut outside_blocks {
+            Some(outside_blocks) if is_tree_done => {
                 index.step(&state, ROWS_PER_STEP, &mut |finding| findings.push(finding)).map_err(data_loss)?
-                    && outside.step(&state, &facts, ROWS_PER_STEP, &mut findings).map_err(data_loss)?
+                    && outside_blocks.step(&state, &facts, ROWS_PER_STEP, &mut findings).map_err(data_loss)?
             }
-            outside => {
+            outside_blocks => {
                 is_tree_done = fsck
                     .step(&state, &facts, ROWS_PER_STEP, &mut |finding: PathFinding| findings.push(finding))
                     .map_err(data_loss)?;
-                outside.iter_mut().for_each(|outside| outside.record_findings(&findings));
-                is_tree_done && outside.is_none()
+                outside_blocks.iter_mut().for_each(|outside_blocks| outside_blocks.record_findings(&findings));
+                is_tree_done && outside_blocks.is_none()
             }
         };
         for index in 0..if request.verify { findings.len() } else { 0 } {
@@ -120,7 +120,7 @@ fn walk(
                 }
                 finding => {
                     let protection = protections.lookup(&finding).map_err(data_loss)?;
-                    pending.extend(finding_to_wire(
+                    unsent_findings.extend(finding_to_wire(
                         service,
                         request.blocks,
                         (finding, protection),
@@ -132,31 +132,31 @@ fn walk(
                 verifier.wait(service, batches, fsck.progress(), &mut last_sent)?;
             }
         }
-        while done && !verifier.is_empty() {
+        while is_done && !verifier.is_empty() {
             verifier.wait(service, batches, fsck.progress(), &mut last_sent)?;
         }
         for (finding, verification) in verifier.take_finished() {
             let protection = protections.lookup(&finding).map_err(data_loss)?;
-            pending.extend(finding_to_wire(service, request.blocks, (finding, protection), &verification));
+            unsent_findings.extend(finding_to_wire(service, request.blocks, (finding, protection), &verification));
         }
-        while pending.len() > MAX_FINDINGS {
-            let rest = pending.split_off(MAX_FINDINGS);
-            send(service, batches, batch(std::mem::replace(&mut pending, rest), fsck.progress(), false))?;
+        while unsent_findings.len() > MAX_FINDINGS {
+            let rest = unsent_findings.split_off(MAX_FINDINGS);
+            send(service, batches, batch(std::mem::replace(&mut unsent_findings, rest), fsck.progress(), false))?;
         }
-        if done || !pending.is_empty() || last_sent.elapsed() >= PROGRESS_INTERVAL {
-            send(service, batches, batch(std::mem::take(&mut pending), fsck.progress(), done))?;
+        if is_done || !unsent_findings.is_empty() || last_sent.elapsed() >= PROGRESS_INTERVAL {
+            send(service, batches, batch(std::mem::take(&mut unsent_findings), fsck.progress(), is_done))?;
             last_sent = Instant::now();
         }
-        if done {
+        if is_done {
             return Ok(());
         }
         require_leader(service)?;
     }
 }
 
-fn batch(pending: Vec<v1::FsckTold>, progress: FsckProgress, done: bool) -> v1::FsckBatch {
+fn batch(findings: Vec<v1::FsckTold>, progress: FsckProgress, done: bool) -> v1::FsckBatch {
     let FsckProgress { files, directories, blocks, bytes } = progress;
-    v1::FsckBatch { told: pending, looked: Some(v1::FsckLooked { files, directories, blocks, bytes }), done }
+    v1::FsckBatch { told: findings, looked: Some(v1::FsckLooked { files, directories, blocks, bytes }), done }
 }
 
 fn send(service: &ServiceContext, batches: &BatchSender, batch: v1::FsckBatch) -> Result<(), Status> {
@@ -175,15 +175,15 @@ fn send(service: &ServiceContext, batches: &BatchSender, batch: v1::FsckBatch) -
     }
 }
 
-/// Converts a finding to its wire form. Returns `None` for a healthy block, unless `all` is set.
+/// Converts a finding to its wire form. Returns `None` for a healthy block, unless `include_healthy` is set.
 fn finding_to_wire(
     service: &ServiceContext,
-    all: bool,
+    include_healthy: bool,
     (finding, protection): (PathFinding, Option<BlockProtection>),
     verification: &BlockVerdict,
 ) -> Option<v1::FsckTold> {
     let detail = match finding.kind {
-        FindingKind::Broken(broken) => v1::fsck_told::What::Broken(broken.to_string()),
+        FindingKind::Broken(defect) => v1::fsck_told::What::Broken(defect.to_string()),
         FindingKind::Block { offset, length, block, row, health } => {
             let writing = row.state != BlockState::Committed;
             // The margin of its stripe already shows a parity block or a dead member that is unavailable.
@@ -196,7 +196,7 @@ fn finding_to_wire(
             let is_healthy =
                 health.live >= health.wanted && health.bad == 0 && *verification == BlockVerdict::default();
             let has_full_margin = stripe.is_none_or(|stripe| i64::from(stripe.margin) == i64::from(stripe.parity));
-            if !all && (writing || (is_healthy && has_full_margin && !exposed)) {
+            if !include_healthy && (writing || (is_healthy && has_full_margin && !exposed)) {
                 return None;
             }
             let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);

@@ -53,12 +53,12 @@ pub(super) async fn expel(
     let datanode = node.and_then(|node| node.datanode);
     if let Some(datanode) = datanode.filter(|_| !force) {
         let reader = Arc::clone(service);
-        let counted = tokio::task::spawn_blocking(move || last_replicas(&reader, datanode)).await;
-        let last = counted
+        let result = tokio::task::spawn_blocking(move || count_last_replicas(&reader, datanode)).await;
+        let last_replica_count = result
             .map_err(|error| Status::internal(error.to_string()))?
             .map_err(|error| Status::internal(error.to_string()))?;
-        if last > 0 {
-            let blocks = types::count(last, "block", "blocks");
+        if last_replica_count > 0 {
+            let blocks = types::count(last_replica_count, "block", "blocks");
             let node = datanode.get();
             let text = format!(
                 "{name} has the only good replica of {blocks}, which would be lost; \
@@ -108,16 +108,16 @@ pub(super) async fn join(
     Ok(v1::JoinNodeReply { node: Some(node), leader: String::new() })
 }
 
-/// Returns the node with this name, or the one whose datanode has this number.
+/// Returns the node with this name, or the one whose datanode has this id.
 fn find(service: &ServiceContext, name: &str) -> Result<Option<KeyedNode>, ViewError> {
     let nodes = query::keyed_nodes(&*service.state.store)?;
-    let number = name.parse().ok().map(NodeId::new);
-    Ok(nodes.into_iter().find(|node| node.name == name || number.is_some() && node.datanode == number))
+    let datanode_id = name.parse().ok().map(NodeId::new);
+    Ok(nodes.into_iter().find(|node| node.name == name || datanode_id.is_some() && node.datanode == datanode_id))
 }
 
 /// Counts the blocks that would be lost without a datanode. Unlike the background scan, it includes blocks that were
 /// just written.
-fn last_replicas(service: &ServiceContext, datanode: NodeId) -> Result<u64, ViewError> {
+fn count_last_replicas(service: &ServiceContext, datanode: NodeId) -> Result<u64, ViewError> {
     let facts = service.datanodes.repair_facts();
     super::health::sum_over_data(service, &[datanode].into(), |data| match data {
         ProtectedData::Block(_, row) => drain::depends_on(row, &facts, datanode).into(),

@@ -82,18 +82,19 @@ pub(super) fn accept(
     audit: Arc<AuditLog>,
 ) -> impl Stream<Item = Result<IdentifiedConnection, Infallible>> + Send + Unpin {
     let refusals = Arc::new(RefusalLog::new(audit));
-    let identified = move |(address, accepted)| identify(address, accepted, Arc::clone(&access), Arc::clone(&refusals));
-    let connections = tls::incoming(listener, acceptor).map(identified).buffer_unordered(MAX_LOOKUPS);
+    let identify_peer =
+        move |(address, accept_result)| identify(address, accept_result, Arc::clone(&access), Arc::clone(&refusals));
+    let connections = tls::incoming(listener, acceptor).map(identify_peer).buffer_unordered(MAX_LOOKUPS);
     Box::pin(connections.filter_map(async |connection| connection.map(Ok)))
 }
 
 async fn identify(
     address: SocketAddr,
-    accepted: Result<AcceptedStream, AcceptError>,
+    accept_result: Result<AcceptedStream, AcceptError>,
     access: Arc<AccessControl>,
     refusals: Arc<RefusalLog>,
 ) -> Option<IdentifiedConnection> {
-    let (identity, stream) = match accepted {
+    let (identity, stream) = match accept_result {
         Ok(AcceptedStream::Plain(stream)) if !address.ip().to_canonical().is_loopback() => {
             drop(stream);
             refusals.record(address, "it comes from another machine and is not encrypted".to_owned()).await;
@@ -102,8 +103,8 @@ async fn identify(
         Ok(AcceptedStream::Plain(stream)) if access.is_checked() => {
             // The lookup can be slow, and must not delay other connections.
             let access = Arc::clone(&access);
-            let identified = tokio::task::spawn_blocking(move || (access.identify(&stream), stream)).await;
-            match identified {
+            let lookup_result = tokio::task::spawn_blocking(move || (access.identify(&stream), stream)).await;
+            match lookup_result {
                 Ok((Ok(identity), stream)) => (identity, AcceptedStream::Plain(stream)),
                 Ok((Err(error), _)) => {
                     warn!(%address, %error, "connection closed: cannot look up its user");

@@ -64,11 +64,11 @@ pub(super) async fn scrub_stripes(
 pub(super) async fn list(service: &Arc<ServiceContext>) -> Result<v1::JobsReply, Status> {
     let is_leader = service.state.raft.leadership().serving;
     let reader = service.clone();
-    let read = tokio::task::spawn_blocking(move || read(&reader, is_leader)).await;
-    let jobs = read
+    let result = tokio::task::spawn_blocking(move || read_jobs(&reader, is_leader)).await;
+    let jobs = result
         .map_err(|error| Status::internal(error.to_string()))?
         .map_err(|error| Status::internal(error.to_string()))?;
-    let (since, tasks) = service.leader.counters.read().filter(|_| is_leader).unwrap_or_default();
+    let (term_age, tasks) = service.leader.counters.read().filter(|_| is_leader).unwrap_or_default();
     let paused = background_task::paused(&service.state.store.state().snapshot());
     let paused = paused.map_err(|error| Status::internal(error.to_string()))?;
     let tasks = tasks.into_iter().map(|(task, TaskCount { done, failed, remaining })| {
@@ -86,15 +86,20 @@ pub(super) async fn list(service: &Arc<ServiceContext>) -> Result<v1::JobsReply,
         }
     });
     let is_repair_paused = paused.iter().any(|paused| paused.task == BackgroundTask::Repair);
-    let job = |(job, held): (JobEntry, _)| {
+    let job = |(job, blocking_blocks): (JobEntry, _)| {
         let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| is_leader);
         let job = job_to_wire(service, is_leader, job);
-        v1::Job { held, blocked: Some(blocker.is_some()), note: blocker.unwrap_or(job.note.clone()), ..job }
+        v1::Job {
+            held: blocking_blocks,
+            blocked: Some(blocker.is_some()),
+            note: blocker.unwrap_or(job.note.clone()),
+            ..job
+        }
     };
     Ok(v1::JobsReply {
         jobs: jobs.into_iter().map(job).collect(),
         standing: tasks.collect(),
-        standing_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+        standing_ms: u64::try_from(term_age.as_millis()).unwrap_or(u64::MAX),
     })
 }
 
@@ -117,7 +122,7 @@ fn blocker(service: &ServiceContext, job: &JobRow, is_repair_paused: bool) -> Op
 }
 
 /// Returns all jobs. On the leader, each decommission comes with a sample of the blocks that delay it.
-fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<v1::HeldBlock>)>, ViewError> {
+fn read_jobs(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<v1::HeldBlock>)>, ViewError> {
     let guard = service.state.store.state();
     let state = guard.snapshot();
     let facts = service.leader.stripe_facts(
@@ -125,7 +130,7 @@ fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<
         &service.member.config.settings,
         service.state.progress.level.get(),
     );
-    let with_held = |job: JobEntry| match job.1.plan {
+    let with_blocking_blocks = |job: JobEntry| match job.1.plan {
         JobPlan::Decommission { node } if is_leader && !job.1.state.has_ended() => {
             let blocks =
                 explain_blocking_blocks(&state, service.leader.redundancy.blocking_blocks(node), &facts, node)?;
@@ -133,7 +138,7 @@ fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<
         }
         _ => Ok((job, Vec::new())),
     };
-    job::all(&state)?.into_iter().map(with_held).collect()
+    job::all(&state)?.into_iter().map(with_blocking_blocks).collect()
 }
 
 /// Returns the reason why each block delays the drain of `node`. Omits blocks that no longer do.
@@ -143,7 +148,7 @@ fn explain_blocking_blocks(
     facts: &StripeFacts,
     node: NodeId,
 ) -> Result<Vec<v1::HeldBlock>, ViewError> {
-    let mut held = Vec::new();
+    let mut blocking_blocks = Vec::new();
     for block in blocks {
         let Some(row) = query::block(state, block)? else { continue };
         let explanation = match Stripe::of_block(state, &row)? {
@@ -162,7 +167,7 @@ fn explain_blocking_blocks(
             DrainReason::NoTarget => v1::HoldReason::NoHost,
             DrainReason::NoSource => v1::HoldReason::NoSource,
         };
-        held.push(v1::HeldBlock {
+        blocking_blocks.push(v1::HeldBlock {
             block: Some(block.into()),
             path: query::path(state, block.inode())?.unwrap_or_default(),
             length: row.length.get(),
@@ -173,7 +178,7 @@ fn explain_blocking_blocks(
             silent: explanation.dead_nodes.iter().map(|node| node.get()).collect(),
         });
     }
-    Ok(held)
+    Ok(blocking_blocks)
 }
 
 fn job_to_wire(service: &ServiceContext, is_leader: bool, (job, row): JobEntry) -> v1::Job {
@@ -197,9 +202,9 @@ fn job_to_wire(service: &ServiceContext, is_leader: bool, (job, row): JobEntry) 
         JobState::Failed => v1::JobState::Failed,
         JobState::Cancelled => v1::JobState::Cancelled,
     };
-    let live = service.leader.jobs.progress(job).filter(|_| is_leader && !row.state.has_ended());
-    let (done, total) = live.as_ref().map_or((row.done, row.total), |live| (live.done, live.total));
-    let eta = live.as_ref().and_then(|live| live.eta).filter(|_| row.state == JobState::Running);
+    let progress = service.leader.jobs.progress(job).filter(|_| is_leader && !row.state.has_ended());
+    let (done, total) = progress.as_ref().map_or((row.done, row.total), |progress| (progress.done, progress.total));
+    let eta = progress.as_ref().and_then(|progress| progress.eta).filter(|_| row.state == JobState::Running);
     let held_total = match row.plan {
         JobPlan::Decommission { node } if is_leader && !row.state.has_ended() => {
             service.leader.redundancy.drain_tally(node).map_or(0, |tally| tally.left())
@@ -218,7 +223,7 @@ fn job_to_wire(service: &ServiceContext, is_leader: bool, (job, row): JobEntry) 
         done,
         total,
         eta_ms: eta.map(|eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX)),
-        note: live.map(|live| live.note).unwrap_or_default(),
+        note: progress.map(|progress| progress.note).unwrap_or_default(),
         result: row.result.unwrap_or_default(),
         held: Vec::new(),
         held_total,
@@ -246,8 +251,8 @@ pub(super) async fn control(service: &ServiceContext, request: v1::ControlJobReq
 /// Pauses a background task, or resumes it.
 async fn control_task(service: &ServiceContext, name: &str, action: v1::JobAction, by: String) -> Result<(), Status> {
     let Some(task) = BackgroundTask::named(name) else {
-        let known = BackgroundTask::ALL.map(BackgroundTask::name).join(", ");
-        return Err(Status::not_found(format!("unknown background task {name:?}; the tasks are {known}")));
+        let task_names = BackgroundTask::ALL.map(BackgroundTask::name).join(", ");
+        return Err(Status::not_found(format!("unknown background task {name:?}; the tasks are {task_names}")));
     };
     let paused = match action {
         v1::JobAction::Pause => true,

@@ -27,11 +27,11 @@ pub(super) async fn add(service: &ServiceContext, address: &str) -> Result<u64, 
     if !service.state.raft.leadership().serving {
         return Err(to_status(&ChangeError::NotLeader.into()));
     }
-    let unreachable = |reason: String| {
+    let unreachable_error = |reason: String| {
         Status::unavailable(format!("no namenode answers at {address} ({reason}); start it first: ashlar namenode"))
     };
     let response = tokio::time::timeout(STATUS_TIMEOUT, fetch_status(&service.member, address)).await;
-    let status = response.map_err(|_| unreachable("it is silent".to_owned()))?.map_err(unreachable)?;
+    let status = response.map_err(|_| unreachable_error("it is silent".to_owned()))?.map_err(unreachable_error)?;
     if status.cluster != service.member.config.cluster.as_bytes() {
         return Err(Status::invalid_argument(format!("the namenode at {address} belongs to another cluster")));
     }
@@ -41,10 +41,10 @@ pub(super) async fn add(service: &ServiceContext, address: &str) -> Result<u64, 
         return Err(Status::invalid_argument(text));
     };
     let level = ClusterLevel::reported(status.highest_level);
-    let required = service.state.progress.level.get();
-    if level < required {
+    let required_level = service.state.progress.level.get();
+    if level < required_level {
         let text = format!(
-            "the namenode at {address} supports cluster level {level}, but the cluster has {required}: upgrade its \
+            "the namenode at {address} supports cluster level {level}, but the cluster has {required_level}: upgrade its \
              program first"
         );
         return Err(Status::failed_precondition(text));
@@ -59,8 +59,8 @@ pub(super) async fn add(service: &ServiceContext, address: &str) -> Result<u64, 
 
 async fn fetch_status(local: &parts::MemberContext, address: &NodeAddress) -> Result<v1::StatusReply, String> {
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| super::error_chain(&error))?;
-    let connected = local.connect(&endpoint.connect_timeout(STATUS_TIMEOUT)).await;
-    let channel = connected.map_err(|error| super::error_chain(&error))?;
+    let result = local.connect(&endpoint.connect_timeout(STATUS_TIMEOUT)).await;
+    let channel = result.map_err(|error| super::error_chain(&error))?;
     let mut client = AdminClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
     let reply = client.status(v1::StatusRequest {}).await.map_err(|status| status.message().to_owned())?;
     Ok(reply.into_inner())
@@ -71,8 +71,8 @@ pub(super) async fn remove(service: &ServiceContext, node: u64) -> Result<(), St
     if !(service.state.raft.leadership().serving && service.member.roster.group().removed.contains(&node)) {
         service.state.raft.change(MembershipChange::Remove(node)).await.map_err(|failure| to_status(&failure))?;
     }
-    let settled = tokio::time::timeout(SETTLE_TIMEOUT, service.member.roster.settled()).await;
-    settled.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; check the status")))
+    let result = tokio::time::timeout(SETTLE_TIMEOUT, service.member.roster.settled()).await;
+    result.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; check the status")))
 }
 
 /// Flushes the state and truncates the log. Returns the persisted index.
@@ -84,8 +84,8 @@ pub(super) async fn snapshot(service: &ServiceContext) -> Result<u64, Status> {
         // As in the flush thread, a failed sync must not be retried.
         Err(error) => failures.abort("flush", error),
     };
-    let flushed = tokio::task::spawn_blocking(flush).await;
-    let index = flushed.map_err(|error| Status::internal(error.to_string()))?;
+    let result = tokio::task::spawn_blocking(flush).await;
+    let index = result.map_err(|error| Status::internal(error.to_string()))?;
     service.state.progress.persisted.raise(index);
     service.state.raft.truncate_log();
     Ok(index)

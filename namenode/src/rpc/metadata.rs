@@ -68,7 +68,7 @@ impl metadata_server::Metadata for MetadataService {
             identity: StreamIdentity {
                 requester,
                 principal: None,
-                refused: None,
+                refusal: None,
                 session: None,
                 is_foreign: false,
                 from,
@@ -79,7 +79,7 @@ impl metadata_server::Metadata for MetadataService {
             term: 0,
             reads_only: false,
             level: ClusterLevel::FIRST,
-            number: self.0.clients.next_stream.fetch_add(1, Ordering::Relaxed),
+            stream_id: self.0.clients.next_stream.fetch_add(1, Ordering::Relaxed),
             changed: Arc::new(Notify::new()),
         };
         self.0.lifetime.tasks.spawn(client.run());
@@ -124,7 +124,7 @@ struct ClientStream {
     /// The highest cluster level that the client supports.
     level: ClusterLevel,
     /// The id that distinguishes this stream from others of the same session.
-    number: u64,
+    stream_id: u64,
     /// Notified when a watched inode has changed.
     changed: Arc<Notify>,
 }
@@ -135,7 +135,7 @@ struct StreamIdentity {
     /// The default principal. Operations that need permission checks are refused without one.
     principal: Option<Arc<Principal>>,
     /// Why the client may not act for the principal that it named.
-    refused: Option<RequestRefusal>,
+    refusal: Option<RequestRefusal>,
     session: Option<SessionId>,
     /// Whether the client named a session that it does not own.
     is_foreign: bool,
@@ -161,19 +161,19 @@ struct InFlightOperations {
     /// The changes in each `CommitDeferred`, by its tag.
     deferred: HashMap<u64, Vec<AuditedChange>>,
     /// The entries that have yet to be sent to the audit log.
-    audited: Vec<AuditRecord>,
+    audit_records: Vec<AuditRecord>,
 }
 
 impl ClientStream {
     async fn run(mut self) {
         self.service.metrics.streams.inc();
-        self.service.clients.watches.stream_opened(self.number, self.changed.clone());
+        self.service.clients.watches.stream_opened(self.stream_id, self.changed.clone());
         let end = match self.handshake().await {
             Ok(()) => self.serve().await,
             Err(end) => end,
         };
-        self.service.clients.locks.stream_closed(self.number);
-        self.service.clients.watches.stream_closed(self.number);
+        self.service.clients.locks.stream_closed(self.stream_id);
+        self.service.clients.watches.stream_closed(self.stream_id);
         self.service.metrics.streams.dec();
         match end {
             StreamEnd::Disconnected => self.audit_pending().await,
@@ -218,7 +218,7 @@ impl ClientStream {
         match principal.map(|claimed| self.identity.requester.acting_for(claimed)).transpose() {
             Ok(principal) => self.identity.principal = principal.map(Arc::new),
             // Each operation gets this error, because clients would retry a refused stream.
-            Err(refused) => self.identity.refused = Some(refused),
+            Err(refusal) => self.identity.refusal = Some(refusal),
         }
         let leadership = *self.leadership.borrow_and_update();
         self.reads_only = hello.reads_only;
@@ -262,7 +262,7 @@ impl ClientStream {
         let mut key_checks = tokio::time::interval(KEY_CHECK_INTERVAL);
         let has_key = self.identity.requester.has_key();
         loop {
-            let step = tokio::select! {
+            let result = tokio::select! {
                 () = self.service.lifetime.stop.cancelled() => Err(StreamEnd::NotLeader),
                 _ = key_checks.tick(), if has_key => self.check_key(),
                 () = self.changed.notified() => self.send_changes().await,
@@ -280,7 +280,7 @@ impl ClientStream {
                     Ok(None) | Err(_) => Err(StreamEnd::Disconnected),
                 },
             };
-            if let Err(end) = step {
+            if let Err(end) = result {
                 return end;
             }
         }
@@ -317,8 +317,8 @@ impl ClientStream {
 
     fn adopt(&mut self, session: SessionId) {
         self.service.clients.sessions.touch(session);
-        self.service.clients.locks.adopt(session, self.number);
-        self.service.clients.watches.adopt(session, self.number);
+        self.service.clients.locks.adopt(session, self.stream_id);
+        self.service.clients.watches.adopt(session, self.stream_id);
         self.identity.session = Some(session);
     }
 
@@ -380,9 +380,9 @@ impl ClientStream {
         }
         let completion_tx = self.channel.completion_tx.clone();
         let jobs = self.service.state.readers.clone();
-        let stream = self.number;
+        let stream = self.stream_id;
         let session = self.identity.session;
-        self.service.state.raft.read(Box::new(move |readable| match readable {
+        self.service.state.raft.read(Box::new(move |result| match result {
             Ok(_) => {
                 let on_complete = Box::new(move |results| drop(completion_tx.send(StreamCompletion::Reads(results))));
                 // The readers outlive all streams.

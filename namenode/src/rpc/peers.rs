@@ -29,13 +29,13 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const BACK_OFF: Duration = Duration::from_millis(1);
 
 /// Starts a sender task for each member as soon as the outbox has a message for it.
-pub(super) async fn connect(service: Arc<ServiceContext>, mut opened: NewPeerQueues) {
+pub(super) async fn connect(service: Arc<ServiceContext>, mut new_queues: NewPeerQueues) {
     let stop = service.lifetime.stop.clone();
     loop {
         let (node, queue) = tokio::select! {
             () = stop.cancelled() => return,
-            opened = opened.recv() => match opened {
-                Some(opened) => opened,
+            new_queue = new_queues.recv() => match new_queue {
+                Some(new_queue) => new_queue,
                 None => return,
             },
         };
@@ -68,7 +68,7 @@ enum PeerLinkError {
 impl PeerSender {
     async fn run(mut self) {
         let stop = self.service.lifetime.stop.clone();
-        let mut connected = true;
+        let mut was_connected = true;
         while self.service.member.roster.is_known(self.node) {
             let candidates = self.service.member.roster.addresses(self.node);
             let address = candidates.get(self.attempts % candidates.len().max(1));
@@ -85,12 +85,12 @@ impl PeerSender {
                     self.service.member.quarantine.enter(status.message());
                     return;
                 }
-                Err(error) if connected => info!(node = self.node, address, %error, "member unreachable"),
+                Err(error) if was_connected => info!(node = self.node, address, %error, "member unreachable"),
                 Err(error) => debug!(node = self.node, address, %error, "member unreachable"),
                 Ok(()) => info!(node = self.node, "stream to a member closed"),
             }
-            connected = result.is_ok();
-            self.attempts = if connected { 0 } else { self.attempts.wrapping_add(1) };
+            was_connected = result.is_ok();
+            self.attempts = if was_connected { 0 } else { self.attempts.wrapping_add(1) };
             // The queued messages are stale, and Raft resends what is still needed.
             self.queue.clear();
             self.service.state.raft.unreachable(self.node);
@@ -117,9 +117,9 @@ impl PeerSender {
         let mut client = RaftClient::new(channel).max_encoding_message_size(proto::MAX_MESSAGE);
         let call = client.send(ReceiverStream::new(stream));
         tokio::pin!(call);
-        let refused = |status: Status| PeerLinkError::Status(Box::new(status));
+        let link_error = |status: Status| PeerLinkError::Status(Box::new(status));
         let mut messages = Vec::new();
-        let mut first = true;
+        let mut is_first = true;
         let _announcer = self.service.lifetime.failures.announcer();
         let service = self.service.clone();
         let node = self.node;
@@ -128,13 +128,13 @@ impl PeerSender {
         loop {
             tokio::select! {
                 // The other side ends the call only when it stops or refuses.
-                result = &mut call => return result.map(drop).map_err(refused),
+                result = &mut call => return result.map(drop).map_err(link_error),
                 reason = &mut stop_reason => {
-                    let last = v1::RaftBatch { stop_reason: reason, ..batch(&service, node, std::mem::take(&mut first)) };
-                    batches.send(last).await.map_err(|_| PeerLinkError::Stream)?;
+                    let last_batch = v1::RaftBatch { stop_reason: reason, ..empty_batch(&service, node, std::mem::take(&mut is_first)) };
+                    batches.send(last_batch).await.map_err(|_| PeerLinkError::Stream)?;
                     drop(batches);
                     // The peer replies once it has received every batch.
-                    return call.await.map(drop).map_err(refused);
+                    return call.await.map(drop).map_err(link_error);
                 }
                 count = self.queue.take(&mut messages, BATCH_MESSAGES) => {
                     if count == 0 {
@@ -142,21 +142,21 @@ impl PeerSender {
                     }
                 }
             }
-            for batch in self.pack(&mut messages, &mut first) {
+            for batch in self.pack_batches(&mut messages, &mut is_first) {
                 tokio::select! {
-                    result = &mut call => return result.map(drop).map_err(refused),
-                    sent = batches.send(batch) => sent.map_err(|_| PeerLinkError::Stream)?,
+                    result = &mut call => return result.map(drop).map_err(link_error),
+                    result = batches.send(batch) => result.map_err(|_| PeerLinkError::Stream)?,
                 }
             }
         }
     }
 
-    fn pack(&self, messages: &mut Vec<Vec<u8>>, first: &mut bool) -> Vec<v1::RaftBatch> {
+    fn pack_batches(&self, messages: &mut Vec<Vec<u8>>, is_first: &mut bool) -> Vec<v1::RaftBatch> {
         let mut batches: Vec<v1::RaftBatch> = Vec::new();
         let mut bytes = 0;
         for message in messages.drain(..) {
             if batches.is_empty() || bytes + message.len() > BATCH_BYTES {
-                batches.push(batch(&self.service, self.node, std::mem::take(first)));
+                batches.push(empty_batch(&self.service, self.node, std::mem::take(is_first)));
                 bytes = 0;
             }
             bytes += message.len();
@@ -167,7 +167,7 @@ impl PeerSender {
 }
 
 /// Returns an empty batch for `node`. The first batch of a stream identifies the sender.
-fn batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftBatch {
+fn empty_batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftBatch {
     v1::RaftBatch {
         cluster: if is_first { service.member.config.cluster.as_bytes().to_vec() } else { Vec::new() },
         from: service.member.config.settings.member.node,
@@ -236,12 +236,12 @@ impl RaftService {
 
     fn admit(&self, peer: &PeerHello) -> Result<(), Status> {
         let now = Instant::now();
-        self.0.member.roster.admit(peer, now).map_err(|refused| {
-            if refused.is_final() {
+        self.0.member.roster.admit(peer, now).map_err(|refusal| {
+            if refusal.is_final() {
                 // Record the reason here, because the member can no longer announce it.
-                self.0.member.roster.record_stop(peer.from, &refused.to_string(), now);
+                self.0.member.roster.record_stop(peer.from, &refusal.to_string(), now);
             }
-            refuse(peer, refused)
+            refuse(peer, refusal)
         })
     }
 
@@ -271,8 +271,8 @@ impl RaftService {
             }
             self.0.state.progress.truncatable.raise(batch.truncatable);
             let mut messages = batch.messages;
-            while let Err(refused) = self.0.state.raft.messages(messages) {
-                messages = refused;
+            while let Err(unsent_messages) = self.0.state.raft.messages(messages) {
+                messages = unsent_messages;
                 tokio::time::sleep(BACK_OFF).await;
             }
         }
@@ -280,15 +280,15 @@ impl RaftService {
     }
 }
 
-fn refuse(peer: &PeerHello, refused: PeerRefusal) -> Status {
-    if matches!(refused, PeerRefusal::Misdirected(_)) {
+fn refuse(peer: &PeerHello, refusal: PeerRefusal) -> Status {
+    if matches!(refusal, PeerRefusal::Misdirected(_)) {
         debug!(from = peer.from, to = peer.to, "received a connection intended for another member");
     } else {
-        warn!(from = peer.from, %refused, "member refused");
+        warn!(from = peer.from, refused = %refusal, "member refused");
     }
-    if refused.is_final() {
-        Status::failed_precondition(refused.to_string())
+    if refusal.is_final() {
+        Status::failed_precondition(refusal.to_string())
     } else {
-        Status::permission_denied(refused.to_string())
+        Status::permission_denied(refusal.to_string())
     }
 }

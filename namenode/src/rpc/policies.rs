@@ -10,10 +10,10 @@ use super::{ServiceContext, jobs};
 use crate::active_settings::configured;
 
 pub(super) fn list(service: &ServiceContext) -> Result<v1::PoliciesReply, Status> {
-    let set = policy::all(&*service.state.store).map_err(|error| Status::internal(error.to_string()))?;
+    let values = policy::all(&*service.state.store).map_err(|error| Status::internal(error.to_string()))?;
     let wire = |policy: Policy| v1::PolicyState {
         name: policy.name().to_owned(),
-        set: set.get(&policy).copied(),
+        set: values.get(&policy).copied(),
         configured: configured(service.member.settings.local(), policy),
     };
     Ok(v1::PoliciesReply { policies: Policy::ALL.into_iter().map(wire).collect() })
@@ -21,8 +21,8 @@ pub(super) fn list(service: &ServiceContext) -> Result<v1::PoliciesReply, Status
 
 pub(super) async fn set(service: &ServiceContext, request: v1::SetPolicyRequest) -> Result<(), Status> {
     let v1::SetPolicyRequest { name, value, by } = request;
-    let known = Policy::ALL.into_iter().find(|policy| policy.name() == name);
-    let policy = known.ok_or_else(|| Status::invalid_argument(format!("unknown policy {name:?}")))?;
+    let policy = Policy::ALL.into_iter().find(|policy| policy.name() == name);
+    let policy = policy.ok_or_else(|| Status::invalid_argument(format!("unknown policy {name:?}")))?;
     let by = jobs::operator_name(by)?;
     jobs::submit(service, Command::SetPolicy(SetPolicy { policy, value, by: Some(by.clone()) })).await?;
     info!(name, ?value, by, "policy set");

@@ -24,7 +24,7 @@ pub(super) struct RefusalLog {
 
 impl RefusalLog {
     pub(super) fn new(audit: Arc<AuditLog>) -> Self {
-        Self { audit, limit: Mutex::new(RateLimit { since: Instant::now(), logged: HashSet::new() }) }
+        Self { audit, limit: Mutex::new(RateLimit { window_start: Instant::now(), logged_addresses: HashSet::new() }) }
     }
 
     pub(super) async fn record(&self, address: SocketAddr, reason: String) {
@@ -46,17 +46,17 @@ impl RefusalLog {
 
 #[derive(Debug)]
 struct RateLimit {
-    since: Instant,
-    logged: HashSet<IpAddr>,
+    window_start: Instant,
+    logged_addresses: HashSet<IpAddr>,
 }
 
 impl RateLimit {
     fn admit(&mut self, address: IpAddr, now: Instant) -> bool {
-        if now.duration_since(self.since) >= INTERVAL {
-            self.since = now;
-            self.logged.clear();
+        if now.duration_since(self.window_start) >= INTERVAL {
+            self.window_start = now;
+            self.logged_addresses.clear();
         }
-        self.logged.len() < MAX_ADDRESSES && self.logged.insert(address)
+        self.logged_addresses.len() < MAX_ADDRESSES && self.logged_addresses.insert(address)
     }
 }
 
@@ -66,11 +66,11 @@ mod tests {
 
     #[test]
     fn refusals_are_rate_limited_per_address_and_in_total() {
-        let since = Instant::now();
-        let address = |number: u32| IpAddr::from(number.to_be_bytes());
-        let mut limit = RateLimit { since, logged: HashSet::new() };
-        assert!(limit.admit(address(1), since) && !limit.admit(address(1), since + INTERVAL / 2));
-        let later = since + INTERVAL;
-        assert_eq!((1..5000).filter(|number| limit.admit(address(*number), later)).count(), MAX_ADDRESSES);
+        let window_start = Instant::now();
+        let address = |index: u32| IpAddr::from(index.to_be_bytes());
+        let mut limit = RateLimit { window_start, logged_addresses: HashSet::new() };
+        assert!(limit.admit(address(1), window_start) && !limit.admit(address(1), window_start + INTERVAL / 2));
+        let later = window_start + INTERVAL;
+        assert_eq!((1..5000).filter(|index| limit.admit(address(*index), later)).count(), MAX_ADDRESSES);
     }
 }

@@ -34,10 +34,10 @@ pub(super) fn read(
     let export = service.state.exports.get(request.index, request.term).ok_or_else(not_found)?;
     let file = export.manifest.file(&request.file).cloned().ok_or_else(not_found)?;
     let (chunks, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
-    let sending = service.clone();
+    let sender_service = service.clone();
     service.lifetime.tasks.spawn_blocking(move || {
         let mut emit = |data| chunks.blocking_send(Ok(v1::SnapshotChunk { data })).is_ok();
-        if let Err(error) = send(&sending, &export, &file, request.offset, &mut emit) {
+        if let Err(error) = send(&sender_service, &export, &file, request.offset, &mut emit) {
             warn!(file = file.name, %error, "cannot read a snapshot file");
             // The receiver may have disconnected.
             let _ = chunks.blocking_send(Err(Status::internal(error.to_string())));
@@ -60,24 +60,24 @@ pub(super) fn send(
     let rate = service.member.config.settings.log.snapshot_rate.get();
     // At a low rate, use smaller chunks instead of longer pauses.
     let chunk_size = usize::try_from(rate / 4).unwrap_or(CHUNK_BYTES).clamp(1, CHUNK_BYTES);
-    let mut due = Instant::now();
-    let mut sent = 0;
+    let mut next_send_at = Instant::now();
+    let mut bytes_sent = 0;
     while !service.lifetime.stop.is_cancelled() {
         let mut data = Vec::with_capacity(chunk_size);
         source.by_ref().take(chunk_size as u64).read_to_end(&mut data)?;
         if data.is_empty() {
             break;
         }
-        std::thread::sleep(due.saturating_duration_since(Instant::now()));
-        due = due.max(Instant::now()) + Duration::from_secs_f64(data.len() as f64 / rate as f64);
+        std::thread::sleep(next_send_at.saturating_duration_since(Instant::now()));
+        next_send_at = next_send_at.max(Instant::now()) + Duration::from_secs_f64(data.len() as f64 / rate as f64);
         export.touch();
         let length = data.len() as u64;
         if !emit(data) {
             break;
         }
-        sent += length;
+        bytes_sent += length;
     }
-    Ok(sent)
+    Ok(bytes_sent)
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -111,10 +111,10 @@ impl SnapshotFetcher {
                 changed = self.fetches.changed() => if changed.is_err() { return },
             }
             let Some(fetch) = self.fetches.borrow_and_update().clone() else { continue };
-            let mut newer = self.fetches.clone();
+            let mut newer_fetches = self.fetches.clone();
             let result = tokio::select! {
                 () = stop.cancelled() => return,
-                _ = newer.changed() => continue,
+                _ = newer_fetches.changed() => continue,
                 result = self.pull(&fetch) => result,
             };
             if let Err(error) = &result {
@@ -134,14 +134,14 @@ impl SnapshotFetcher {
         let mut client = RaftClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
         for file in &fetch.manifest.files {
             let Some(incoming) = staging.resume(file)? else { continue };
-            let resumed = incoming.offset();
-            debug!(file = file.name, offset = resumed, length = file.length, "pulling");
+            let resume_offset = incoming.offset();
+            debug!(file = file.name, offset = resume_offset, length = file.length, "pulling");
             match self.receive(&mut client, fetch, file, incoming).await {
                 // The resumed prefix may belong to another snapshot.
-                Err(SnapshotPullError::Staging(StagingError::Corrupt { .. })) if resumed > 0 => {
+                Err(SnapshotPullError::Staging(StagingError::Corrupt { .. })) if resume_offset > 0 => {
                     self.receive(&mut client, fetch, file, staging.restart(file)?).await?;
                 }
-                received => received?,
+                result => result?,
             }
         }
         Ok(staging.complete(&fetch.manifest)?)
@@ -170,9 +170,9 @@ impl SnapshotFetcher {
                 let chunk = tokio::time::timeout(RECEIVE_TIMEOUT, chunks.message())
                     .await
                     .map_err(|_| SnapshotPullError::Timeout)??;
-                let truncated =
+                let truncation_error =
                     || SnapshotPullError::Truncated { name: file.name.clone(), missing: incoming.missing() };
-                let chunk = chunk.ok_or_else(truncated)?;
+                let chunk = chunk.ok_or_else(truncation_error)?;
                 incoming.write(&chunk.data)?;
             }
         }

@@ -44,8 +44,8 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
         return Err(Status::failed_precondition(remedy));
     }
     let paused = background_task::paused(&service.state.store.state().snapshot()).map_err(internal_error)?;
-    let frees = |task: &BackgroundTask| matches!(task, BackgroundTask::Deletion | BackgroundTask::Garbage);
-    if let Some(task) = paused.iter().map(|paused| paused.task).find(frees) {
+    let frees_space = |task: &BackgroundTask| matches!(task, BackgroundTask::Deletion | BackgroundTask::Garbage);
+    if let Some(task) = paused.iter().map(|paused| paused.task).find(frees_space) {
         let name = task.name();
         return Err(Status::failed_precondition(format!(
             "{name} is paused; resume it with ashlar admin job resume {name}"
@@ -59,8 +59,8 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
     }
     let bytes = if until == Timestamp::EPOCH {
         let service = Arc::clone(service);
-        let counted = tokio::task::spawn_blocking(move || count(&service)).await;
-        counted.map_err(|error| Status::internal(error.to_string()))?.map_err(internal_error)?.bytes
+        let result = tokio::task::spawn_blocking(move || count_pending_deletions(&service)).await;
+        result.map_err(|error| Status::internal(error.to_string()))?.map_err(internal_error)?.bytes
     } else {
         0
     };
@@ -70,19 +70,21 @@ pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> 
     let time = leader::time(&state).map_err(internal_error)?;
     let until = if until == Timestamp::EPOCH { time } else { until.min(time) };
     service.leader.grace.reclaim(period, until);
-    let due = service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(internal_error)?, Instant::now());
-    let mut left = u64::from(query::garbage_pending(&state).map_err(internal_error)?);
+    let due_ranges =
+        service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(internal_error)?, Instant::now());
+    let mut remaining_replicas = u64::from(query::garbage_pending(&state).map_err(internal_error)?);
     for storage in volumes_with_removals(service, &state).map_err(internal_error)? {
-        left += due.replicas(&state, storage, MAX_COUNTED).map_err(internal_error)?.len() as u64;
+        remaining_replicas += due_ranges.replicas(&state, storage, MAX_COUNTED).map_err(internal_error)?.len() as u64;
     }
-    info!(left, "reclaiming the space of removed files");
+    info!(left = remaining_replicas, "reclaiming the space of removed files");
     let wait_ms = service.leader.grace.remaining_holdoff(Instant::now()).as_millis() as u64;
     let (_, counters) = service.leader.counters.read().unwrap_or_default();
     let deleted =
         counters.iter().find(|(task, _)| *task == BackgroundTask::Deletion).map_or(0, |(_, count)| count.done);
-    let retires = paused.iter().all(|paused| paused.task != BackgroundTask::Repair);
-    let rewriting = !service.leader.grace.is_scanned(until) || (retires && service.leader.stripes.is_freeing());
-    Ok(v1::ReclaimReply { until: until.nanos(), left, wait_ms, deleted, bytes, rewriting })
+    let can_retire_stripes = paused.iter().all(|paused| paused.task != BackgroundTask::Repair);
+    let rewriting =
+        !service.leader.grace.is_scanned(until) || (can_retire_stripes && service.leader.stripes.is_freeing());
+    Ok(v1::ReclaimReply { until: until.nanos(), left: remaining_replicas, wait_ms, deleted, bytes, rewriting })
 }
 
 /// Returns the space that removed files still occupy, or `None` on a follower or before the first count.
@@ -92,12 +94,13 @@ pub(super) async fn removed(service: &Arc<ServiceContext>) -> Result<Option<v1::
     }
     let in_stripes = service.leader.stripes.summary().dead_bytes;
     let overwritten = service.leader.redundancy.overwritten_bytes();
-    let nominal = service.read(|service| query::trash_usage(&service.state.store.state().snapshot())).await?.raw_bytes;
+    let trash_bytes =
+        service.read(|service| query::trash_usage(&service.state.store.state().snapshot())).await?.raw_bytes;
     let pending = tokio::time::timeout(COUNT_TIMEOUT, count_once(service)).await.ok().transpose()?;
     let Some(pending) = pending.or_else(|| service.leader.grace.last_count()) else { return Ok(None) };
     Ok(Some(v1::RemovedSpace {
         // The sum of the directories is current, and the correction for coded files may be a few seconds old.
-        trash: nominal.saturating_add_signed(pending.trash_correction),
+        trash: trash_bytes.saturating_add_signed(pending.trash_correction),
         retained: pending.retained,
         in_stripes,
         overwritten,
@@ -124,12 +127,12 @@ fn pending_deletions(service: &ServiceContext) -> Result<PendingDeletions, ViewE
     if let Some(pending) = service.leader.grace.cached_count(started) {
         return Ok(pending);
     }
-    let pending = count(service)?;
+    let pending = count_pending_deletions(service)?;
     service.leader.grace.cache_count(pending, Instant::now() + (started.elapsed() * CACHE_FACTOR).max(MIN_CACHE_TIME));
     Ok(pending)
 }
 
-fn count(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
+fn count_pending_deletions(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
     let period = service.member.settings.current().removal.delete_grace;
     let guard = service.state.store.state();
     let state = guard.snapshot();

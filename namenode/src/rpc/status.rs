@@ -23,7 +23,7 @@ pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, 
     let raft = service.state.raft.status().await;
     let raft = raft.ok_or_else(|| Status::unavailable("the raft thread does not respond"))?;
     let store = service.state.store.clone();
-    let totals = tokio::task::spawn_blocking(move || count(&store)).await;
+    let totals = tokio::task::spawn_blocking(move || read_totals(&store)).await;
     let totals = totals
         .map_err(|error| Status::internal(error.to_string()))?
         .map_err(|error| Status::internal(error.to_string()))?;
@@ -84,12 +84,12 @@ struct StateTotals {
     safe_mode: Option<v1::SafeMode>,
 }
 
-fn count(store: &StateStore) -> Result<StateTotals, ViewError> {
+fn read_totals(store: &StateStore) -> Result<StateTotals, ViewError> {
     let guard = store.state();
     let state = guard.snapshot();
     let root = PathRef { base: InodeId::ROOT, path: Vec::new() };
     let safe_mode = policy::safe_mode(&state)?
-        .map(|on| v1::SafeMode { since: on.since.map_or(0, Timestamp::nanos), by: on.by.unwrap_or_default() });
+        .map(|mode| v1::SafeMode { since: mode.since.map_or(0, Timestamp::nanos), by: mode.by.unwrap_or_default() });
     let usage = match query::stat(&state, namespace::AccessContext::SYSTEM, &root) {
         Ok(row) => row.usage.unwrap_or_default(),
         // Not formatted yet.

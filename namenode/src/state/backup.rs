@@ -145,7 +145,7 @@ pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<Restore
             let limit = usize::try_from(incoming.missing()).unwrap_or(BUFFER_SIZE).min(BUFFER_SIZE);
             match backup.read(&mut buffer[..limit]).map_err(RestoreError::Read)? {
                 0 => return Err(RestoreError::Short(file.name.clone())),
-                read => incoming.write(&buffer[..read])?,
+                length => incoming.write(&buffer[..length])?,
             }
         }
         incoming.finish()?;
@@ -169,7 +169,7 @@ pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<Restore
     };
     let store = StateStore::open(staging.dir(), CACHE_SIZE)?;
     let writes = restore::writes(&store, cluster, now)?;
-    let restored = summarize(&store).map_err(|error| RestoreError::Files(error.to_string()))?;
+    let summary = summarize(&store).map_err(|error| RestoreError::Files(error.to_string()))?;
     store.commit(&writes, &applied)?;
     store.flush()?;
     drop(store);
@@ -177,7 +177,7 @@ pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<Restore
     let log = raft::open_log(&member_dir)?;
     raft::install(&member_dir, &Manifest::new(applied, Vec::new()), &*log)?;
     identity::write_founder(dir, cluster, founder)?;
-    Ok(restored)
+    Ok(summary)
 }
 
 /// Returns the term from which a restored namenode continues: the time in seconds, unless the clock is behind. Datanodes ignore orders

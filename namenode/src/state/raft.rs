@@ -228,14 +228,15 @@ impl RaftHandle {
     /// Transfers leadership to `to`, or to the member with the longest log, and returns the new leadership. Returns
     /// `None` if this member is not the leader or no other takes over within `timeout`.
     pub(crate) async fn hand_over(&self, to: Option<u64>, timeout: Duration) -> Option<Leadership> {
-        let before = self.leadership();
-        if !before.serving {
+        let old_leadership = self.leadership();
+        if !old_leadership.serving {
             return None;
         }
         self.transfer(to);
         let mut leadership = self.watch();
-        let changed = leadership.wait_for(|current| current.leader != before.leader && current.leader != 0);
-        tokio::time::timeout(timeout, changed).await.ok()?.ok().map(|current| *current)
+        let leader_change =
+            leadership.wait_for(|current| current.leader != old_leadership.leader && current.leader != 0);
+        tokio::time::timeout(timeout, leader_change).await.ok()?.ok().map(|current| *current)
     }
 
     /// Reports the result of a snapshot pull. Returns `false` if the inbox is full and the call must be repeated.
@@ -250,8 +251,8 @@ impl RaftHandle {
         if self.inputs.try_send(RaftInput::Change(change, callback)).is_err() {
             return Err(ChangeError::Pending.into());
         }
-        let lost = ChangeFailure::Lost(RaftRefusal::Unknown);
-        tokio::time::timeout(CHANGE_TIMEOUT, receiver).await.ok().and_then(Result::ok).unwrap_or(Err(lost))
+        let failure = ChangeFailure::Lost(RaftRefusal::Unknown);
+        tokio::time::timeout(CHANGE_TIMEOUT, receiver).await.ok().and_then(Result::ok).unwrap_or(Err(failure))
     }
 
     /// Requests that the log be truncated as far as is safe.
@@ -321,7 +322,7 @@ pub(crate) fn finish_install(member_dir: &MemberDirectory) -> Result<(), RaftErr
     Ok(snapshot::finish(member_dir, engine::EngineLog::open)?)
 }
 
-/// Opens or creates the log in `home`.
+/// Opens or creates the Raft log in `member_dir`.
 pub(crate) fn open_log(member_dir: &MemberDirectory) -> Result<Arc<dyn LogStore>, RaftError> {
     Ok(Arc::new(engine::EngineLog::open(&member_dir.log())?))
 }
@@ -332,8 +333,8 @@ pub(crate) trait StateObserver: Send + 'static {
     fn nodes_changed(
         &mut self,
         nodes: Vec<namespace::row::NodeRow>,
-        keyed: Vec<namespace::query::KeyedNode>,
-        draining: BTreeSet<StorageId>,
+        keyed_nodes: Vec<namespace::query::KeyedNode>,
+        draining_volumes: BTreeSet<StorageId>,
     );
     /// Receives the keys of block tokens after a change.
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
@@ -359,8 +360,8 @@ impl RaftThreads {
     pub(crate) fn start(
         member_dir: &MemberDirectory,
         log: Arc<dyn LogStore>,
-        membership: RaftMemberConfig,
-        parts: RaftDependencies,
+        config: RaftMemberConfig,
+        dependencies: RaftDependencies,
         observer: impl StateObserver,
         failures: &FailureReporter,
     ) -> Result<Self, RaftError> {
@@ -375,8 +376,8 @@ impl RaftThreads {
             roster,
             quarantine,
             metrics,
-        } = parts;
-        let applied = load_applied(&store, &membership)?;
+        } = dependencies;
+        let applied = load_applied(&store, &config)?;
         roster.set_group(applied.group.clone());
         progress.level.raise(applied.level);
         progress.applied.raise(applied.index);
@@ -394,7 +395,7 @@ impl RaftThreads {
             RaftHandle { inputs: inbox.sender.clone(), disk: disk.clone(), progress: progress.clone(), leadership };
 
         let driver = driver::RaftDriver::new(
-            &membership,
+            &config,
             &applied,
             &log,
             exports.clone(),
@@ -436,7 +437,7 @@ impl RaftThreads {
             progress: progress.clone(),
             metrics,
             wake: inbox.sender,
-            flush: apply::FlushTrigger::new(flush_sender, membership.flush_log),
+            flush: apply::FlushTrigger::new(flush_sender, config.flush_log),
             state: applied,
             observer: Box::new(observer),
             member_dir: member_dir.clone(),
@@ -448,14 +449,14 @@ impl RaftThreads {
             requests: flush_receiver,
             store,
             progress,
-            interval: membership.flush_interval,
+            interval: config.flush_interval,
             failures: failures.clone(),
         };
 
         let watchdog = Some(failures.thread("watchdog", move || watchdog.run())?);
         let mut raft = Self { handle, exports, threads: Vec::new(), watchdog, watchdog_guard };
-        let started = raft.spawn(failures, driver, writer, applier, flusher, exporter);
-        if let Err(error) = started {
+        let result = raft.spawn(failures, driver, writer, applier, flusher, exporter);
+        if let Err(error) = result {
             raft.stop();
             return Err(error.into());
         }
@@ -498,7 +499,7 @@ impl RaftThreads {
 }
 
 /// Returns the applied state of the store. An empty store starts with the founding group.
-fn load_applied(store: &StateStore, membership: &RaftMemberConfig) -> Result<AppliedState, RaftError> {
-    let new = || AppliedState::new(membership.founders.clone());
-    Ok(store.applied()?.unwrap_or_else(new))
+fn load_applied(store: &StateStore, config: &RaftMemberConfig) -> Result<AppliedState, RaftError> {
+    let initial_state = || AppliedState::new(config.founders.clone());
+    Ok(store.applied()?.unwrap_or_else(initial_state))
 }

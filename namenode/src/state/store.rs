@@ -116,8 +116,8 @@ impl StateStore {
     /// Closes the database, calls `replace` to exchange its directory, and reopens it (invariant 4).
     pub(crate) fn replace<E: From<StoreError>>(&self, replace: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let mut db = self.db.write();
-        if let Some(old) = db.take() {
-            old.cancel_all_background_work(true);
+        if let Some(old_db) = db.take() {
+            old_db.cancel_all_background_work(true);
         }
         replace()?;
         *db = Some(open(&self.dir, &self.cache)?);
@@ -198,9 +198,9 @@ pub(crate) fn peek(dir: &Path) -> Result<AppliedState, StoreError> {
 }
 
 fn read_applied(db: &DB, tier: ReadTier) -> Result<Option<AppliedState>, StoreError> {
-    let mut read = ReadOptions::default();
-    read.set_read_tier(tier);
-    let Some(bytes) = db.get_cf_opt(family(db, RAFT), APPLIED, &read).map_err(rocks_error("read"))? else {
+    let mut options = ReadOptions::default();
+    options.set_read_tier(tier);
+    let Some(bytes) = db.get_cf_opt(family(db, RAFT), APPLIED, &options).map_err(rocks_error("read"))? else {
         return Ok(None);
     };
     AppliedState::decode(&bytes).map(Some).map_err(StoreError::Applied)

@@ -24,8 +24,8 @@ const ANN: u32 = 1001;
 const BOB: u32 = 1002;
 
 /// Starts a single member that checks the identity of local clients.
-async fn start_checked_cluster(trusted: &[u32]) -> NamenodeCluster {
-    let trusted_users = trusted.iter().map(ToString::to_string).collect();
+async fn start_checked_cluster(trusted_uids: &[u32]) -> NamenodeCluster {
+    let trusted_users = trusted_uids.iter().map(ToString::to_string).collect();
     let settings = NamenodeCluster::settings().but(|settings| {
         settings.access.local_access = LocalAccess::Checked;
         settings.access.trusted_users = trusted_users;

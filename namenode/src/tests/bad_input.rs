@@ -16,21 +16,25 @@ async fn old_sequence_and_closed_session_are_refused() {
     let cluster = NamenodeCluster::start(1).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     let session = client.open_session().await;
-    let first = client.update(1, mkdir("/first", false)).await;
-    assert_eq!(code(&first), None);
-    assert_eq!(client.update(1, delete("/first")).await, first, "a reused sequence number returns the stored result");
+    let first_reply = client.update(1, mkdir("/first", false)).await;
+    assert_eq!(code(&first_reply), None);
+    assert_eq!(
+        client.update(1, delete("/first")).await,
+        first_reply,
+        "a reused sequence number returns the stored result"
+    );
     assert_eq!(code(&client.update(1 + WINDOW, mkdir("/later", false)).await), None);
     assert_eq!(code(&client.update(1, delete("/first")).await), Some(Code::BadSequence));
     assert_eq!(code(&client.read(stat("/first")).await), None);
 
     assert_eq!(code(&client.read(Kind::CloseSession(v1::CloseSession {})).await), None);
-    let mut reconnected = StreamTestClient::connect(&cluster, session).await;
+    let mut new_client = StreamTestClient::connect(&cluster, session).await;
     for kind in [mkdir("/late", false), put("/late", b"x"), delete("/first")] {
-        assert_eq!(code(&reconnected.update(2 + WINDOW, kind).await), Some(Code::SessionExpired));
+        assert_eq!(code(&new_client.update(2 + WINDOW, kind).await), Some(Code::SessionExpired));
     }
-    assert_eq!(code(&reconnected.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
-    assert_eq!(code(&reconnected.read(stat("/late")).await), Some(Code::NotFound));
-    assert_eq!(code(&reconnected.read(stat("/first")).await), None);
+    assert_eq!(code(&new_client.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
+    assert_eq!(code(&new_client.read(stat("/late")).await), Some(Code::NotFound));
+    assert_eq!(code(&new_client.read(stat("/first")).await), None);
     cluster.stop_all().await;
 }
 

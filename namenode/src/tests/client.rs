@@ -22,7 +22,7 @@ pub(crate) struct StreamTestClient {
     replies: Streaming<v1::ReplyBatch>,
     tag: u64,
     /// The replies that arrived while another one was awaited.
-    buffered: Vec<v1::Reply>,
+    buffered_replies: Vec<v1::Reply>,
     /// The watch notifications that have not been consumed yet.
     notifications: VecDeque<v1::Changes>,
 }
@@ -33,8 +33,8 @@ pub(crate) async fn hello(address: SocketAddr, hello: v1::Hello) -> Result<v1::R
 }
 
 async fn dial(address: SocketAddr, hello: v1::Hello) -> Result<(v1::ReplyBatch, StreamTestClient), Status> {
-    let connected = MetadataClient::connect(format!("http://{address}")).await;
-    StreamTestClient::handshake(connected.map_err(|error| Status::unavailable(error.to_string()))?, hello).await
+    let result = MetadataClient::connect(format!("http://{address}")).await;
+    StreamTestClient::handshake(result.map_err(|error| Status::unavailable(error.to_string()))?, hello).await
 }
 
 pub(crate) fn superuser() -> v1::Hello {
@@ -53,7 +53,7 @@ impl StreamTestClient {
         ops.send(v1::OpBatch { hello: Some(hello), ops: vec![] }).await.expect("the channel has capacity");
         let mut replies = client.stream(ReceiverStream::new(batches)).await?.into_inner();
         let first = replies.message().await?.ok_or_else(|| Status::unavailable("closed"))?;
-        Ok((first, Self { ops, replies, tag: 0, buffered: Vec::new(), notifications: VecDeque::new() }))
+        Ok((first, Self { ops, replies, tag: 0, buffered_replies: Vec::new(), notifications: VecDeque::new() }))
     }
 
     /// Connects to the leader, retrying until there is one.
@@ -133,10 +133,10 @@ impl StreamTestClient {
         let count = ops.len();
         self.tag += count as u64;
         self.ops.send(v1::OpBatch { hello: None, ops }).await.expect("the stream is open");
-        while self.buffered.len() < count {
+        while self.buffered_replies.len() < count {
             assert!(self.receive_batch().await, "the stream stays open");
         }
-        let mut replies = std::mem::take(&mut self.buffered);
+        let mut replies = std::mem::take(&mut self.buffered_replies);
         replies.sort_unstable_by_key(|reply| reply.tag);
         replies.into_iter().map(|reply| reply.result.expect("a reply")).collect()
     }
@@ -144,8 +144,8 @@ impl StreamTestClient {
     /// Waits for the reply with this tag. Returns `None` if the stream ends first.
     pub(crate) async fn wait_for_reply(&mut self, tag: u64) -> Option<ReplyResult> {
         loop {
-            if let Some(index) = self.buffered.iter().position(|reply| reply.tag == tag) {
-                return Some(self.buffered.remove(index).result.expect("a reply"));
+            if let Some(index) = self.buffered_replies.iter().position(|reply| reply.tag == tag) {
+                return Some(self.buffered_replies.remove(index).result.expect("a reply"));
             }
             if !self.receive_batch().await {
                 return None;
@@ -168,7 +168,7 @@ impl StreamTestClient {
         let batch = tokio::time::timeout(DEADLINE, self.replies.message()).await.expect("a reply before the deadline");
         match batch {
             Ok(Some(batch)) if batch.not_leader.is_none() => {
-                self.buffered.extend(batch.replies);
+                self.buffered_replies.extend(batch.replies);
                 self.notifications.extend(batch.changes);
                 true
             }
@@ -278,7 +278,7 @@ impl FakeDatanodeClient {
 
     /// Sends heartbeats and reports every order as done, until no more arrive. Returns the orders.
     pub(crate) async fn serve(&self, cluster: &NamenodeCluster) -> Vec<v1::Task> {
-        let done = |task: &v1::Task| v1::TaskResult {
+        let success_result = |task: &v1::Task| v1::TaskResult {
             task: Some(task.clone()),
             error: None,
             bad_sources: vec![],
@@ -288,16 +288,16 @@ impl FakeDatanodeClient {
             stripe: None,
             descriptions: None,
         };
-        let mut served = Vec::new();
+        let mut served_tasks = Vec::new();
         let mut results = Vec::new();
         loop {
             // The reply to a heartbeat with results may carry new orders.
             let tasks = self.heartbeat(cluster, results).await;
             if tasks.is_empty() {
-                return served;
+                return served_tasks;
             }
-            results = tasks.iter().map(done).collect();
-            served.extend(tasks);
+            results = tasks.iter().map(success_result).collect();
+            served_tasks.extend(tasks);
         }
     }
 

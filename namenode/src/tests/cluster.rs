@@ -136,8 +136,8 @@ impl NamenodeCluster {
     }
 
     async fn founders(&self) -> Vec<Founder> {
-        let reported = self.status(self.running()[0]).await.founders;
-        let founders = reported.iter().map(|founder| Founder {
+        let wire_founders = self.status(self.running()[0]).await.founders;
+        let founders = wire_founders.iter().map(|founder| Founder {
             node: founder.node,
             disk: DiskId::from_bytes(founder.disk.as_slice().try_into().expect("16 bytes")),
         });

@@ -29,10 +29,10 @@ async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamT
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let allocate = v1::AllocateBlocks { count: PIECES, ..Default::default() };
-    let ReplyResult::Blocks(allocated) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
+    let ReplyResult::Blocks(allocation) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
         panic!("expected blocks")
     };
-    let done = |block: v1::NewBlock| v1::BlockDone {
+    let block_done = |block: v1::NewBlock| v1::BlockDone {
         block: block.block,
         generation: block.generation,
         length: PIECE,
@@ -41,7 +41,7 @@ async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamT
     let put = v1::PutBlocks {
         destination: client::destination("/log"),
         ownership: client::ownership(),
-        blocks: allocated.blocks.into_iter().map(done).collect(),
+        blocks: allocation.blocks.into_iter().map(block_done).collect(),
         ..Default::default()
     };
     let reply = client.update(2, v1::op::Kind::PutBlocks(put)).await;
@@ -49,7 +49,7 @@ async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamT
     (cluster, nodes, client)
 }
 
-fn gathered(task: &v1::Task, checksum: u32) -> v1::TaskResult {
+fn gather_result(task: &v1::Task, checksum: u32) -> v1::TaskResult {
     let Some(TaskKind::Gather(gather)) = &task.kind else { panic!("{task:?}") };
     let gather = v1::GatherReplica { pieces: Vec::new(), ..gather.clone() };
     v1::TaskResult {
@@ -59,17 +59,21 @@ fn gathered(task: &v1::Task, checksum: u32) -> v1::TaskResult {
     }
 }
 
-/// Reports all gather orders as done, with the checksum `second` on the second datanode. Returns the orders.
-async fn gather(cluster: &NamenodeCluster, nodes: &[FakeDatanodeClient], second: u32) -> Vec<v1::GatherReplica> {
+/// Reports all gather orders as done, with the checksum `second_checksum` on the second datanode. Returns the orders.
+async fn gather(
+    cluster: &NamenodeCluster,
+    nodes: &[FakeDatanodeClient],
+    second_checksum: u32,
+) -> Vec<v1::GatherReplica> {
     let mut orders = Vec::new();
-    for (number, node) in nodes.iter().enumerate() {
+    for (index, node) in nodes.iter().enumerate() {
         let tasks = node.heartbeat(cluster, vec![]).await;
         let mut results = Vec::new();
         for task in tasks {
             match &task.kind {
                 Some(TaskKind::Gather(gather)) => {
                     orders.push(gather.clone());
-                    results.push(gathered(&task, if number == 1 { second } else { 7 }));
+                    results.push(gather_result(&task, if index == 1 { second_checksum } else { 7 }));
                 }
                 Some(TaskKind::Delete(_)) => results.push(v1::TaskResult { task: Some(task), ..Default::default() }),
                 other => panic!("{other:?}"),
@@ -82,7 +86,7 @@ async fn gather(cluster: &NamenodeCluster, nodes: &[FakeDatanodeClient], second:
 
 async fn extents(client: &mut StreamTestClient) -> Vec<v1::LocatedBlock> {
     match client.read(client::open("/log")).await {
-        ReplyResult::Opened(opened) => opened.blocks,
+        ReplyResult::Opened(file) => file.blocks,
         other => panic!("expected an opened file: {other:?}"),
     }
 }
@@ -93,15 +97,15 @@ async fn short_extents_are_joined_into_one_block() {
     assert_eq!(extents(&mut client).await.len(), PIECES as usize);
     let cluster_ref = &cluster;
     let datanodes = &nodes;
-    let seen = tokio::sync::Mutex::new(Vec::new());
-    let seen_ref = &seen;
+    let seen_orders = tokio::sync::Mutex::new(Vec::new());
+    let seen_orders_ref = &seen_orders;
     let reader = &tokio::sync::Mutex::new(client);
     eventually("the extents are joined", || async move {
-        seen_ref.lock().await.extend(gather(cluster_ref, datanodes, 7).await);
+        seen_orders_ref.lock().await.extend(gather(cluster_ref, datanodes, 7).await);
         extents(&mut *reader.lock().await).await.len() == 1
     })
     .await;
-    let orders = seen.into_inner();
+    let orders = seen_orders.into_inner();
     for gather in &orders {
         let lengths: Vec<u64> = gather.pieces.iter().map(|piece| piece.length).collect();
         assert_eq!(lengths, [PIECE; PIECES as usize]);

@@ -60,7 +60,7 @@ async fn assert_operations_denied(channel: Channel) {
     }
 }
 
-fn public(pair: &KeyPair) -> Vec<u8> {
+fn public_key_bytes(pair: &KeyPair) -> Vec<u8> {
     pair.public().as_bytes().to_vec()
 }
 
@@ -94,14 +94,20 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
     let fixture = ClusterWithKeys::start().await;
     let mut operator = fixture.handshake(&fixture.operator.key_pair, 0).await;
     operator.open_session().await;
-    let all = vec![v1::UidRange { first: 0, last: u32::MAX }];
+    let all_uids = vec![v1::UidRange { first: 0, last: u32::MAX }];
     let gateway_methods = USER_METHODS.replace("Report ", "Report ReportCertificate ReportGateway ");
-    for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), USER_METHODS), (3, 0, all, &gateway_methods)] {
+    for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), USER_METHODS), (3, 0, all_uids, &gateway_methods)]
+    {
         let pair = KeyPair::generate();
         let id = format!("KEY{uid}");
         let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false });
-        let key =
-            v1::AccessKey { id: id.clone(), principal, public_key: public(&pair), acts_for, ..Default::default() };
+        let key = v1::AccessKey {
+            id: id.clone(),
+            principal,
+            public_key: public_key_bytes(&pair),
+            acts_for,
+            ..Default::default()
+        };
         assert_eq!(
             code(&operator.update(sequence, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await),
             None
@@ -120,12 +126,15 @@ async fn invitations_and_datanodes_call_only_their_methods() {
     let invitation = KeyPair::generate();
     let node_key = KeyPair::generate();
     let name = "dn5".to_owned();
-    let invite = v1::InviteNodeRequest { name: name.clone(), key: public(&invitation), ..Default::default() };
+    let invite = v1::InviteNodeRequest { name: name.clone(), key: public_key_bytes(&invitation), ..Default::default() };
     fixture.admin().await.invite_node(invite).await.expect("invited");
-    let invited = fixture.channel(&invitation).await;
-    DatanodesClient::new(invited.clone()).join(v1::JoinNodeRequest { key: public(&node_key) }).await.expect("joined");
-    assert_eq!(admitted_methods(&invited).await, "Join Stream");
-    assert_operations_denied(invited).await;
+    let invitation_channel = fixture.channel(&invitation).await;
+    DatanodesClient::new(invitation_channel.clone())
+        .join(v1::JoinNodeRequest { key: public_key_bytes(&node_key) })
+        .await
+        .expect("joined");
+    assert_eq!(admitted_methods(&invitation_channel).await, "Join Stream");
+    assert_operations_denied(invitation_channel).await;
 
     let datanode = fixture.channel(&node_key).await;
     assert_eq!(

@@ -22,10 +22,10 @@ async fn every_member_reads_all_acknowledged_writes() {
         let path = format!("/{sequence}");
         assert_eq!(code(&writer.update(sequence, put(&path, path.as_bytes())).await), None);
         for reader in &mut readers {
-            let ReplyResult::Opened(opened) = reader.read(client::open(&path)).await else {
+            let ReplyResult::Opened(file) = reader.read(client::open(&path)).await else {
                 panic!("cannot open {path}")
             };
-            assert_eq!(opened.inline.as_deref(), Some(path.as_bytes()));
+            assert_eq!(file.inline.as_deref(), Some(path.as_bytes()));
             assert_eq!(code(&reader.read(stat("/absent")).await), Some(Code::NotFound));
         }
     }
@@ -38,7 +38,7 @@ async fn read_only_stream_accepts_only_queries() {
     let cluster = NamenodeCluster::start(3).await;
     for node in 1..=3 {
         let mut reader = StreamTestClient::for_reads(&cluster, node).await;
-        let others = [
+        let operations = [
             mkdir("/made", false),
             Kind::OpenSession(v1::OpenSession { client: "test".to_owned() }),
             Kind::KeepAlive(v1::KeepAlive {}),
@@ -47,10 +47,13 @@ async fn read_only_stream_accepts_only_queries() {
             Kind::SetLock(v1::SetLock { inode: 1, wait: true, ..Default::default() }),
             Kind::TestLock(v1::TestLock { inode: 1, ..Default::default() }),
         ];
-        for kind in others {
+        for kind in operations {
             let description = format!("{kind:?}");
-            let refused = code(&reader.update(1, kind).await);
-            assert!(matches!(refused, Some(Code::NotSupported | Code::InvalidArgument)), "{description}: {refused:?}");
+            let error_code = code(&reader.update(1, kind).await);
+            assert!(
+                matches!(error_code, Some(Code::NotSupported | Code::InvalidArgument)),
+                "{description}: {error_code:?}"
+            );
         }
         assert_eq!(code(&reader.read(stat("/made")).await), Some(Code::NotFound));
         let hello = v1::Hello { protocol: proto::PROTOCOL, session: 7, reads_only: true, ..Default::default() };
@@ -74,11 +77,11 @@ async fn reads_fail_while_there_is_no_leader() {
     cluster.stop(other).await;
     cluster.stop(leader).await;
     // The stopping leader tried to transfer leadership, but no majority is left.
-    let mut refused = reader.read(stat("/")).await;
-    while code(&refused).is_none() {
-        refused = reader.read(stat("/")).await;
+    let mut reply = reader.read(stat("/")).await;
+    while code(&reply).is_none() {
+        reply = reader.read(stat("/")).await;
     }
-    assert_eq!(code(&refused), Some(Code::NotLeader));
+    assert_eq!(code(&reply), Some(Code::NotLeader));
     cluster.start_member(leader).await;
     let reader = tokio::sync::Mutex::new(reader);
     eventually("reads succeed again", || async { code(&reader.lock().await.read(stat("/")).await).is_none() }).await;

@@ -78,29 +78,31 @@ async fn invited_datanode_reports_only_as_itself_until_expelled() {
     let fixture = ClusterWithKeys::start().await;
     let invitation = KeyPair::generate();
     let key_pair = KeyPair::generate();
-    let other = KeyPair::generate();
+    let other_key = KeyPair::generate();
     let key = |pair: &KeyPair| pair.public().as_bytes().to_vec();
     let invite = v1::InviteNodeRequest { name: "dn5".to_owned(), key: key(&invitation), ..Default::default() };
     fixture.admin().await.invite_node(invite).await.expect("invited");
 
-    let mut invited = DatanodesClient::new(fixture.channel(&invitation).await);
+    let mut invited_client = DatanodesClient::new(fixture.channel(&invitation).await);
     assert_eq!(
-        invited.heartbeat(heartbeat(100)).await.expect_err("an invitation must not send heartbeats").code(),
+        invited_client.heartbeat(heartbeat(100)).await.expect_err("an invitation must not send heartbeats").code(),
         tonic::Code::PermissionDenied
     );
     for _ in 0..2 {
-        let joined = invited
+        let join_reply = invited_client
             .join(v1::JoinNodeRequest { key: key(&key_pair) })
             .await
             .expect("joining is idempotent")
             .into_inner();
-        let node = joined.node.expect("the leader returns the node");
+        let node = join_reply.node.expect("the leader returns the node");
         assert_eq!((node.name.as_str(), &node.cluster[..], node.namenodes.len()), ("dn5", &CLUSTER.as_bytes()[..], 1));
     }
-    let refusal =
-        invited.join(v1::JoinNodeRequest { key: key(&other) }).await.expect_err("a used invitation must be refused");
+    let refusal = invited_client
+        .join(v1::JoinNodeRequest { key: key(&other_key) })
+        .await
+        .expect_err("a used invitation must be refused");
     assert!(refusal.message().contains("create a new one"), "{refusal}");
-    assert!(invited.join(v1::JoinNodeRequest { key: vec![1; 31] }).await.is_err());
+    assert!(invited_client.join(v1::JoinNodeRequest { key: vec![1; 31] }).await.is_err());
 
     let mut datanode = DatanodesClient::new(fixture.channel(&key_pair).await);
     assert!(
@@ -115,8 +117,8 @@ async fn invited_datanode_reports_only_as_itself_until_expelled() {
         rack: "r".to_owned(),
         storages: vec![vec![1; 16]],
     };
-    let registered = datanode.register(register.clone()).await.expect("a reply").into_inner();
-    assert_eq!(registered.result, Some(Registered::Node(100)), "the claimed id is ignored");
+    let register_reply = datanode.register(register.clone()).await.expect("a reply").into_inner();
+    assert_eq!(register_reply.result, Some(Registered::Node(100)), "the claimed id is ignored");
     assert!(!datanode.heartbeat(heartbeat(100)).await.expect("a reply").into_inner().unknown);
     assert!(
         datanode.heartbeat(heartbeat(101)).await.expect("a reply").into_inner().unknown,
@@ -134,8 +136,8 @@ async fn invited_datanode_reports_only_as_itself_until_expelled() {
 
     let expel = |name: &str| v1::ExpelNodeRequest { name: name.to_owned(), ..Default::default() };
     assert!(fixture.admin().await.expel_node(expel("dn6")).await.is_err());
-    let expelled = fixture.admin().await.expel_node(expel("100")).await.expect("expelled by id").into_inner();
-    assert_eq!((expelled.name.as_str(), expelled.datanode), ("dn5", 100));
+    let expel_reply = fixture.admin().await.expel_node(expel("100")).await.expect("expelled by id").into_inner();
+    assert_eq!((expel_reply.name.as_str(), expel_reply.datanode), ("dn5", 100));
     let refusal = datanode.heartbeat(heartbeat(100)).await.expect_err("an expelled datanode must be refused");
     assert!(refusal.message().contains("revoked"), "{refusal}");
     assert!(fixture.refusal(&key_pair).await.contains("revoked"));
@@ -171,16 +173,16 @@ async fn user_key_acts_as_its_user_until_removed() {
     assert_eq!(code(&ann.read_as(principal_for(1002), super::stat("/")).await), Some(Code::NotPermitted));
     let mut impostor = fixture.handshake(&key_pair, 0).await;
     assert_eq!(code(&impostor.read(super::stat("/")).await), Some(Code::NotPermitted));
-    let mut idle = fixture.handshake(&key_pair, 1001).await;
+    let mut idle_client = fixture.handshake(&key_pair, 1001).await;
 
     let remove = v1::RemoveAccessKey { id: "ANNSKEY".to_owned() };
     assert_eq!(code(&operator.update(4, Kind::RemoveAccessKey(remove)).await), None);
-    assert_eq!(idle.wait_for_reply(0).await, None, "an idle stream ends");
+    assert_eq!(idle_client.wait_for_reply(0).await, None, "an idle stream ends");
     assert!(fixture.refusal(&key_pair).await.contains("revoked"));
     let hello = v1::Hello { session, ..superuser() };
     let client = MetadataClient::new(fixture.channel(&fixture.operator.key_pair).await);
-    let (_, mut resumed) = StreamTestClient::handshake(client, hello).await.expect("a stream");
-    assert_eq!(code(&resumed.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
+    let (_, mut resumed_client) = StreamTestClient::handshake(client, hello).await.expect("a stream");
+    assert_eq!(code(&resumed_client.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
     fixture.cluster.stop_all().await;
 }
 
@@ -203,10 +205,10 @@ async fn only_superuser_may_set_path_checked() {
         ..Default::default()
     };
     assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
-    let v1::reply::Result::Attributes(open) = operator.read(super::stat("/private/open")).await else {
+    let v1::reply::Result::Attributes(directory) = operator.read(super::stat("/private/open")).await else {
         panic!("expected attributes")
     };
-    let place = || Some(v1::Where { base: open.inode, path: Vec::new() });
+    let place = || Some(v1::Where { base: directory.inode, path: Vec::new() });
     let stat = || Kind::Stat(v1::Stat { place: place(), with_writers: false });
 
     assert_eq!(code(&operator.read_as(user(true), stat()).await), None);

@@ -51,7 +51,7 @@ impl FakeInventoryNode {
         let after = request.after.map(|block| proto::block_id(Some(block), "after").expect("a block"));
         let is_after = |stored: &&Stored| after.is_none_or(|after| stored.block > after);
         let in_bucket = |stored: &&Stored| Bucket::of(stored.block).number() == request.bucket;
-        let found: Vec<&Stored> = self.stored.values().filter(is_after).filter(in_bucket).collect();
+        let replicas: Vec<&Stored> = self.stored.values().filter(is_after).filter(in_bucket).collect();
         let wire = |stored: &&Stored| v1::StoredReplica {
             block: Some(stored.block.into()),
             generation: stored.generation.get(),
@@ -61,8 +61,8 @@ impl FakeInventoryNode {
             storage: request.storage.clone(),
             bucket: request.bucket,
             after: request.after,
-            replicas: found.iter().take(2).map(wire).collect(),
-            until: if found.len() > 2 { Some(found[1].block.into()) } else { None },
+            replicas: replicas.iter().take(2).map(wire).collect(),
+            until: if replicas.len() > 2 { Some(replicas[1].block.into()) } else { None },
         }
     }
 
@@ -91,10 +91,10 @@ impl FakeInventoryNode {
         match &kind {
             TaskKind::Check(check) => {
                 let block = proto::block_id(check.block, "block").expect("a block");
-                let fits = self.stored.get(&block).is_some_and(|stored| {
+                let is_intact = self.stored.get(&block).is_some_and(|stored| {
                     (stored.generation.get(), stored.length.get()) == (check.generation, check.length)
                 });
-                error = (!fits).then(|| proto::error(types::Code::NoSuchBlock, "it is not here"));
+                error = (!is_intact).then(|| proto::error(types::Code::NoSuchBlock, "replica not found"));
             }
             TaskKind::Delete(delete) => {
                 self.stored.remove(&proto::block_id(delete.block, "block").expect("a block"));
@@ -175,9 +175,10 @@ async fn run_until(
 }
 
 fn is_healthy(status: &v1::StatusReply) -> bool {
-    let healthy =
-        |found: &v1::Redundancy| (found.under_replicated, found.corrupt_replicas, found.pending_copies) == (0, 0, 0);
-    status.redundancy.as_ref().is_some_and(|found| found.scanned_blocks == 1 && healthy(found))
+    let healthy = |redundancy: &v1::Redundancy| {
+        (redundancy.under_replicated, redundancy.corrupt_replicas, redundancy.pending_copies) == (0, 0, 0)
+    };
+    status.redundancy.as_ref().is_some_and(|redundancy| redundancy.scanned_blocks == 1 && healthy(redundancy))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -200,14 +201,14 @@ async fn orphans_are_deleted_and_listed_replicas_stay() {
     assert_eq!(client::code(&client.update(3, client::put("/other", b"x")).await), None);
     let orphans: Vec<BlockId> = (1..=5).map(|number| BlockId::new(block.inode(), number)).collect();
     orphans.iter().for_each(|orphan| disks[0].store(*orphan, 1, 77));
-    let unallocated = BlockId::new(types::InodeId::new(1 << 40), 0);
-    disks[0].store(unallocated, 1, 5);
+    let unallocated_block = BlockId::new(types::InodeId::new(1 << 40), 0);
+    disks[0].store(unallocated_block, 1, 5);
     disks.push(FakeInventoryNode::start(&cluster, 4).await);
     // This replica is surplus, and the block does not list it.
     disks[3].store(block, 1, 1000);
     run_until("the orphans are gone", &cluster, &mut disks, |disks, status| {
-        let left: Vec<&BlockId> = disks[0].stored.keys().collect();
-        left == [&block, &unallocated] && disks[3].stored.is_empty() && is_healthy(status)
+        let remaining_blocks: Vec<&BlockId> = disks[0].stored.keys().collect();
+        remaining_blocks == [&block, &unallocated_block] && disks[3].stored.is_empty() && is_healthy(status)
     })
     .await;
     assert!(disks[1].stored.contains_key(&block) && disks[2].stored.contains_key(&block));
@@ -243,7 +244,7 @@ async fn new_leader_deletes_no_orphan() {
     // A vanished replica is found in the same comparison: once that is marked, the orphan has been seen, too.
     disks[0].stored.remove(&block);
     run_until("the vanished replica is marked", &cluster, &mut disks, |_, status| {
-        status.redundancy.as_ref().is_some_and(|found| found.corrupt_replicas == 1)
+        status.redundancy.as_ref().is_some_and(|redundancy| redundancy.corrupt_replicas == 1)
     })
     .await;
     for disk in &mut disks {

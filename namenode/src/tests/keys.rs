@@ -43,23 +43,25 @@ async fn only_callers_with_a_known_key_are_served() {
     })
     .await;
 
-    let unknown = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
-    let error = connect(&cluster, leader.get(), &unknown).await.expect_err("an unknown key must be refused");
+    let unknown_credentials = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
+    let error =
+        connect(&cluster, leader.get(), &unknown_credentials).await.expect_err("an unknown key must be refused");
     let cause = std::error::Error::source(&error).expect("the connector's error").to_string();
     assert!(cause.contains("does not know the key"), "{cause}");
 
-    let unencrypted = || async {
+    let connect_unencrypted = || async {
         let endpoint = Endpoint::from_shared(format!("http://{}", cluster.address(leader.get()))).expect("an address");
         endpoint.connect().await.expect("connected")
     };
-    let error = AdminClient::new(unencrypted().await).status(v1::StatusRequest {}).await.expect_err("no key");
+    let error = AdminClient::new(connect_unencrypted().await).status(v1::StatusRequest {}).await.expect_err("no key");
     assert_eq!(error.code(), tonic::Code::PermissionDenied);
     assert!(error.message().contains("cluster_key"), "{error}");
     let heartbeat = v1::HeartbeatRequest::default();
-    let error = DatanodesClient::new(unencrypted().await).heartbeat(heartbeat).await.expect_err("no key");
+    let error = DatanodesClient::new(connect_unencrypted().await).heartbeat(heartbeat).await.expect_err("no key");
     assert_eq!(error.code(), tonic::Code::PermissionDenied);
-    let (_, mut client) =
-        StreamTestClient::handshake(MetadataClient::new(unencrypted().await), superuser()).await.expect("a stream");
+    let (_, mut client) = StreamTestClient::handshake(MetadataClient::new(connect_unencrypted().await), superuser())
+        .await
+        .expect("a stream");
     let ReplyResult::Error(error) = client.read(stat("/")).await else { panic!("expected a permission error") };
     assert_eq!(error.typed_code(), Code::NotPermitted);
     cluster.stop_all().await;

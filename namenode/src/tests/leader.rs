@@ -47,19 +47,19 @@ pub(super) async fn write(client: &mut StreamTestClient, path: &str) -> v1::NewB
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inactive_session_expires_and_active_one_stays() {
     let cluster = NamenodeCluster::with(1, fast_settings()).await;
-    let mut idle = StreamTestClient::connect(&cluster, 0).await;
-    idle.open_session().await;
-    let mut active = StreamTestClient::connect(&cluster, 0).await;
-    active.open_session().await;
+    let mut idle_client = StreamTestClient::connect(&cluster, 0).await;
+    idle_client.open_session().await;
+    let mut active_client = StreamTestClient::connect(&cluster, 0).await;
+    active_client.open_session().await;
     assert_eq!(cluster.status(1).await.sessions, 2);
     let start = std::time::Instant::now();
     while cluster.status(1).await.sessions != 1 {
         assert!(start.elapsed() < DEADLINE);
-        let reply = active.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
+        let reply = active_client.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
         assert!(matches!(reply, ReplyResult::Done(_)), "{reply:?}");
         pause().await;
     }
-    let reply = idle.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
+    let reply = idle_client.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
     assert_eq!(client::code(&reply), Some(types::Code::SessionExpired));
     cluster.stop_all().await;
 }
@@ -79,17 +79,17 @@ async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
     assert_eq!(client::code(&client.update(3, client::delete("/file")).await), None);
     let cluster_ref = &cluster;
     let datanodes = &nodes;
-    let deleted = nonpoison::Mutex::new(std::collections::BTreeSet::new());
-    let seen = &deleted;
+    let deleted_replicas = nonpoison::Mutex::new(std::collections::BTreeSet::new());
+    let deleted_replicas_ref = &deleted_replicas;
     eventually("each datanode deletes its replica", || async move {
         for node in datanodes {
             for task in node.serve(cluster_ref).await {
                 let Some(TaskKind::Delete(delete)) = &task.kind else { panic!("{task:?}") };
                 assert_eq!(delete.block, block.block);
-                seen.lock().insert(delete.storage.clone());
+                deleted_replicas_ref.lock().insert(delete.storage.clone());
             }
         }
-        seen.lock().len() == 3
+        deleted_replicas_ref.lock().len() == 3
     })
     .await;
     eventually("no block is left", || async move { cluster_ref.status(1).await.blocks == 0 }).await;
@@ -113,17 +113,14 @@ async fn blocked_writer_triggers_copy_retry() {
         panic!("expected a created file")
     };
     let inode = created.attributes.expect("attributes").inode;
-    let under_replicated = created.block.expect("a block was requested");
-    let replicas = vec![under_replicated.targets[0].storage.clone()];
-    let previous = Some(v1::BlockDone {
-        block: under_replicated.block,
-        generation: under_replicated.generation,
-        length: 1000,
-        replicas,
-    });
+    let first_block = created.block.expect("a block was requested");
+    let replicas = vec![first_block.targets[0].storage.clone()];
+    let previous =
+        Some(v1::BlockDone { block: first_block.block, generation: first_block.generation, length: 1000, replicas });
     let add = v1::op::Kind::AddBlock(v1::AddBlock { inode, previous, ..Default::default() });
-    let ReplyResult::Block(empty) = client.update(2, add).await else { panic!("expected a block") };
-    let last = Some(v1::BlockDone { block: empty.block, generation: empty.generation, ..Default::default() });
+    let ReplyResult::Block(empty_block) = client.update(2, add).await else { panic!("expected a block") };
+    let last =
+        Some(v1::BlockDone { block: empty_block.block, generation: empty_block.generation, ..Default::default() });
     let complete = v1::op::Kind::Complete(v1::Complete { inode, last, publish: None, mtime: None });
 
     // Every copy fails. Repair alone would try again only every ten seconds, which is too rarely for the deadline.
@@ -140,8 +137,8 @@ async fn blocked_writer_triggers_copy_retry() {
             tasks.retain(|task| matches!(task.kind, Some(TaskKind::Copy(_))));
             attempts += tasks.len();
             let error = Some(proto::error(types::Code::Io, "the disk is busy"));
-            let failed = |task| v1::TaskResult { task: Some(task), error: error.clone(), ..Default::default() };
-            results.extend(tasks.into_iter().map(failed));
+            let failure_result = |task| v1::TaskResult { task: Some(task), error: error.clone(), ..Default::default() };
+            results.extend(tasks.into_iter().map(failure_result));
         }
         pause().await;
     }
@@ -162,28 +159,28 @@ async fn replicas_of_dead_datanode_are_recreated() {
     nodes.push(FakeDatanodeClient::register(&cluster, 4).await);
     // The first datanode stops sending heartbeats.
     let cluster_ref = &cluster;
-    let active = &nodes[1..];
+    let live_nodes = &nodes[1..];
     eventually("the fourth datanode makes a copy", || async move {
-        let mut copied = false;
-        for node in active {
+        let mut has_copied = false;
+        for node in live_nodes {
             for task in node.serve(cluster_ref).await {
                 let Some(TaskKind::Copy(copy)) = &task.kind else { continue };
                 assert_eq!((copy.block, copy.length), (block.block, 1000));
                 assert_eq!(copy.storage, vec![4; 16]);
                 assert_eq!(copy.sources.len(), 2);
-                copied = true;
+                has_copied = true;
             }
         }
-        copied
+        has_copied
     })
     .await;
     eventually("the block is fully replicated", || async move {
-        for node in active {
+        for node in live_nodes {
             node.serve(cluster_ref).await;
         }
         let redundancy = cluster_ref.status(1).await.redundancy;
         redundancy
-            .is_some_and(|found| (found.scanned_blocks, found.under_replicated, found.pending_copies) == (1, 0, 0))
+            .is_some_and(|counts| (counts.scanned_blocks, counts.under_replicated, counts.pending_copies) == (1, 0, 0))
     })
     .await;
     cluster.stop_all().await;
@@ -202,18 +199,18 @@ async fn abandoned_upload_expires() {
     let ownership = Some(v1::Ownership { mode: 0o755, ..Default::default() });
     let create = v1::CreateBucket { bucket: "bucket".to_owned(), place, ownership };
     assert_eq!(client::code(&client.update(1, v1::op::Kind::CreateBucket(create)).await), None);
-    let begin = v1::CreateUpload { bucket: "bucket".to_owned(), key: b"k".to_vec(), ..Default::default() };
-    let ReplyResult::Upload(upload) = client.update(2, v1::op::Kind::CreateUpload(begin)).await else {
+    let create_upload = v1::CreateUpload { bucket: "bucket".to_owned(), key: b"k".to_vec(), ..Default::default() };
+    let ReplyResult::Upload(upload) = client.update(2, v1::op::Kind::CreateUpload(create_upload)).await else {
         panic!("expected an upload")
     };
     let start = std::time::Instant::now();
     loop {
         let query = v1::UploadQuery { bucket: "bucket".to_owned(), max: 10, ..Default::default() };
         let find = v1::FindUploads { kind: Some(v1::find_uploads::Kind::Uploads(query)) };
-        let ReplyResult::FoundUploads(found) = client.read(v1::op::Kind::FindUploads(find)).await else {
+        let ReplyResult::FoundUploads(uploads) = client.read(v1::op::Kind::FindUploads(find)).await else {
             panic!("expected a list of uploads")
         };
-        if found.items.is_empty() {
+        if uploads.items.is_empty() {
             break;
         }
         assert!(start.elapsed() < DEADLINE, "upload {} did not expire", upload.id);
@@ -236,25 +233,29 @@ async fn reports_on_foreign_replicas_are_ignored() {
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = write(&mut client, "/file").await;
-    let bad = |host: u8| v1::BadReplica { storage: vec![host; 16], block: block.block, generation: block.generation };
+    let bad_replica =
+        |host: u8| v1::BadReplica { storage: vec![host; 16], block: block.block, generation: block.generation };
 
     let check =
         v1::CheckReplica { storage: vec![1; 16], block: block.block, generation: block.generation, length: 1000 };
-    let lost = v1::TaskResult {
+    let loss_result = v1::TaskResult {
         task: Some(v1::Task { kind: Some(TaskKind::Check(check)) }),
-        error: Some(proto::error(types::Code::NotFound, "it is gone")),
+        error: Some(proto::error(types::Code::NotFound, "replica not found")),
         ..Default::default()
     };
-    let forged = v1::HeartbeatRequest { results: vec![lost], bad: vec![bad(1)], ..Default::default() };
-    nodes[1].heartbeat_with(&cluster, 1, forged).await;
+    let forged_heartbeat =
+        v1::HeartbeatRequest { results: vec![loss_result], bad: vec![bad_replica(1)], ..Default::default() };
+    nodes[1].heartbeat_with(&cluster, 1, forged_heartbeat).await;
     // Reports are processed in order, so once this one takes effect, the earlier ones have been handled.
-    nodes[2].heartbeat_with(&cluster, 1, v1::HeartbeatRequest { bad: vec![bad(3)], ..Default::default() }).await;
+    nodes[2]
+        .heartbeat_with(&cluster, 1, v1::HeartbeatRequest { bad: vec![bad_replica(3)], ..Default::default() })
+        .await;
     let mut storages = Vec::new();
     while storages.len() != 2 {
-        let ReplyResult::Opened(opened) = client.read(client::open("/file")).await else {
+        let ReplyResult::Opened(file) = client.read(client::open("/file")).await else {
             panic!("expected an opened file")
         };
-        storages = opened.blocks[0].replicas.iter().map(|replica| replica.storage[0]).collect();
+        storages = file.blocks[0].replicas.iter().map(|replica| replica.storage[0]).collect();
         storages.sort_unstable();
         assert!(storages.contains(&1), "a report on a foreign replica must be ignored");
     }

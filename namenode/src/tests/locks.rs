@@ -38,8 +38,8 @@ async fn lock_survives_failover_and_waiter_retries() {
     let waiter_session = waiter.open_session().await;
     assert_eq!(code(&waiter.update(1, lock(inode, range(1, (5, 5), Read), false)).await), Some(Code::LockConflict));
     let test = || Kind::TestLock(v1::TestLock { inode, wish: range(1, (5, 5), Read) });
-    let held = v1::HeldLock { session, owner: 1, first: 0, last: 9, kind: Write.into(), pid: 7 };
-    assert_eq!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(held) }));
+    let held_lock = v1::HeldLock { session, owner: 1, first: 0, last: 9, kind: Write.into(), pid: 7 };
+    assert_eq!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(held_lock) }));
     let tag = waiter.send(0, lock(inode, range(1, (5, 5), Read), true)).await;
     assert_eq!(code(&waiter.read(stat("/f")).await), None, "the stream stays open");
 
@@ -92,9 +92,9 @@ async fn open_file_outlives_its_name_and_its_leader() {
         code(&client.read(Kind::Stat(v1::Stat { place: by_inode(), with_writers: false })).await),
         Some(Code::NotFound)
     );
-    let many = vec![v1::ClosedHandles { inode, count: 1, writers: 0 }; 1001];
-    let many = Kind::CloseHandles(v1::CloseHandles { closed: many });
-    assert_eq!(code(&client.update(6, many).await), Some(Code::InvalidArgument));
+    let oversized_close = vec![v1::ClosedHandles { inode, count: 1, writers: 0 }; 1001];
+    let oversized_close = Kind::CloseHandles(v1::CloseHandles { closed: oversized_close });
+    assert_eq!(code(&client.update(6, oversized_close).await), Some(Code::InvalidArgument));
     let create = v1::NewOpenFile {
         ownership: Some(v1::Ownership { uid: 1, gid: 1, mode: 0o600, umask: 0 }),
         layout: None,

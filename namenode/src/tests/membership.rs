@@ -10,14 +10,14 @@ use super::cluster::{NamenodeCluster, eventually};
 /// Waits until every running member reports these voters.
 async fn wait_for_voters(cluster: &NamenodeCluster, nodes: &[u64]) {
     eventually("all members report the expected voters", || async {
-        let mut agreed = true;
+        let mut all_agree = true;
         for node in cluster.running() {
             let Ok(status) = cluster.try_status(node).await else { return false };
             let voters: Vec<u64> =
                 status.members.iter().filter(|member| member.voter).map(|member| member.node).collect();
-            agreed &= voters == nodes;
+            all_agree &= voters == nodes;
         }
-        agreed
+        all_agree
     })
     .await;
 }
@@ -52,16 +52,16 @@ async fn members_are_added_and_the_first_leader_is_removed() {
     assert!(reason.contains("node 1 was removed") && reason.contains("ashlar init --join"), "{reason}");
     wait_for_voters(&cluster, &[2, 3]).await;
     // The removed member cannot restart, and its id is never reused.
-    let refusal = cluster.try_start_member(1).await.expect_err("quarantined").to_string();
+    let refusal = cluster.try_start_member(1).await.expect_err("a removed member must not start").to_string();
     assert!(refusal.contains("node 1 was removed"), "{refusal}");
     assert_eq!(cluster.status(2).await.removed, [1]);
     cluster.remove(cluster.leader().await, 1).await.expect("removal is idempotent");
 
     let mut client = StreamTestClient::connect(&cluster, 0).await;
-    let ReplyResult::Opened(opened) = client.read(client::open("/kept/file")).await else {
+    let ReplyResult::Opened(file) = client.read(client::open("/kept/file")).await else {
         panic!("expected an opened file")
     };
-    assert_eq!(opened.inline.as_deref(), Some(b"content".as_slice()));
+    assert_eq!(file.inline.as_deref(), Some(b"content".as_slice()));
     // Both remaining members are needed for a majority, and restart from their own disks.
     cluster.stop(2).await;
     cluster.stop(3).await;
@@ -78,20 +78,20 @@ async fn members_are_added_and_the_first_leader_is_removed() {
 async fn removed_dead_member_cannot_rejoin() {
     let mut cluster = NamenodeCluster::start(3).await;
     let leader = cluster.leader().await;
-    let live = leader % 3 + 1;
-    let dead = (leader + 1) % 3 + 1;
-    cluster.stop(dead).await;
+    let live_member = leader % 3 + 1;
+    let dead_member = (leader + 1) % 3 + 1;
+    cluster.stop(dead_member).await;
     let error = cluster.remove(leader, 9).await.expect_err("an unknown member must be refused");
     assert_eq!((error.code(), error.message()), (Code::NotFound, "node 9 is not a member"));
-    cluster.remove(leader, dead).await.expect("dead member removed");
+    cluster.remove(leader, dead_member).await.expect("dead member removed");
     wait_for_voters(&cluster, &{
-        let mut remaining = [leader, live];
+        let mut remaining = [leader, live_member];
         remaining.sort_unstable();
         remaining
     })
     .await;
-    cluster.start_member(dead).await;
-    let reason = cluster.wait_for_failure(dead).await;
+    cluster.start_member(dead_member).await;
+    let reason = cluster.wait_for_failure(dead_member).await;
     assert!(reason.contains("was removed"), "{reason}");
     cluster.stop_all().await;
 }
@@ -104,29 +104,29 @@ async fn wiped_member_is_refused_and_replaced() {
     client.open_session().await;
     assert_eq!(code(&client.update(1, put("/file", b"content")).await), None);
     let leader = cluster.leader().await;
-    let wiped = leader % 3 + 1;
-    cluster.stop(wiped).await;
-    cluster.wipe(wiped, &["log"]);
+    let wiped_member = leader % 3 + 1;
+    cluster.stop(wiped_member).await;
+    cluster.wipe(wiped_member, &["log"]);
     let refusal =
-        cluster.try_start_member(wiped).await.expect_err("a member without its log must not start").to_string();
+        cluster.try_start_member(wiped_member).await.expect_err("a member without its log must not start").to_string();
     assert!(refusal.contains("log/watermark is gone"), "{refusal}");
 
-    cluster.wipe(wiped, &["log", "state", "identity.toml"]);
-    cluster.reformat(wiped).await;
-    cluster.start_member(wiped).await;
-    let reason = cluster.wait_for_failure(wiped).await;
+    cluster.wipe(wiped_member, &["log", "state", "identity.toml"]);
+    cluster.reformat(wiped_member).await;
+    cluster.start_member(wiped_member).await;
+    let reason = cluster.wait_for_failure(wiped_member).await;
     // Either check may fire first: the changed disk id, or the loss of acknowledged entries.
-    let other = reason.contains("has another directory");
-    assert!(other || reason.contains("acknowledged entries are lost"), "{reason}");
+    let is_disk_mismatch = reason.contains("has another directory");
+    assert!(is_disk_mismatch || reason.contains("acknowledged entries are lost"), "{reason}");
 
-    let new = add(&mut cluster, leader).await;
-    eventually("the wiped member is removed", || async { cluster.remove(leader, wiped).await.is_ok() }).await;
-    let mut voters: Vec<u64> = (1..=3).filter(|node| *node != wiped).chain([new]).collect();
+    let new_member = add(&mut cluster, leader).await;
+    eventually("the wiped member is removed", || async { cluster.remove(leader, wiped_member).await.is_ok() }).await;
+    let mut voters: Vec<u64> = (1..=3).filter(|node| *node != wiped_member).chain([new_member]).collect();
     voters.sort_unstable();
     wait_for_voters(&cluster, &voters).await;
     // The new member is now needed for a majority.
-    let old = (1..=3).find(|node| ![leader, wiped].contains(node)).expect("a third member");
-    cluster.stop(old).await;
+    let old_member = (1..=3).find(|node| ![leader, wiped_member].contains(node)).expect("a third member");
+    cluster.stop(old_member).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     assert_eq!(code(&client.update(1, put("/more", b"content")).await), None);

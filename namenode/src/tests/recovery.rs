@@ -21,7 +21,7 @@ fn settings() -> NamenodeSettings {
     })
 }
 
-async fn nodes(cluster: &NamenodeCluster) -> Vec<FakeDatanodeClient> {
+async fn register_datanodes(cluster: &NamenodeCluster) -> Vec<FakeDatanodeClient> {
     let mut nodes = Vec::new();
     for host in 1..=3 {
         let node = FakeDatanodeClient::register(cluster, host).await;
@@ -63,7 +63,7 @@ fn append(path: &str) -> v1::op::Kind {
 
 /// Returns a datanode's result for an order. An offer reports the given length, or a missing replica for `None`.
 fn task_result(task: &v1::Task, stored_length: Option<u64>) -> v1::TaskResult {
-    let error = proto::error(Code::NoSuchBlock, "nothing is here");
+    let error = proto::error(Code::NoSuchBlock, "replica not found");
     let (offered, error) = match (&task.kind, stored_length) {
         (Some(Task::Offer(_)), Some(length)) => {
             (Some(v1::Offered { length, intact: true, ..Default::default() }), None)
@@ -84,7 +84,7 @@ async fn next_orders(cluster: &NamenodeCluster, node: &FakeDatanodeClient) -> Ve
         if !tasks.is_empty() {
             return tasks;
         }
-        assert!(start.elapsed() < DEADLINE, "no step within {DEADLINE:?}");
+        assert!(start.elapsed() < DEADLINE, "no recovery order within {DEADLINE:?}");
         pause().await;
     }
 }
@@ -101,7 +101,7 @@ async fn length_when_closed(client: &mut StreamTestClient, path: &str) -> u64 {
     let start = Instant::now();
     loop {
         match client.read(client::stat(path)).await {
-            ReplyResult::Attributes(found) if !found.writing => return found.length,
+            ReplyResult::Attributes(attributes) if !attributes.writing => return attributes.length,
             ReplyResult::Attributes(_) => {}
             other => panic!("{other:?}"),
         }
@@ -113,39 +113,46 @@ async fn length_when_closed(client: &mut StreamTestClient, path: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn file_ends_at_common_prefix_of_offered_replicas() {
     let cluster = NamenodeCluster::with(1, settings()).await;
-    let nodes = nodes(&cluster).await;
+    let nodes = register_datanodes(&cluster).await;
     let mut writer = StreamTestClient::connect(&cluster, 0).await;
-    let mut other = StreamTestClient::connect(&cluster, 0).await;
+    let mut other_client = StreamTestClient::connect(&cluster, 0).await;
     writer.open_session().await;
-    other.open_session().await;
+    other_client.open_session().await;
     let block = create_abandoned_file(&mut writer, "/file", 1000).await;
-    assert!(matches!(other.update(1, append("/file")).await, ReplyResult::Lease(v1::Lease { recovering: true })));
+    assert!(matches!(
+        other_client.update(1, append("/file")).await,
+        ReplyResult::Lease(v1::Lease { recovering: true })
+    ));
     for (node, stored_length) in nodes.iter().zip([Some(1500), None, Some(1200)]) {
-        let [offer] = next_orders(&cluster, node).await.try_into().expect("one step");
+        let [offer] = next_orders(&cluster, node).await.try_into().expect("expected exactly one recovery order");
         assert!(matches!(&offer.kind, Some(Task::Offer(task)) if task.generation == block.generation + 1), "{offer:?}");
         node.heartbeat(&cluster, vec![task_result(&offer, stored_length)]).await;
     }
     for node in [&nodes[0], &nodes[2]] {
-        let [end] = next_orders(&cluster, node).await.try_into().expect("one step");
+        let [end] = next_orders(&cluster, node).await.try_into().expect("expected exactly one recovery order");
         assert!(matches!(&end.kind, Some(Task::End(task)) if task.length == 1200), "{end:?}");
         node.heartbeat(&cluster, vec![task_result(&end, None)]).await;
     }
-    assert_eq!(length_when_closed(&mut other, "/file").await, 1200);
-    let ReplyResult::Opened(opened) = other.read(client::open("/file")).await else {
+    assert_eq!(length_when_closed(&mut other_client, "/file").await, 1200);
+    let ReplyResult::Opened(file) = other_client.read(client::open("/file")).await else {
         panic!("expected an opened file")
     };
-    let [located] = opened.blocks.try_into().expect("one block");
-    let mut storages: Vec<u8> = located.replicas.iter().map(|replica| replica.storage[0]).collect();
+    let [located_block] = file.blocks.try_into().expect("expected exactly one block");
+    let mut storages: Vec<u8> = located_block.replicas.iter().map(|replica| replica.storage[0]).collect();
     storages.sort_unstable();
-    assert_eq!((located.generation, storages, located.writing), (block.generation + 1, vec![1, 3], false));
-    let late = v1::op::Kind::Complete(v1::Complete {
-        inode: opened.attributes.expect("attributes").inode,
+    assert_eq!((located_block.generation, storages, located_block.writing), (block.generation + 1, vec![1, 3], false));
+    let late_complete = v1::op::Kind::Complete(v1::Complete {
+        inode: file.attributes.expect("attributes").inode,
         last: None,
         publish: None,
         mtime: None,
     });
-    assert_eq!(client::code(&writer.update(3, late).await), Some(Code::LeaseLost), "the old writer must be fenced");
-    assert!(matches!(other.update(2, append("/file")).await, ReplyResult::Created(_)));
+    assert_eq!(
+        client::code(&writer.update(3, late_complete).await),
+        Some(Code::LeaseLost),
+        "the old writer must be fenced"
+    );
+    assert!(matches!(other_client.update(2, append("/file")).await, ReplyResult::Created(_)));
     cluster.stop_all().await;
 }
 
@@ -153,28 +160,30 @@ async fn file_ends_at_common_prefix_of_offered_replicas() {
 async fn silent_datanode_is_awaited_only_for_visible_bytes() {
     let fast_settings = settings().but(|settings| settings.sessions.recovery_patience = Duration::from_millis(500));
     let cluster = NamenodeCluster::with(1, fast_settings).await;
-    let nodes = nodes(&cluster).await;
+    let nodes = register_datanodes(&cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = create_abandoned_file(&mut client, "/file", 1000).await;
     client.update(3, recover("/file")).await;
     // The first datanode has lost visible bytes, and the others do not reply.
-    let [offer] = next_orders(&cluster, &nodes[0]).await.try_into().expect("one step");
-    let first = generation(&offer);
-    assert_eq!(first, block.generation + 1);
+    let [offer] = next_orders(&cluster, &nodes[0]).await.try_into().expect("expected exactly one recovery order");
+    let first_generation = generation(&offer);
+    assert_eq!(first_generation, block.generation + 1);
     nodes[0].heartbeat(&cluster, vec![task_result(&offer, Some(999))]).await;
     // In the next attempt, the second datanode replies too.
     let start = Instant::now();
-    let mut ended = false;
-    while !ended {
+    let mut is_finalized = false;
+    while !is_finalized {
         assert!(start.elapsed() < DEADLINE);
         for (node, length) in [(&nodes[0], 999), (&nodes[1], 1000)] {
             let tasks = node.heartbeat(&cluster, vec![]).await;
-            let later =
-                tasks.iter().filter(|task| !matches!(task.kind, Some(Task::Delete(_))) && generation(task) > first);
-            let later: Vec<_> = later.collect();
-            ended |= later.iter().any(|task| matches!(&task.kind, Some(Task::End(end)) if end.length == 1000));
-            node.heartbeat(&cluster, later.iter().map(|task| task_result(task, Some(length))).collect()).await;
+            let newer_tasks = tasks
+                .iter()
+                .filter(|task| !matches!(task.kind, Some(Task::Delete(_))) && generation(task) > first_generation);
+            let newer_tasks: Vec<_> = newer_tasks.collect();
+            is_finalized |=
+                newer_tasks.iter().any(|task| matches!(&task.kind, Some(Task::End(end)) if end.length == 1000));
+            node.heartbeat(&cluster, newer_tasks.iter().map(|task| task_result(task, Some(length))).collect()).await;
         }
         pause().await;
     }
@@ -185,26 +194,26 @@ async fn silent_datanode_is_awaited_only_for_visible_bytes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_restarts_recovery_with_higher_generation() {
     let mut cluster = NamenodeCluster::with(3, settings()).await;
-    let nodes = nodes(&cluster).await;
+    let nodes = register_datanodes(&cluster).await;
     let leader = cluster.leader().await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     create_abandoned_file(&mut client, "/file", 1000).await;
     client.update(3, recover("/file")).await;
-    let [offer] = next_orders(&cluster, &nodes[0]).await.try_into().expect("one step");
-    let first = generation(&offer);
+    let [offer] = next_orders(&cluster, &nodes[0]).await.try_into().expect("expected exactly one recovery order");
+    let first_generation = generation(&offer);
     cluster.stop(leader).await;
-    let mut second = 0;
+    let mut second_generation = 0;
     for node in &nodes {
-        let [offer] = next_orders(&cluster, node).await.try_into().expect("one step");
-        second = generation(&offer);
-        assert!(second > first, "generation {second} must exceed {first}");
+        let [offer] = next_orders(&cluster, node).await.try_into().expect("expected exactly one recovery order");
+        second_generation = generation(&offer);
+        assert!(second_generation > first_generation, "generation {second_generation} must exceed {first_generation}");
         // Results of the first attempt would be ignored, so reply to the new order.
         node.heartbeat(&cluster, vec![task_result(&offer, Some(1100))]).await;
     }
     for node in &nodes {
-        let [end] = next_orders(&cluster, node).await.try_into().expect("one step");
-        assert_eq!(generation(&end), second);
+        let [end] = next_orders(&cluster, node).await.try_into().expect("expected exactly one recovery order");
+        assert_eq!(generation(&end), second_generation);
         node.heartbeat(&cluster, vec![task_result(&end, None)]).await;
     }
     let mut client = StreamTestClient::connect(&cluster, 0).await;
@@ -216,12 +225,12 @@ async fn new_leader_restarts_recovery_with_higher_generation() {
 async fn lease_is_recovered_after_hard_limit() {
     let fast_settings = settings().but(|settings| settings.sessions.lease_hard_limit = Duration::from_millis(300));
     let cluster = NamenodeCluster::with(1, fast_settings).await;
-    let nodes = nodes(&cluster).await;
+    let nodes = register_datanodes(&cluster).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     create_abandoned_file(&mut client, "/file", 10).await;
     for node in &nodes {
-        let [offer] = next_orders(&cluster, node).await.try_into().expect("one step");
+        let [offer] = next_orders(&cluster, node).await.try_into().expect("expected exactly one recovery order");
         node.heartbeat(&cluster, vec![task_result(&offer, None)]).await;
     }
     assert_eq!(cluster.status(1).await.sessions, 1, "the session must outlive its lease");

@@ -35,15 +35,15 @@ async fn with_lagging_member(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, 
     client.open_session().await;
     let leader = cluster.leader().await;
     let laggard = leader % 3 + 1;
-    let end = cluster.status(laggard).await.last_index;
+    let last_index = cluster.status(laggard).await.last_index;
     cluster.stop(laggard).await;
     for file in 1..=30 {
         assert_eq!(code(&client.update(file, put(&format!("/{file}"), &noise(file))).await), None);
     }
-    let running = &cluster;
+    let cluster_ref = &cluster;
     for member in cluster.running() {
         eventually("the log is truncated past the stopped member", || async move {
-            running.status(member).await.first_index > end + 1
+            cluster_ref.status(member).await.first_index > last_index + 1
         })
         .await;
     }
@@ -62,7 +62,7 @@ async fn assert_caught_up(cluster: &NamenodeCluster, leader: u64, member: u64) {
     assert_eq!(cluster.leader().await, member);
     for file in 1..=30 {
         let ReplyResult::Opened(opened) = client.read(client::open(&format!("/{file}"))).await else {
-            panic!("{file}")
+            panic!("cannot open /{file}")
         };
         assert_eq!(opened.inline.as_deref(), Some(noise(file).as_slice()));
     }
@@ -118,8 +118,8 @@ async fn log_for_an_absent_member_grows_with_the_state() {
     let mut cluster = NamenodeCluster::with(3, settings).await;
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
-    let absent = cluster.leader().await % 3 + 1;
-    cluster.stop(absent).await;
+    let absent_member = cluster.leader().await % 3 + 1;
+    cluster.stop(absent_member).await;
     for file in 1..=FILES {
         assert_eq!(code(&client.update(file, put(&format!("/{file}"), &noise(file))).await), None);
     }

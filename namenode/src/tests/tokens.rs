@@ -50,8 +50,8 @@ async fn token_grants_only_its_right_and_generation() {
     let first_subject = subject(block.block, block.generation);
     let token = proto::token(block.token);
     assert_eq!(keys.check(&token, &first_subject, &[Right::Write], now), Ok(()));
-    let weak = TokenError::TooWeak { have: Right::Write, wanted: Right::Read };
-    assert_eq!(keys.check(&token, &first_subject, &[Right::Read], now), Err(weak));
+    let error = TokenError::TooWeak { have: Right::Write, wanted: Right::Read };
+    assert_eq!(keys.check(&token, &first_subject, &[Right::Read], now), Err(error));
 
     // The pipeline loses a datanode, and the next generation gets its own token.
     let survivors = block.targets[..2].iter().map(|target| target.storage.clone()).collect();
@@ -73,10 +73,8 @@ async fn token_grants_only_its_right_and_generation() {
     };
     let complete = v1::Complete { inode, last: Some(last), publish: None, mtime: None };
     assert_eq!(client::code(&client.update(3, v1::op::Kind::Complete(complete)).await), None);
-    let ReplyResult::Opened(opened) = client.read(client::open("/file")).await else {
-        panic!("expected an opened file")
-    };
-    let read_token = proto::token(opened.blocks[0].token.clone());
+    let ReplyResult::Opened(file) = client.read(client::open("/file")).await else { panic!("expected an opened file") };
+    let read_token = proto::token(file.blocks[0].token.clone());
     assert_eq!(keys.check(&read_token, &next_subject, &[Right::Read], now), Ok(()));
     assert!(keys.check(&read_token, &next_subject, &[Right::Write], now).is_err());
     cluster.stop_all().await;
@@ -88,15 +86,15 @@ async fn keys_survive_restart_and_are_rotated() {
     let settings = fast_settings().but(|settings| settings.files.token_key_interval = Duration::from_secs(3600));
     let (mut cluster, nodes) = cluster_with(settings).await;
     let ids = |reply: v1::HeartbeatReply| reply.keys.into_iter().map(|key| (key.id, key.secret)).collect::<Vec<_>>();
-    let before = ids(nodes[0].heartbeat_with(&cluster, 1, v1::HeartbeatRequest::default()).await);
-    assert_eq!(before.len(), 1);
+    let original_keys = ids(nodes[0].heartbeat_with(&cluster, 1, v1::HeartbeatRequest::default()).await);
+    assert_eq!(original_keys.len(), 1);
     cluster.stop(1).await;
     cluster.start_member(1).await;
     cluster.leader().await;
     // Until the log is replayed the reply has no keys, and a datanode then keeps those that it has.
     eventually("the same keys are sent again", || async {
         let keys = ids(nodes[0].heartbeat_with(&cluster, 1, v1::HeartbeatRequest::default()).await);
-        assert!(keys.is_empty() || keys == before, "{keys:?}");
+        assert!(keys.is_empty() || keys == original_keys, "{keys:?}");
         !keys.is_empty()
     })
     .await;

@@ -87,15 +87,16 @@ pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
     }
 }
 
-pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> v1::Opened {
-    let located = |block: LocatedExtentRow| {
+pub(crate) fn opened_parts(file: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> v1::Opened {
+    let locate_block = |block: LocatedExtentRow| {
         let mut replicas = datanodes.for_reader(&block.row.replicas, reader);
         // Damaged replicas have intact chunks. They are marked as silent, so that readers of all versions try them last.
-        let damaged = if replicas.iter().all(|replica| replica.silent) { block.row.bad } else { Vec::new() };
+        let damaged_replicas = if replicas.iter().all(|replica| replica.silent) { block.row.bad } else { Vec::new() };
         replicas.extend(datanodes.decoders(block.block, &block.decoders));
-        replicas
-            .extend(datanodes.locations(&damaged).into_iter().map(|replica| v1::Location { silent: true, ..replica }));
-        let nodes = [block.row.replicas, block.decoders, damaged].concat();
+        replicas.extend(
+            datanodes.locations(&damaged_replicas).into_iter().map(|replica| v1::Location { silent: true, ..replica }),
+        );
+        let nodes = [block.row.replicas, block.decoders, damaged_replicas].concat();
         v1::LocatedBlock {
             block: Some(block.block.into()),
             generation: block.row.generation.get(),
@@ -107,21 +108,21 @@ pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &
             token: sign(datanodes, (block.block, block.row.generation), Right::Read, &nodes),
         }
     };
-    let (inline, blocks, known_to) = match opened.content {
+    let (inline, blocks, known_to) = match file.content {
         OpenedContent::Inline(content) => {
             let length = content.len() as u64;
             (Some(content), Vec::new(), length)
         }
-        OpenedContent::Blocks { blocks, known_to } => (None, blocks.into_iter().map(located).collect(), known_to),
+        OpenedContent::Blocks { blocks, known_to } => (None, blocks.into_iter().map(locate_block).collect(), known_to),
     };
-    let changes = Some(opened.changes);
+    let changes = Some(file.changes);
     v1::Opened {
-        attributes: Some(attributes(&opened.attributes, &datanodes.classes())),
+        attributes: Some(attributes(&file.attributes, &datanodes.classes())),
         inline,
         blocks,
         known_to,
         changes,
-        rewrites: opened.rewrites,
+        rewrites: file.rewrites,
     }
 }
 

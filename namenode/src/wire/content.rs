@@ -21,13 +21,13 @@ pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &NamenodeSettings
     if count > MAX_ITEMS {
         return Err(invalid_field("AllocateBlocks.count", "is too large"));
     }
-    let wanted = match allocate.replication {
+    let replica_count = match allocate.replication {
         0 => settings.files.replication,
         count => replication(count, "AllocateBlocks.replication")?,
     };
     let exclude = short_list(allocate.exclude, "AllocateBlocks.exclude")?;
     let spread = spread_rule(allocate.spread, "AllocateBlocks.spread")?;
-    let command = Command::AllocateBlocks(AllocateBlocks { wanted, targets: vec![Vec::new(); count] });
+    let command = Command::AllocateBlocks(AllocateBlocks { wanted: replica_count, targets: vec![Vec::new(); count] });
     Ok(ClientRequest::Command(
         command,
         Some(TargetConstraints {
@@ -184,7 +184,7 @@ mod tests {
         let decode = |kind| super::super::request(Some(kind), &settings);
         let place = || Some(v1::Where { base: 9, path: Vec::new() });
         let block = || Some(v1::BlockId { inode: 5, number: 1 });
-        let refused = |kind| decode(kind).map_err(|refused| refused.class.code());
+        let refusal = |kind| decode(kind).map_err(|refusal| refusal.class.code());
         let write = |edits| {
             Kind::WriteExtents(v1::WriteExtents {
                 place: place(),
@@ -195,19 +195,19 @@ mod tests {
                 inline: None,
             })
         };
-        let both = v1::Edit { block: block(), content: b"x".to_vec(), ..Default::default() };
-        assert_eq!(refused(write(vec![both])), Err(Code::InvalidArgument));
-        let neither = v1::Edit { length: 5, content: b"x".to_vec(), ..Default::default() };
-        assert_eq!(refused(write(vec![neither])), Err(Code::InvalidArgument));
-        let long = v1::Edit { content: vec![0; (16 << 10) + 1], ..Default::default() };
-        assert_eq!(refused(write(vec![long])), Err(Code::TooLarge));
-        assert_eq!(refused(write(vec![v1::Edit::default(); MAX_ITEMS + 1])), Err(Code::InvalidArgument));
+        let block_and_content = v1::Edit { block: block(), content: b"x".to_vec(), ..Default::default() };
+        assert_eq!(refusal(write(vec![block_and_content])), Err(Code::InvalidArgument));
+        let length_without_block = v1::Edit { length: 5, content: b"x".to_vec(), ..Default::default() };
+        assert_eq!(refusal(write(vec![length_without_block])), Err(Code::InvalidArgument));
+        let oversized_edit = v1::Edit { content: vec![0; (16 << 10) + 1], ..Default::default() };
+        assert_eq!(refusal(write(vec![oversized_edit])), Err(Code::TooLarge));
+        assert_eq!(refusal(write(vec![v1::Edit::default(); MAX_ITEMS + 1])), Err(Code::InvalidArgument));
         let allocate =
             |count, replication| Kind::AllocateBlocks(v1::AllocateBlocks { count, replication, ..Default::default() });
-        assert_eq!(refused(allocate(u32::MAX, 3)), Err(Code::InvalidArgument));
-        assert_eq!(refused(allocate(1, 256)), Err(Code::InvalidArgument));
-        let unknown = v1::AllocateBlocks { count: 1, spread: 9, ..Default::default() };
-        assert_eq!(refused(Kind::AllocateBlocks(unknown)), Err(Code::InvalidArgument));
+        assert_eq!(refusal(allocate(u32::MAX, 3)), Err(Code::InvalidArgument));
+        assert_eq!(refusal(allocate(1, 256)), Err(Code::InvalidArgument));
+        let unknown_spread = v1::AllocateBlocks { count: 1, spread: 9, ..Default::default() };
+        assert_eq!(refusal(Kind::AllocateBlocks(unknown_spread)), Err(Code::InvalidArgument));
         let Ok(ClientRequest::Command(Command::AllocateBlocks(AllocateBlocks { wanted: 3, targets }), Some(_))) =
             decode(allocate(2, 0))
         else {
@@ -215,9 +215,9 @@ mod tests {
         };
         assert_eq!(targets.len(), 2);
         let no_place = v1::Truncate { place: None, length: 1, terms: None };
-        assert_eq!(refused(Kind::Truncate(no_place)), Err(Code::InvalidArgument));
+        assert_eq!(refusal(Kind::Truncate(no_place)), Err(Code::InvalidArgument));
         let release = v1::ReleaseBlocks { blocks: vec![v1::BlockId { inode: 0, number: 1 }] };
-        assert_eq!(refused(Kind::ReleaseBlocks(release)), Err(Code::InvalidArgument));
+        assert_eq!(refusal(Kind::ReleaseBlocks(release)), Err(Code::InvalidArgument));
         let truncate = v1::Truncate { place: place(), length: 1, terms: None };
         let Ok(ClientRequest::Command(Command::Truncate(Truncate { terms, .. }), None)) =
             decode(Kind::Truncate(truncate))

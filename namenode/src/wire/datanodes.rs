@@ -53,11 +53,11 @@ pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(N
         // Only the leader sets this state, when the drain is complete.
         v1::Service::Decommissioned => return Err(invalid_field("SetServiceRequest.service", "cannot be requested")),
         v1::Service::Maintenance => {
-            let time = Duration::from_millis(wire.for_ms);
-            if time.is_zero() || time > MAX_MAINTENANCE {
+            let duration = Duration::from_millis(wire.for_ms);
+            if duration.is_zero() || duration > MAX_MAINTENANCE {
                 return Err(invalid_field("SetServiceRequest.for_ms", "must be more than zero and at most 30 days"));
             }
-            ServiceState::Maintenance { until: now.saturating_add(time) }
+            ServiceState::Maintenance { until: now.saturating_add(duration) }
         }
     };
     Ok((NodeId::new(wire.node), service))
@@ -331,25 +331,25 @@ mod tests {
     #[test]
     fn invalid_service_state_or_duration_is_refused() {
         let now = Timestamp::from_nanos(5);
-        let read = |requested: i32, for_ms| {
+        let decode = |requested: i32, for_ms| {
             service(&v1::SetServiceRequest { node: 3, service: requested, for_ms, by: String::new() }, now).ok()
         };
         let decommission = v1::Service::Decommissioning.into();
         let maintenance = v1::Service::Maintenance.into();
         let until = Timestamp::from_nanos(2_000_005);
-        assert_eq!(read(maintenance, 2), Some((NodeId::new(3), ServiceState::Maintenance { until })));
-        assert_eq!(read(decommission, 0), Some((NodeId::new(3), ServiceState::Decommissioning)));
-        let longest = 30 * 24 * 3_600_000;
-        assert!(read(maintenance, longest).is_some(), "the maximum duration is accepted");
+        assert_eq!(decode(maintenance, 2), Some((NodeId::new(3), ServiceState::Maintenance { until })));
+        assert_eq!(decode(decommission, 0), Some((NodeId::new(3), ServiceState::Decommissioning)));
+        let max_ms = 30 * 24 * 3_600_000;
+        assert!(decode(maintenance, max_ms).is_some(), "the maximum duration is accepted");
         for (requested, for_ms) in [
             (maintenance, 0),
-            (maintenance, longest + 1),
+            (maintenance, max_ms + 1),
             (maintenance, u64::MAX),
             (v1::Service::Decommissioned.into(), 0),
             (4, 0),
             (-1, 0),
         ] {
-            assert_eq!(read(requested, for_ms), None, "{requested} {for_ms}");
+            assert_eq!(decode(requested, for_ms), None, "{requested} {for_ms}");
         }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) fn commit_deferred(
     let mut settings = settings.clone();
     settings.files.inline_max = namespace::MAX_INLINE;
     let mut changes = Vec::new();
-    let mut audited = Vec::new();
+    let mut audited_changes = Vec::new();
     for change in wire.changes {
         let op = change.op.ok_or(invalid_field("DeferredChange.op", "is missing"))?;
         // A deferred file gets the layout of the grant.
@@ -46,20 +46,20 @@ pub(crate) fn commit_deferred(
         }
         let request = request(op.kind, &settings)?;
         let principal = authorize(op.principal)?;
-        audited.push((request.audit(), principal.clone()));
+        audited_changes.push((request.audit(), principal.clone()));
         changes.push(DeferredChange {
             directory: inode(change.directory, "DeferredChange.directory")?,
             time: Timestamp::from_signed_nanos(change.time),
             inode: change.inode.map(InodeId::new),
             principal: Principal::clone(&principal),
-            command: deferred(request).ok_or(invalid_field("DeferredChange.op", "cannot be deferred"))?,
+            command: to_deferred_command(request).ok_or(invalid_field("DeferredChange.op", "cannot be deferred"))?,
         });
     }
     let returned = wire.returned.into_iter().map(InodeId::new).collect();
-    Ok((CommitDeferred { changes, returned, next_inode: InodeId::new(wire.next_inode) }.into(), audited))
+    Ok((CommitDeferred { changes, returned, next_inode: InodeId::new(wire.next_inode) }.into(), audited_changes))
 }
 
-fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
+fn to_deferred_command(request: ClientRequest) -> Option<DeferredCommand> {
     let ClientRequest::Command(command, None) = request else { return None };
     // Only commands with little work can be deferred, which bounds the work of a batch.
     Some(match command {
@@ -109,19 +109,19 @@ mod tests {
 
     use super::*;
 
-    fn read(kind: Option<Kind>, uid: u32, count: usize) -> Result<usize, Code> {
+    fn decode_batch(kind: Option<Kind>, uid: u32, count: usize) -> Result<usize, Code> {
         let op = v1::Op { kind, principal: Some(v1::Principal { uid, ..Default::default() }), ..Default::default() };
         let changes = vec![v1::DeferredChange { directory: 5, op: Some(op), ..Default::default() }; count];
         let authorize = |claimed: Option<v1::Principal>| match claimed {
             Some(claimed) if claimed.uid != 0 => Ok(Arc::new(crate::wire::principal(claimed)?)),
             _ => Err(RequestRefusal { class: Code::NotPermitted.into(), message: String::new() }),
         };
-        let read = commit_deferred(
+        let result = commit_deferred(
             v1::CommitDeferred { changes, ..Default::default() },
             &NamenodeSettings::default(),
             authorize,
         );
-        read.map(|(_, audited)| audited.len()).map_err(|refused| refused.class.code())
+        result.map(|(_, audited_changes)| audited_changes.len()).map_err(|refusal| refusal.class.code())
     }
 
     #[test]
@@ -129,19 +129,19 @@ mod tests {
         let delete = |recursive| {
             Some(Kind::Delete(v1::Delete { place: Some(v1::Where::default()), recursive, is_directory: None }))
         };
-        assert_eq!(read(delete(false), 7, BATCH_CHANGES), Ok(BATCH_CHANGES));
-        assert_eq!(read(delete(false), 7, BATCH_CHANGES + 1), Err(Code::InvalidArgument));
-        assert_eq!(read(delete(false), 0, 1), Err(Code::NotPermitted));
+        assert_eq!(decode_batch(delete(false), 7, BATCH_CHANGES), Ok(BATCH_CHANGES));
+        assert_eq!(decode_batch(delete(false), 7, BATCH_CHANGES + 1), Err(Code::InvalidArgument));
+        assert_eq!(decode_batch(delete(false), 0, 1), Err(Code::NotPermitted));
         let create = |class: &str| {
             let layout = Some(v1::Layout { storage_class: class.to_owned(), ..Default::default() });
             let create = Some(v1::NewOpenFile { ownership: Some(Default::default()), layout, exclusive: true });
             Kind::OpenHandle(v1::OpenHandle { place: Some(v1::Where::default()), create, ..Default::default() })
         };
-        assert_eq!(read(Some(create("")), 7, 1), Ok(1));
+        assert_eq!(decode_batch(Some(create("")), 7, 1), Ok(1));
         let others =
             [Kind::CommitDeferred(Default::default()), Kind::SetSupergroup(Default::default()), create("STANDARD")];
         for kind in others.map(Some).into_iter().chain([delete(true), None]) {
-            assert_eq!(read(kind, 7, 1), Err(Code::InvalidArgument));
+            assert_eq!(decode_batch(kind, 7, 1), Err(Code::InvalidArgument));
         }
     }
 }

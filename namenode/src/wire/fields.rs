@@ -112,7 +112,10 @@ pub(super) fn block_done(wire: v1::BlockDone, field: &'static str) -> Result<Blo
     })
 }
 
-/// Decodes the host and the boot id of a reader. Both are empty if the client did not send them.
+/// Validates the location of a reading client: its host name and the boot id of its machine. Either may be empty, and
+/// both are if the message is absent.
+///
+/// Fails if the boot id is neither empty nor 16 bytes long, or if the host name is longer than [`MAX_LABEL`] bytes.
 pub(crate) fn reader(wire: Option<v1::Reader>) -> Result<v1::Reader, WireError> {
     let v1::Reader { host, boot } = wire.unwrap_or_default();
     if !matches!(boot.len(), 0 | 16) {

@@ -41,7 +41,7 @@ pub(crate) const fn is_unnamed(kind: Option<&Kind>) -> bool {
 }
 
 /// Sets the inherited replication in an operation, unless it requests its own.
-pub(crate) fn inherit(kind: &mut Kind, inherited: DirectoryPolicy) {
+pub(crate) fn inherit(kind: &mut Kind, policy: DirectoryPolicy) {
     use v1::publish::Content as Published;
     use v1::put_part::Content as Part;
     let layout = match kind {
@@ -53,15 +53,15 @@ pub(crate) fn inherit(kind: &mut Kind, inherited: DirectoryPolicy) {
         Kind::Publish(v1::Publish { content: Some(Published::Copied(copy)), .. }) => &mut copy.layout,
         Kind::CompleteUpload(complete) => &mut complete.layout,
         Kind::PutPart(v1::PutPart { content: Some(Part::Shared(range)), .. }) => {
-            return fill(&mut range.replication, inherited);
+            return inherit_replication(&mut range.replication, policy);
         }
         _ => return,
     };
-    fill(&mut layout.get_or_insert_default().replication, inherited);
+    inherit_replication(&mut layout.get_or_insert_default().replication, policy);
 }
 
-fn fill(replication: &mut u32, inherited: DirectoryPolicy) {
-    if let (0, Some(count)) = (*replication, inherited.replication) {
+fn inherit_replication(replication: &mut u32, policy: DirectoryPolicy) {
+    if let (0, Some(count)) = (*replication, policy.replication) {
         *replication = count.into();
     }
 }
@@ -188,9 +188,9 @@ mod tests {
         }
         let layout = layout_of(Kind::PutInline(v1::PutInline { layout: with_replication(5), ..put.clone() }));
         assert_eq!((layout.replication, layout.spread), (5, Some(placement::Policy::Spread)));
-        let long = v1::Where { base: 0, path: vec![b'/'; 1 << 20] };
-        let long = Some(v1::Destination { place: Some(long), overwrite: false, parents: false });
-        for invalid in [None, Some(v1::Destination::default()), long] {
+        let long_path = v1::Where { base: 0, path: vec![b'/'; 1 << 20] };
+        let long_path = Some(v1::Destination { place: Some(long_path), overwrite: false, parents: false });
+        for invalid in [None, Some(v1::Destination::default()), long_path] {
             assert_eq!(intended_path(&Kind::PutInline(v1::PutInline { destination: invalid, ..put.clone() })), None);
         }
     }

@@ -81,17 +81,18 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Invento
     if wire.replicas.len() > MAX_PAGE {
         return Err(invalid_field("BucketPage.replicas", "has too many items"));
     }
-    let end = |block: Option<v1::BlockId>, field| block.map(|block| proto::block_id(Some(block), field)).transpose();
-    let after = end(wire.after, "BucketPage.after")?;
-    let until = end(wire.until, "BucketPage.until")?;
-    let stored: Vec<Stored> = wire.replicas.into_iter().map(stored).collect::<Result<_, _>>()?;
-    let within = |block: BlockId| {
+    let decode_bound =
+        |block: Option<v1::BlockId>, field| block.map(|block| proto::block_id(Some(block), field)).transpose();
+    let after = decode_bound(wire.after, "BucketPage.after")?;
+    let until = decode_bound(wire.until, "BucketPage.until")?;
+    let stored: Vec<Stored> = wire.replicas.into_iter().map(stored_replica).collect::<Result<_, _>>()?;
+    let is_in_page = |block: BlockId| {
         Bucket::of(block) == bucket
             && after.is_none_or(|after| block > after)
             && until.is_none_or(|until| block <= until)
     };
     let in_order = stored.is_sorted_by(|previous, next| previous.block < next.block);
-    if !in_order || !stored.iter().all(|stored| within(stored.block)) {
+    if !in_order || !stored.iter().all(|stored| is_in_page(stored.block)) {
         return Err(invalid_field("BucketPage.replicas", "is out of order, or outside the page"));
     }
     if let (Some(after), Some(until)) = (after, until)
@@ -102,7 +103,7 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Invento
     Ok(((storage, bucket), InventorySlice { after, stored, until }))
 }
 
-fn stored(wire: v1::StoredReplica) -> Result<Stored, WireError> {
+fn stored_replica(wire: v1::StoredReplica) -> Result<Stored, WireError> {
     Ok(Stored {
         block: proto::block_id(wire.block, "StoredReplica.block")?,
         generation: generation(wire.generation, "StoredReplica.generation")?,
@@ -118,7 +119,12 @@ mod tests {
         v1::StoredReplica { block: Some(v1::BlockId { inode, number: 0 }), generation: 1, length: 5 }
     }
 
-    fn read(replicas: &[u64], after: Option<u64>, until: Option<u64>, bucket: u32) -> Result<usize, &'static str> {
+    fn decode_page(
+        replicas: &[u64],
+        after: Option<u64>,
+        until: Option<u64>,
+        bucket: u32,
+    ) -> Result<usize, &'static str> {
         let block = |inode: Option<u64>| inode.map(|inode| v1::BlockId { inode, number: 0 });
         let replicas = replicas.iter().map(|inode| replica(*inode)).collect();
         let wire = v1::BucketPage { storage: vec![1; 16], bucket, after: block(after), until: block(until), replicas };
@@ -127,8 +133,8 @@ mod tests {
 
     #[test]
     fn unsorted_or_out_of_range_page_is_refused() {
-        assert_eq!(read(&[2, 3], Some(1), Some(3), 0), Ok(2));
-        assert_eq!(read(&[], None, None, 1023), Ok(0));
+        assert_eq!(decode_page(&[2, 3], Some(1), Some(3), 0), Ok(2));
+        assert_eq!(decode_page(&[], None, None, 1023), Ok(0));
         for (replicas, after, until, bucket) in [
             (&[3, 2][..], None, None, 0),
             (&[2, 2], None, None, 0),
@@ -139,10 +145,10 @@ mod tests {
             (&[2], None, None, 1024),
             (&[], Some(5), Some(5), 0),
         ] {
-            assert!(read(replicas, after, until, bucket).is_err(), "{replicas:?} {after:?} {until:?} {bucket}");
+            assert!(decode_page(replicas, after, until, bucket).is_err(), "{replicas:?} {after:?} {until:?} {bucket}");
         }
-        let many: Vec<u64> = (1..=MAX_PAGE as u64 + 1).collect();
-        assert_eq!(read(&many, None, None, 0), Err("BucketPage.replicas"));
+        let inodes: Vec<u64> = (1..=MAX_PAGE as u64 + 1).collect();
+        assert_eq!(decode_page(&inodes, None, None, 0), Err("BucketPage.replicas"));
     }
 
     #[test]

@@ -143,8 +143,8 @@ pub(super) fn put_access_key(wire: v1::PutAccessKey) -> Result<Command, WireErro
     }
     let user = Some(label(wire.user, "AccessKey.user")?).filter(|user| !user.is_empty());
     // For a key that follows a user, the state machine fills in the principal.
-    let named = wire.principal.or_else(|| user.as_ref().map(|_| v1::Principal::default()));
-    let principal = principal(named.ok_or(invalid_field("AccessKey.principal", "is missing"))?)?;
+    let wire_principal = wire.principal.or_else(|| user.as_ref().map(|_| v1::Principal::default()));
+    let principal = principal(wire_principal.ok_or(invalid_field("AccessKey.principal", "is missing"))?)?;
     let key_pair = key_pair(&wire.public_key, wire.acts_for)?;
     let row = AccessKeyRow { principal, sealed: wire.sealed, created: Timestamp::EPOCH, user, key_pair };
     Ok(Command::PutAccessKey(PutAccessKey { id: label(wire.id, "AccessKey.id")?, row }))
@@ -177,9 +177,14 @@ pub(super) fn object(
     ReplyResult::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
 }
 
-pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> ReplyResult {
-    let version = found.version.map(versions::version);
-    let Some(OpenedObject { opened, etag, has_original_content: as_given, properties, tags, part_list }) = found.object
+pub(crate) fn opened_object(
+    opened_version: OpenedVersion,
+    reader: &v1::Reader,
+    datanodes: &DatanodeRegistry,
+) -> ReplyResult {
+    let version = opened_version.version.map(versions::version);
+    let Some(OpenedObject { opened, etag, has_original_content: as_given, properties, tags, part_list }) =
+        opened_version.object
     else {
         return ReplyResult::Object(Box::new(v1::Object { version, ..Default::default() }));
     };
@@ -215,7 +220,7 @@ pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> ReplyResult {
     ReplyResult::KeyPage(v1::KeyPage { items, resume })
 }
 
-pub(crate) fn buckets(found: Vec<BucketSummary>, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn buckets(summaries: Vec<BucketSummary>, classes: &ClassTable) -> ReplyResult {
     let bucket = |bucket: BucketSummary| v1::Bucket {
         name: bucket.name,
         created: bucket.created.nanos(),
@@ -224,7 +229,7 @@ pub(crate) fn buckets(found: Vec<BucketSummary>, classes: &ClassTable) -> ReplyR
         versioning: bucket.versioning.map(Into::into),
         lifecycle: if bucket.lifecycle.is_empty() { Vec::new() } else { lifecycle::encode(&bucket.lifecycle) },
     };
-    ReplyResult::Buckets(v1::Buckets { buckets: found.into_iter().map(bucket).collect() })
+    ReplyResult::Buckets(v1::Buckets { buckets: summaries.into_iter().map(bucket).collect() })
 }
 
 fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetting {
@@ -236,7 +241,7 @@ fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetti
     v1::BucketSetting { kind: kind.into(), value }
 }
 
-pub(crate) fn access_keys(found: Vec<(String, ResolvedAccessKey)>) -> ReplyResult {
+pub(crate) fn access_keys(resolved_keys: Vec<(String, ResolvedAccessKey)>) -> ReplyResult {
     let key = |(id, ResolvedAccessKey { row, disabled }): (String, ResolvedAccessKey)| {
         let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
         let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
@@ -249,7 +254,7 @@ pub(crate) fn access_keys(found: Vec<(String, ResolvedAccessKey)>) -> ReplyResul
         v1::AccessKey { id, principal, sealed: row.sealed, created, user, disabled, public_key, acts_for }
     };
     // Clients continue until a page is empty.
-    let (keys, _) = fit_page(found.into_iter().map(key));
+    let (keys, _) = fit_page(resolved_keys.into_iter().map(key));
     ReplyResult::AccessKeys(v1::AccessKeys { keys })
 }
 
@@ -277,14 +282,15 @@ mod tests {
         assert!(publish(wire(None), &settings).is_err());
         let owner = || Some(v1::publish::Content::Directory(v1::Ownership::default()));
         assert!(publish(wire(owner()), &settings).is_ok());
-        let long = v1::Publish { properties: vec![0; MAX_XATTR + 1], ..wire(owner()) };
+        let oversized_properties = v1::Publish { properties: vec![0; MAX_XATTR + 1], ..wire(owner()) };
         assert_eq!(
-            publish(long, &settings).expect_err("an oversized value must be refused").class.code(),
+            publish(oversized_properties, &settings).expect_err("an oversized value must be refused").class.code(),
             Code::TooLarge
         );
-        let many = v1::Publish { attributes: vec![v1::Attribute::default(); MAX_SHORT_LIST + 1], ..wire(owner()) };
+        let too_many_attributes =
+            v1::Publish { attributes: vec![v1::Attribute::default(); MAX_SHORT_LIST + 1], ..wire(owner()) };
         assert_eq!(
-            publish(many, &settings).expect_err("too many attributes must be refused").class.code(),
+            publish(too_many_attributes, &settings).expect_err("too many attributes must be refused").class.code(),
             Code::TooLarge
         );
         let matches = v1::condition::Kind::Matches(v1::Etags { etags: vec![String::new(); MAX_SHORT_LIST + 1] });
@@ -293,10 +299,10 @@ mod tests {
         let too_long = v1::DeleteKey { key: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
         assert!(delete_key(too_long, &NamenodeSettings::default()).is_err());
         let long_target = v1::RenameKey { to: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
-        let empty = v1::Condition { kind: None };
-        let valid = v1::RenameKey::default();
-        assert!(rename_key(long_target).is_err() && rename_key(valid.clone()).is_ok());
-        assert!(rename_key(v1::RenameKey { to_condition: Some(empty), ..valid }).is_err());
+        let empty_condition = v1::Condition { kind: None };
+        let valid_rename = v1::RenameKey::default();
+        assert!(rename_key(long_target).is_err() && rename_key(valid_rename.clone()).is_ok());
+        assert!(rename_key(v1::RenameKey { to_condition: Some(empty_condition), ..valid_rename }).is_err());
         assert!(put_access_key(v1::PutAccessKey { key: Some(v1::AccessKey::default()) }).is_err());
         let range = v1::UidRange { first: 0, last: 9 };
         for (length, ranges, is_valid) in

@@ -35,7 +35,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
             // Only the request names the block, so `with_write_token` adds the token.
             ReplyResult::Generation(v1::Generation { generation: generation.get(), ..Default::default() })
         }
-        Ok(Reply::Blocks { blocks }) => ReplyResult::Blocks(allocated(&blocks, datanodes)),
+        Ok(Reply::Blocks { blocks }) => ReplyResult::Blocks(allocated_blocks(&blocks, datanodes)),
         Ok(Reply::Written { attributes: row, offset, next }) => {
             ReplyResult::Written(v1::Written { attributes: Some(attributes(&row, classes)), offset, next })
         }
@@ -117,7 +117,7 @@ fn new_block(block: &NewBlock, datanodes: &DatanodeRegistry) -> v1::NewBlock {
 
 /// Encodes preallocated blocks. A single block on a single datanode also gets a read token, because a test write reads
 /// it back without a file.
-fn allocated(blocks: &[NewBlock], datanodes: &DatanodeRegistry) -> v1::NewBlocks {
+fn allocated_blocks(blocks: &[NewBlock], datanodes: &DatanodeRegistry) -> v1::NewBlocks {
     let wire = |block: &NewBlock| {
         let is_test = blocks.len() == 1 && block.targets.len() == 1;
         let read_token =
@@ -132,10 +132,10 @@ pub(crate) fn stat_reply(row: &row::Attributes, classes: &ClassTable) -> ReplyRe
     ReplyResult::Attributes(attributes(row, classes))
 }
 
-pub(crate) fn effective_policy(found: EffectivePolicy, classes: &ClassTable) -> ReplyResult {
-    let (replication, replication_from) = found.replication.unzip();
-    let (rule, spread_from) = found.spread.unzip();
-    let (class, class_from) = found.class.unzip();
+pub(crate) fn effective_policy(policy: EffectivePolicy, classes: &ClassTable) -> ReplyResult {
+    let (replication, replication_from) = policy.replication.unzip();
+    let (rule, spread_from) = policy.spread.unzip();
+    let (class, class_from) = policy.class.unzip();
     ReplyResult::InForce(v1::InForce {
         replication: replication.map(u32::from),
         replication_from: replication_from.unwrap_or_default(),
@@ -157,8 +157,8 @@ pub(crate) fn listing(listing: DirectoryListingPage, classes: &ClassTable) -> Re
     ReplyResult::Listing(v1::Listing { entries, more: listing.more || is_truncated })
 }
 
-pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> ReplyResult {
-    ReplyResult::Opened(opened_parts(opened, reader, datanodes))
+pub(crate) fn opened(file: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> ReplyResult {
+    ReplyResult::Opened(opened_parts(file, reader, datanodes))
 }
 
 pub(crate) fn extents(map: &ExtentMap, classes: &ClassTable) -> ReplyResult {

@@ -58,10 +58,10 @@ pub(super) fn cancel(cancel: &v1::CancelLocks) -> Result<ClientRequest, RequestR
 pub(super) fn open(open: v1::OpenHandle, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let v1::OpenHandle { place: path, read, write, create, is_writer } = open;
     let create = match create {
-        Some(new) => Some(NewOpenFile {
-            ownership: ownership(new.ownership)?,
-            layout: layout(new.layout, settings)?,
-            exclusive: new.exclusive,
+        Some(new_file) => Some(NewOpenFile {
+            ownership: ownership(new_file.ownership)?,
+            layout: layout(new_file.layout, settings)?,
+            exclusive: new_file.exclusive,
         }),
         None => None,
     };
@@ -77,12 +77,12 @@ pub(super) fn close(close: v1::CloseHandles) -> Result<Command, WireError> {
     if close.closed.len() > MAX_CLOSED_FILES {
         return Err(invalid_field("CloseHandles.closed", "has more than 1000 files"));
     }
-    let closed = |wire: v1::ClosedHandles| {
+    let decode_handles = |wire: v1::ClosedHandles| {
         let inode = inode(wire.inode, "ClosedHandles.inode")?;
         Ok(ClosedHandles { inode, count: wire.count, writers: (wire.writers > 0).then_some(wire.writers) })
     };
     Ok(Command::CloseHandles(CloseHandles {
-        closed: close.closed.into_iter().map(closed).collect::<Result<_, WireError>>()?,
+        closed: close.closed.into_iter().map(decode_handles).collect::<Result<_, WireError>>()?,
     }))
 }
 
@@ -98,19 +98,19 @@ pub(super) fn note_reads(note: v1::NoteReads) -> Result<Command, WireError> {
 }
 
 /// Encodes the conflicting lock, if there is one.
-pub(crate) fn lock_holder(held: Option<HeldLock>) -> ReplyResult {
-    let held = held.map(|held| v1::HeldLock {
-        session: held.owner.session.get(),
-        owner: held.owner.owner,
-        first: held.range.first,
-        last: held.range.last,
-        kind: match held.kind {
+pub(crate) fn lock_holder(lock: Option<HeldLock>) -> ReplyResult {
+    let lock = lock.map(|lock| v1::HeldLock {
+        session: lock.owner.session.get(),
+        owner: lock.owner.owner,
+        first: lock.range.first,
+        last: lock.range.last,
+        kind: match lock.kind {
             LockKind::Read => v1::LockKind::Read,
             LockKind::Write => v1::LockKind::Write,
         } as i32,
-        pid: held.pid,
+        pid: lock.pid,
     });
-    ReplyResult::LockHolder(v1::LockHolder { held })
+    ReplyResult::LockHolder(v1::LockHolder { held: lock })
 }
 
 /// Encodes a watch notification.

@@ -51,14 +51,14 @@ pub(super) fn empty(wire: &v1::EmptyTrash) -> Command {
 }
 
 pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassTable) -> ReplyResult {
-    let trashed = |trashed: TrashItem| v1::TrashItem {
-        uid: trashed.uid,
-        item: trashed.item.get(),
-        from: Some(v1::Where { base: trashed.row.from.base.get(), path: trashed.row.from.path }),
-        removed: trashed.row.removed.nanos(),
-        due: trashed.row.due.nanos(),
-        attributes: Some(attributes(&trashed.attributes, classes)),
+    let item = |item: TrashItem| v1::TrashItem {
+        uid: item.uid,
+        item: item.item.get(),
+        from: Some(v1::Where { base: item.row.from.base.get(), path: item.row.from.path }),
+        removed: item.row.removed.nanos(),
+        due: item.row.due.nanos(),
+        attributes: Some(attributes(&item.attributes, classes)),
     };
-    let (items, is_truncated) = fit_page(items.into_iter().map(trashed));
+    let (items, is_truncated) = fit_page(items.into_iter().map(item));
     ReplyResult::TrashPage(v1::TrashPage { items, more: more || is_truncated })
 }

@@ -107,7 +107,7 @@ pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> ReplyResult {
     use v1::upload_item::Kind;
     let item = |item| {
         let kind = match item {
-            UploadItem::Upload(found) => Kind::Upload(upload(found, classes)),
+            UploadItem::Upload(summary) => Kind::Upload(upload(summary, classes)),
             UploadItem::Prefix(prefix) => Kind::Prefix(prefix),
         };
         v1::UploadItem { kind: Some(kind) }
@@ -116,7 +116,7 @@ pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> ReplyResult {
     ReplyResult::FoundUploads(v1::FoundUploads { items, more: page.more, ..Default::default() })
 }
 
-pub(crate) fn parts(found: UploadPartPage, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn parts(page: UploadPartPage, classes: &ClassTable) -> ReplyResult {
     let part = |part: PartSummary| {
         let PartSummary { number, inode, length, modified, etag, properties } = part;
         let inode = inode.get();
@@ -126,9 +126,9 @@ pub(crate) fn parts(found: UploadPartPage, classes: &ClassTable) -> ReplyResult 
     };
     ReplyResult::FoundUploads(v1::FoundUploads {
         items: Vec::new(),
-        upload: Some(upload(found.upload, classes)),
-        parts: found.parts.into_iter().map(part).collect(),
-        more: found.more,
+        upload: Some(upload(page.upload, classes)),
+        parts: page.parts.into_iter().map(part).collect(),
+        more: page.more,
     })
 }
 
@@ -142,23 +142,26 @@ mod tests {
     fn invalid_upload_operations_are_refused() {
         let settings = NamenodeSettings::default();
         let name = || Some(v1::UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: 9 });
-        let long = v1::CreateUpload { properties: vec![0; MAX_XATTR + 1], ..Default::default() };
-        assert_eq!(create(long).expect_err("oversized properties must be refused").class.code(), Code::TooLarge);
+        let oversized_upload = v1::CreateUpload { properties: vec![0; MAX_XATTR + 1], ..Default::default() };
+        assert_eq!(
+            create(oversized_upload).expect_err("oversized properties must be refused").class.code(),
+            Code::TooLarge
+        );
         assert!(abort(v1::AbortUpload { upload: None }).is_err());
         let zero_id = v1::UploadName { id: 0, ..name().expect("an upload name") };
         assert!(abort(v1::AbortUpload { upload: Some(zero_id) }).is_err());
         assert!(abort(v1::AbortUpload { upload: name() }).is_ok());
-        let written = |number| v1::PutPart {
+        let written_part = |number| v1::PutPart {
             upload: name(),
             number,
             content: Some(v1::put_part::Content::Written(v1::Complete { inode: 5, ..Default::default() })),
             ..Default::default()
         };
-        assert!(put_part(written(1), &settings).is_ok());
-        assert!(put_part(written(70_000), &settings).is_err());
-        assert!(put_part(v1::PutPart { content: None, ..written(1) }, &settings).is_err());
+        assert!(put_part(written_part(1), &settings).is_ok());
+        assert!(put_part(written_part(70_000), &settings).is_err());
+        assert!(put_part(v1::PutPart { content: None, ..written_part(1) }, &settings).is_err());
         let shared = v1::put_part::Content::Shared(v1::put_part::Range::default());
-        assert!(put_part(v1::PutPart { content: Some(shared), ..written(1) }, &settings).is_err());
+        assert!(put_part(v1::PutPart { content: Some(shared), ..written_part(1) }, &settings).is_err());
         let completion = |parts, part_list| v1::CompleteUpload {
             upload: name(),
             parts: vec![v1::PartName { number: 1, inode: 1 }; parts],

@@ -25,14 +25,14 @@ pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
     Ok(Command::User(User { name: label(wire.name, "ChangeUser.name")?, order }))
 }
 
-pub(crate) fn users(found: Vec<(String, UserRow)>) -> ReplyResult {
+pub(crate) fn users(rows: Vec<(String, UserRow)>) -> ReplyResult {
     let user = |(name, row): (String, UserRow)| {
         let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
         let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
         v1::User { name, principal, disabled: row.disabled, created: row.created.nanos() }
     };
     // Clients continue until a page is empty.
-    let (users, _) = fit_page(found.into_iter().map(user));
+    let (users, _) = fit_page(rows.into_iter().map(user));
     ReplyResult::Users(v1::Users { users })
 }
 
@@ -48,8 +48,10 @@ mod tests {
         let groups = |count| {
             Some(Order::Change(Change { groups: Some(Groups { groups: vec![1; count] }), ..Change::default() }))
         };
-        let many = v1::Principal { groups: vec![1; MAX_GROUPS + 1], ..v1::Principal::default() };
-        assert!(change(wire("ann", None)).is_err() && change(wire("ann", Some(Order::Add(many)))).is_err());
+        let oversized_principal = v1::Principal { groups: vec![1; MAX_GROUPS + 1], ..v1::Principal::default() };
+        assert!(
+            change(wire("ann", None)).is_err() && change(wire("ann", Some(Order::Add(oversized_principal)))).is_err()
+        );
         assert!(
             change(wire("ann", groups(MAX_GROUPS))).is_ok() && change(wire("ann", groups(MAX_GROUPS + 1))).is_err()
         );

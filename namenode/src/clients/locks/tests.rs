@@ -31,7 +31,7 @@ struct Fixture {
     log: ProposalLog,
     queue: Arc<LockQueue>,
     thread: LockThread,
-    completed: (crossbeam_channel::Sender<CompletedWait>, crossbeam_channel::Receiver<CompletedWait>),
+    completions: (crossbeam_channel::Sender<CompletedWait>, crossbeam_channel::Receiver<CompletedWait>),
 }
 
 const SESSION_A: SessionId = SessionId::new(1);
@@ -48,7 +48,7 @@ impl Fixture {
         let (queue, thread) = LockQueue::new(&Arc::default());
         queue.connect(log.clone());
         let mut fixture =
-            Self { state: MemoryView::new(), log, queue, thread, completed: crossbeam_channel::unbounded() };
+            Self { state: MemoryView::new(), log, queue, thread, completions: crossbeam_channel::unbounded() };
         fixture
             .apply(None, Command::Format(Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }))
             .expect("formatted");
@@ -90,7 +90,7 @@ impl Fixture {
         applied.reply
     }
 
-    fn set(&mut self, session: SessionId, inode: u64, lock: LockRequest) {
+    fn set_lock(&mut self, session: SessionId, inode: u64, lock: LockRequest) {
         self.apply(Some(session), Command::SetLock(SetLock { inode: InodeId::new(inode), request: lock, wait: false }))
             .expect("no conflicting lock");
     }
@@ -102,16 +102,16 @@ impl Fixture {
         let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
         let request =
             Request { time: Timestamp::EPOCH, origin, command: command(inode, lock), principal: None, relay: None };
-        let completed = self.completed.0.clone();
-        let on_complete = Box::new(move |end| {
-            let text = match end {
+        let sender = self.completions.0.clone();
+        let on_complete = Box::new(move |outcome| {
+            let text = match outcome {
                 LockWaitOutcome::Proposal(Ok(ProposalResults { outcomes, .. })) => {
                     format!("{:?}", outcomes[0].as_ref().expect("granted"))
                 }
                 LockWaitOutcome::Proposal(Err(refusal)) => format!("{refusal:?}"),
                 LockWaitOutcome::Refused(code, _) => format!("{code:?}"),
             };
-            completed.send((name, text)).expect("the receiver is alive");
+            sender.send((name, text)).expect("the receiver is alive");
         });
         self.queue.acquire(LockWait { stream, session, inode, lock, kind, request, on_complete });
     }
@@ -119,9 +119,9 @@ impl Fixture {
     /// Applies proposals and delivers their results until the queue is idle. Returns the completed waits in order.
     fn run_until_idle(&mut self) -> Vec<CompletedWait> {
         loop {
-            let proposed = std::mem::take(&mut *self.log.0.lock());
-            let idle = proposed.is_empty();
-            for (request, on_complete) in proposed {
+            let proposals = std::mem::take(&mut *self.log.0.lock());
+            let is_idle = proposals.is_empty();
+            for (request, on_complete) in proposals {
                 let outcomes = vec![self.run(&request)];
                 on_complete(Ok(ProposalResults { applied: 1, outcomes }));
             }
@@ -136,8 +136,8 @@ impl Fixture {
                     LockMessage::Released => self.queue.retry_waiters(&self.state).expect("readable"),
                 }
             }
-            if idle && messages == 0 {
-                return self.completed.1.try_iter().collect();
+            if is_idle && messages == 0 {
+                return self.completions.1.try_iter().collect();
             }
         }
     }
@@ -146,11 +146,11 @@ impl Fixture {
 const WRITE: Option<LockKind> = Some(LockKind::Write);
 const READ: Option<LockKind> = Some(LockKind::Read);
 
-fn granted(names: &[u32]) -> Vec<CompletedWait> {
+fn grants(names: &[u32]) -> Vec<CompletedWait> {
     names.iter().map(|name| (*name, "Done".to_owned())).collect()
 }
 
-fn refused(name: u32, code: Code) -> Vec<CompletedWait> {
+fn refusal(name: u32, code: Code) -> Vec<CompletedWait> {
     vec![(name, format!("{code:?}"))]
 }
 
@@ -158,25 +158,25 @@ fn refused(name: u32, code: Code) -> Vec<CompletedWait> {
 #[test]
 fn compatible_waits_are_granted_in_order() {
     let mut fixture = Fixture::new();
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 99), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 99), WRITE));
     fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), READ));
     fixture.acquire(2, (SESSION_B, 20), 2, range_lock(2, (5, 9), WRITE));
     fixture.acquire(3, (SESSION_B, 20), 2, range_lock(3, (0, 4), READ));
     fixture.acquire(4, (SESSION_B, 20), 2, range_lock(4, (50, 50), WRITE));
     assert_eq!(fixture.run_until_idle(), vec![]);
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
-    assert_eq!(fixture.run_until_idle(), granted(&[1, 3]));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), grants(&[1, 3]));
     fixture
         .apply(Some(SESSION_B), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 1 }))
         .expect("released");
-    assert_eq!(fixture.run_until_idle(), granted(&[2]));
+    assert_eq!(fixture.run_until_idle(), grants(&[2]));
     // A downgrade does not unblock the writer, but the expiry of the holder's session does.
-    fixture.set(SESSION_A, 2, range_lock(1, (10, 99), READ));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (10, 99), READ));
     assert_eq!(fixture.run_until_idle(), vec![]);
     fixture
         .apply(None, Command::ExpireSession(ExpireSession { session: SESSION_A, limit: 9 }))
         .expect("session expired");
-    assert_eq!(fixture.run_until_idle(), granted(&[4]));
+    assert_eq!(fixture.run_until_idle(), grants(&[4]));
     assert_eq!(fixture.queue.waiting.load(Ordering::Relaxed), 0);
     assert!(fixture.queue.interest().waiter_counts.is_empty());
 }
@@ -185,42 +185,42 @@ fn compatible_waits_are_granted_in_order() {
 #[test]
 fn release_that_overtakes_conflict_is_not_missed() {
     let mut fixture = Fixture::new();
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
     fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
     let (request, on_complete) = fixture.log.0.lock().pop().expect("proposed");
     let outcomes = vec![fixture.run(&request)];
     assert!(outcomes[0].is_err());
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), None));
     let Ok(LockMessage::Released) = fixture.thread.messages.try_recv() else { panic!("expected a release message") };
     fixture.queue.retry_waiters(&fixture.state).expect("readable");
     on_complete(Ok(ProposalResults { applied: 1, outcomes }));
-    assert_eq!(fixture.run_until_idle(), granted(&[1]));
+    assert_eq!(fixture.run_until_idle(), grants(&[1]));
 }
 
 /// Checks invariant 4.
 #[test]
 fn wait_that_closes_cycle_fails_with_deadlock() {
     let mut fixture = Fixture::new();
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
-    fixture.set(SESSION_B, 3, range_lock(2, (0, 9), WRITE));
-    fixture.set(SESSION_B, 2, range_lock(3, (20, 29), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.set_lock(SESSION_B, 3, range_lock(2, (0, 9), WRITE));
+    fixture.set_lock(SESSION_B, 2, range_lock(3, (20, 29), WRITE));
     fixture.acquire(1, (SESSION_A, 10), 3, range_lock(1, (0, 0), READ));
     fixture.acquire(2, (SESSION_B, 20), 2, range_lock(3, (0, 0), READ));
     assert_eq!(fixture.run_until_idle(), vec![], "a chain is not a cycle");
     fixture.acquire(3, (SESSION_B, 20), 2, range_lock(2, (20, 25), READ));
-    assert_eq!(fixture.run_until_idle(), refused(3, Code::Deadlock), "2 waits for 3, 3 for 1, and 1 for 2");
-    fixture.set(SESSION_B, 3, range_lock(2, (0, 9), None));
-    assert_eq!(fixture.run_until_idle(), granted(&[1]));
+    assert_eq!(fixture.run_until_idle(), refusal(3, Code::Deadlock), "2 waits for 3, 3 for 1, and 1 for 2");
+    fixture.set_lock(SESSION_B, 3, range_lock(2, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), grants(&[1]));
 }
 
 #[test]
 fn concurrent_upgrades_report_deadlock() {
     let mut fixture = Fixture::new();
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), READ));
-    fixture.set(SESSION_B, 2, range_lock(1, (0, 9), READ));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), READ));
+    fixture.set_lock(SESSION_B, 2, range_lock(1, (0, 9), READ));
     fixture.acquire(1, (SESSION_A, 10), 2, range_lock(1, (0, 9), WRITE));
     fixture.acquire(2, (SESSION_B, 20), 2, range_lock(1, (5, 5), WRITE));
-    assert_eq!(fixture.run_until_idle(), refused(2, Code::Deadlock));
+    assert_eq!(fixture.run_until_idle(), refusal(2, Code::Deadlock));
 }
 
 #[test]
@@ -228,36 +228,36 @@ fn cancel_interrupts_wait_unless_grant_is_in_flight() {
     let mut fixture = Fixture::new();
     let inode = InodeId::new(2);
     let owner = LockOwner { session: SESSION_B, owner: 1 };
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
     fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), READ));
     fixture.acquire(2, (SESSION_B, 20), 2, range_lock(2, (0, 9), READ));
     assert_eq!(fixture.run_until_idle(), vec![]);
     fixture.queue.cancel(owner, inode);
-    assert_eq!(fixture.run_until_idle(), refused(1, Code::Interrupted));
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
-    assert_eq!(fixture.run_until_idle(), granted(&[2]));
+    assert_eq!(fixture.run_until_idle(), refusal(1, Code::Interrupted));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), grants(&[2]));
 
     fixture.acquire(3, (SESSION_B, 20), 2, range_lock(1, (0, 9), READ));
     fixture.queue.cancel(owner, inode);
-    assert_eq!(fixture.run_until_idle(), granted(&[3]), "the proposal was in flight");
+    assert_eq!(fixture.run_until_idle(), grants(&[3]), "the proposal was in flight");
     fixture.acquire(4, (SESSION_A, 10), 2, range_lock(1, (0, 9), WRITE));
     fixture.queue.cancel(LockOwner { session: SESSION_A, owner: 1 }, inode);
-    assert_eq!(fixture.run_until_idle(), refused(4, Code::Interrupted), "the attempt in flight had a conflict");
+    assert_eq!(fixture.run_until_idle(), refusal(4, Code::Interrupted), "the attempt in flight had a conflict");
 }
 
 /// Checks invariant 3.
 #[test]
 fn waits_of_older_stream_are_dropped() {
     let mut fixture = Fixture::new();
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
     fixture.acquire(1, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
     assert_eq!(fixture.run_until_idle(), vec![]);
     fixture.queue.adopt(SESSION_B, 21);
     fixture.acquire(2, (SESSION_B, 20), 2, range_lock(1, (0, 9), WRITE));
-    assert_eq!(fixture.run_until_idle(), refused(2, Code::Busy));
+    assert_eq!(fixture.run_until_idle(), refusal(2, Code::Busy));
     fixture.acquire(3, (SESSION_B, 21), 2, range_lock(2, (0, 9), WRITE));
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), None));
-    assert_eq!(fixture.run_until_idle(), granted(&[3]));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), None));
+    assert_eq!(fixture.run_until_idle(), grants(&[3]));
     fixture.queue.stream_closed(20);
     fixture.acquire(4, (SESSION_B, 21), 2, range_lock(3, (0, 9), WRITE));
     assert_eq!(fixture.run_until_idle(), vec![]);
@@ -266,19 +266,19 @@ fn waits_of_older_stream_are_dropped() {
         .apply(Some(SESSION_B), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 2 }))
         .expect("released");
     assert_eq!(fixture.run_until_idle(), vec![]);
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 9), WRITE));
 }
 
 #[test]
 fn waits_per_session_are_limited() {
     let mut fixture = Fixture::new();
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 0), WRITE));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 0), WRITE));
     let limit = u32::try_from(MAX_WAITS_PER_SESSION).expect("the count fits");
     for name in 0..limit {
         fixture.acquire(name, (SESSION_B, 20), 2, range_lock(u64::from(name), (0, 0), READ));
     }
     fixture.acquire(limit, (SESSION_B, 20), 2, range_lock(9999, (0, 0), READ));
-    assert_eq!(fixture.run_until_idle(), refused(limit, Code::NoLocks));
-    fixture.set(SESSION_A, 2, range_lock(1, (0, 0), None));
+    assert_eq!(fixture.run_until_idle(), refusal(limit, Code::NoLocks));
+    fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 0), None));
     assert_eq!(fixture.run_until_idle().len(), MAX_WAITS_PER_SESSION);
 }

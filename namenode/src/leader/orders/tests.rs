@@ -15,14 +15,14 @@ fn copy(orders: &DatanodeOrders, inode: u64, length: u64, live: usize, sources: 
     let location = |node: &u64| v1::Location { node: *node, ..Default::default() };
     let sources: Vec<_> = sources.iter().map(location).collect();
     let task = v1::CopyReplica { block: Some(block(inode).into()), length, sources, ..Default::default() };
-    orders.copy(block(inode), planned(LOCATION, live, task));
+    orders.copy(block(inode), planned_copy(LOCATION, live, task));
 }
 
 const fn urgency(live: usize) -> Urgency {
     Urgency { is_cleanup: false, live, racks: 1 }
 }
 
-fn planned(target: BlockLocation, live: usize, task: v1::CopyReplica) -> PlannedCopy {
+fn planned_copy(target: BlockLocation, live: usize, task: v1::CopyReplica) -> PlannedCopy {
     PlannedCopy { target, urgency: urgency(live), good_sources: task.sources.len(), reads: 1, task }
 }
 
@@ -56,7 +56,7 @@ fn only_last_replica_may_exceed_source_budget() {
     for (inode, live) in [(2, 2), (3, 1)] {
         let sources = vec![v1::Location { node: 7, ..Default::default() }];
         let task = v1::CopyReplica { block: Some(block(inode).into()), length: 20, sources, ..Default::default() };
-        orders.copy(block(inode), planned(other, live, task));
+        orders.copy(block(inode), planned_copy(other, live, task));
     }
     assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(2), BUDGET)), [3]);
     orders.finish_copy(block(1));
@@ -80,12 +80,12 @@ fn copy_is_resent_until_it_has_a_result() {
     copy(&orders, 2, 90, 2, &[7]);
     assert_eq!(start_copies(&orders), [(1, 7)]);
     let start = Instant::now();
-    let after = |retries, node| {
+    let dispatch_after = |retries, node| {
         copied_blocks(&orders.tasks().copies.dispatch(NodeId::new(node), BUDGET, start + COPY_RETRY * retries))
     };
     for retries in 1..=2 {
-        assert!(after(retries - 1, 1).is_empty() && after(retries, 2).is_empty());
-        assert_eq!(after(retries, 1), [1], "the second copy must wait for budget");
+        assert!(dispatch_after(retries - 1, 1).is_empty() && dispatch_after(retries, 2).is_empty());
+        assert_eq!(dispatch_after(retries, 1), [1], "the second copy must wait for budget");
     }
     orders.finish_copy(block(1));
     assert_eq!(start_copies(&orders), [(2, 7)]);
@@ -105,26 +105,27 @@ fn copies_start_by_urgency_up_to_the_limit() {
     for (inode, live) in [(1, 2), (2, 1), (3, 1)] {
         copy(&orders, inode, 1, live, &[7]);
     }
-    let two = CopyBudget { copies: 2, ..BUDGET };
-    assert!(orders.dispatch(NodeId::new(2), two).is_empty());
-    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(1), two)), [2, 3]);
-    assert!(orders.dispatch(NodeId::new(1), two).is_empty());
+    let budget = CopyBudget { copies: 2, ..BUDGET };
+    assert!(orders.dispatch(NodeId::new(2), budget).is_empty());
+    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(1), budget)), [2, 3]);
+    assert!(orders.dispatch(NodeId::new(1), budget).is_empty());
     orders.finish_copy(block(2));
-    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(1), two)), [1]);
-    assert_eq!(orders.tasks().copies.abandon(Instant::now() + two.timeout, |_| true), [block(1), block(3)]);
+    assert_eq!(copied_blocks(&orders.dispatch(NodeId::new(1), budget)), [1]);
+    assert_eq!(orders.tasks().copies.abandon(Instant::now() + budget.timeout, |_| true), [block(1), block(3)]);
     assert_eq!(orders.copies(), 0, "overdue copies must be abandoned");
 }
 
 #[test]
 fn deletion_is_sent_once() {
     let orders = DatanodeOrders::default();
-    let due = |inode| DeletedReplica { due: Timestamp::EPOCH, block: block(inode), generation: GenStamp::FIRST };
-    orders.offer_deletions(LOCATION, &[due(1), due(2)], 1);
+    let due_replica =
+        |inode| DeletedReplica { due: Timestamp::EPOCH, block: block(inode), generation: GenStamp::FIRST };
+    orders.offer_deletions(LOCATION, &[due_replica(1), due_replica(2)], 1);
     assert_eq!(orders.dispatch(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
-    orders.offer_deletions(LOCATION, &[due(1), due(2)], 9);
+    orders.offer_deletions(LOCATION, &[due_replica(1), due_replica(2)], 9);
     assert_eq!(orders.dispatch(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
     assert_eq!(orders.deletion_capacity(LOCATION.storage, 5), 3);
-    orders.finish_deletions(LOCATION.storage, &[due(1), due(2)]);
+    orders.finish_deletions(LOCATION.storage, &[due_replica(1), due_replica(2)]);
     assert_eq!(orders.deletion_capacity(LOCATION.storage, 5), 5);
 }
 

@@ -60,7 +60,7 @@ pub(super) struct Balance {
 struct RunningBalance {
     job: JobId,
     threshold_permille: u32,
-    pace: MovePacer,
+    pacer: MovePacer,
     paused: bool,
     counts: MoveCounts,
     phase: BalancePhase,
@@ -74,7 +74,7 @@ struct RunningBalance {
     in_flight: BTreeMap<BlockId, BalanceMove>,
     columns: ColumnMoves,
     /// Set when the job has ended: whether it failed, and its result message.
-    ended: Option<(bool, String)>,
+    outcome: Option<(bool, String)>,
 }
 
 #[derive(Debug, Default)]
@@ -91,9 +91,9 @@ struct MoveCounts {
 }
 
 impl MoveCounts {
-    const fn add(&mut self, step: &BalanceMove, succeeded: bool) {
+    const fn add(&mut self, planned_move: &BalanceMove, succeeded: bool) {
         if succeeded {
-            self.done += step.length.get();
+            self.done += planned_move.length.get();
             self.completed += 1;
             self.completed_in_plan += 1;
         } else {
@@ -136,7 +136,7 @@ impl Balance {
             }
         };
         running.paused = row.state == JobState::Paused;
-        match &running.ended {
+        match &running.outcome {
             Some((failed, result)) => {
                 JobOutcome::Ended { failed: *failed, result: result.clone(), progress: running.progress() }
             }
@@ -172,11 +172,11 @@ impl Balance {
         for moved in &moved {
             let outcome = outcomes.next();
             let Some(running) = &mut self.running else { continue };
-            let Some(step) = running.in_flight.remove(&moved.block) else { continue };
+            let Some(planned_move) = running.in_flight.remove(&moved.block) else { continue };
             if let Some(Err(error)) = &outcome {
                 debug!(block = %moved.block, %error, "replica move refused");
             }
-            running.counts.add(&step, matches!(outcome, Some(Ok(_))));
+            running.counts.add(&planned_move, matches!(outcome, Some(Ok(_))));
         }
         Ok(())
     }
@@ -190,10 +190,10 @@ impl Balance {
             running.counts.failed_in_plan += u64::from(!is_running);
             is_running
         });
-        for (step, succeeded) in running.columns.take_ended(ctx)? {
-            running.counts.add(&step, succeeded);
+        for (planned_move, succeeded) in running.columns.take_ended(ctx)? {
+            running.counts.add(&planned_move, succeeded);
         }
-        if running.paused || running.ended.is_some() || !ctx.may_delete() {
+        if running.paused || running.outcome.is_some() || !ctx.may_delete() {
             return Ok(());
         }
         match &mut running.phase {
@@ -204,8 +204,8 @@ impl Balance {
             _ if !running.poll.is_due(POLL_INTERVAL) => {}
             BalancePhase::Moving { .. } => running.start_moves(ctx)?,
             BalancePhase::Waiting { nodes, .. } => {
-                let awaited = balance::awaited(&ctx.datanodes.repair_facts());
-                if awaited.is_empty() || awaited != *nodes {
+                let awaited_nodes = balance::awaited(&ctx.datanodes.repair_facts());
+                if awaited_nodes.is_empty() || awaited_nodes != *nodes {
                     running.phase = BalancePhase::begin();
                 }
             }
@@ -217,7 +217,7 @@ impl Balance {
     pub(super) fn is_busy(&self) -> bool {
         self.running.as_ref().is_some_and(|running| {
             let is_planning = matches!(running.phase, BalancePhase::Planning(_));
-            is_planning && !running.paused && running.ended.is_none()
+            is_planning && !running.paused && running.outcome.is_none()
         })
     }
 }
@@ -227,7 +227,7 @@ impl RunningBalance {
         Self {
             job,
             threshold_permille,
-            pace: MovePacer::new(bandwidth),
+            pacer: MovePacer::new(bandwidth),
             paused: false,
             counts: MoveCounts { done: row.done, total: row.total, ..MoveCounts::default() },
             phase: BalancePhase::begin(),
@@ -237,7 +237,7 @@ impl RunningBalance {
             compared_at: Timestamp::EPOCH,
             in_flight: BTreeMap::new(),
             columns: ColumnMoves::default(),
-            ended: None,
+            outcome: None,
         }
     }
 
@@ -255,7 +255,7 @@ impl RunningBalance {
                 };
                 let in_flight = self.in_flight.len() + self.columns.running().count();
                 let queued = moves.len();
-                let throttle_note = self.pace.throttle_note(self.in_flight.values().chain(moves));
+                let throttle_note = self.pacer.throttle_note(self.in_flight.values().chain(moves));
                 format!(
                     "{} replicas moved, {in_flight} in progress, {queued} queued{failed}{throttle_note}",
                     self.counts.completed
@@ -268,8 +268,8 @@ impl RunningBalance {
     /// Handles a finished plan: starts its moves or, if it has none, replans, waits for datanodes or ends the job.
     fn handle_plan(&mut self, ctx: &LeaderContext, batch: MoveBatch) {
         let MoveBatch { plan, mut moves, later_bytes, positions, is_resumed } = batch;
-        let bytes = later_bytes + moves.iter().map(|step| step.length.get()).sum::<u64>();
-        moves.retain(|step| !ctx.status.orders.is_copying(step.block));
+        let bytes = later_bytes + moves.iter().map(|planned_move| planned_move.length.get()).sum::<u64>();
+        moves.retain(|planned_move| !ctx.status.orders.is_copying(planned_move.block));
         self.positions = positions;
         self.participants = plan.volumes().map(|volume| volume.location.storage).collect();
         // Only a search from the beginning shows that nothing can move.
@@ -277,16 +277,17 @@ impl RunningBalance {
             self.phase = BalancePhase::begin();
             return;
         }
-        let awaited = balance::awaited(&ctx.datanodes.repair_facts());
-        if moves.is_empty() && !awaited.is_empty() {
-            let names = awaited.iter().map(|node| ctx.datanodes.describe(*node)).collect();
-            self.phase = BalancePhase::Waiting { nodes: awaited, names };
+        let awaited_nodes = balance::awaited(&ctx.datanodes.repair_facts());
+        if moves.is_empty() && !awaited_nodes.is_empty() {
+            let names = awaited_nodes.iter().map(|node| ctx.datanodes.describe(*node)).collect();
+            self.phase = BalancePhase::Waiting { nodes: awaited_nodes, names };
             return;
         }
         if moves.is_empty() {
             self.counts.total = self.counts.done;
-            let moved = format!("{} moved in {} moves", ByteSize::new(self.counts.done).human(), self.counts.completed);
-            let outside: Vec<String> = plan
+            let summary =
+                format!("{} moved in {} moves", ByteSize::new(self.counts.done).human(), self.counts.completed);
+            let outliers: Vec<String> = plan
                 .volumes()
                 .filter(|volume| plan.is_outside(volume))
                 .map(|volume| {
@@ -295,12 +296,12 @@ impl RunningBalance {
                 .collect();
             let media: BTreeSet<_> = plan.volumes().map(|volume| volume.medium).collect();
             let mean = if media.len() > 1 { "each medium".to_owned() } else { percent(plan.mean()) };
-            self.ended = Some(if outside.is_empty() {
-                (false, format!("every volume is within the threshold around the mean of {mean}; {moved}"))
+            self.outcome = Some(if outliers.is_empty() {
+                (false, format!("every volume is within the threshold around the mean of {mean}; {summary}"))
             } else {
-                let others = outside.len().saturating_sub(MAX_NAMED);
-                let mut outside = outside[..outside.len() - others].join(", ");
-                outside.extend((others > 0).then(|| format!(" and {others} more")));
+                let omitted_count = outliers.len().saturating_sub(MAX_NAMED);
+                let mut outliers = outliers[..outliers.len() - omitted_count].join(", ");
+                outliers.extend((omitted_count > 0).then(|| format!(" and {omitted_count} more")));
                 let reason = match plan.volumes().find(|volume| volume.lacks_room()) {
                     Some(volume) => format!(
                         "the disk of {} has no room for its share, and a balance leaves a tenth of it free",
@@ -308,7 +309,7 @@ impl RunningBalance {
                     ),
                     None => "no move that keeps copies on different hosts and racks would bring it closer".to_owned(),
                 };
-                (true, format!("away from the mean of {mean}: {outside}; {reason}; {moved}"))
+                (true, format!("away from the mean of {mean}: {outliers}; {reason}; {summary}"))
             });
             return;
         }
@@ -325,7 +326,7 @@ impl RunningBalance {
             unreachable!("the caller has checked the phase");
         };
         let mut moves = std::mem::take(moves);
-        self.pace.throttled = ctx.datanodes.throttled();
+        self.pacer.throttled = ctx.datanodes.throttled();
         let facts = ctx.datanodes.repair_facts();
         let facts_changed = std::mem::replace(&mut self.compared_at, facts.now) != facts.now;
         if facts_changed && balance::participants(&facts) != self.participants && !moves.is_empty() {
@@ -335,50 +336,52 @@ impl RunningBalance {
         let now = Instant::now();
         let max_per_target = (ctx.settings.repair.copies_per_node * QUEUE_DEPTH_FACTOR) as usize;
         let mut per_target: BTreeMap<NodeId, usize> = BTreeMap::new();
-        for step in self.in_flight.values().chain(self.columns.running()) {
-            *per_target.entry(step.target.node).or_default() += 1;
+        for planned_move in self.in_flight.values().chain(self.columns.running()) {
+            *per_target.entry(planned_move.target.node).or_default() += 1;
         }
         let guard = ctx.store.state();
         let state = guard.snapshot();
-        let mut postponed = VecDeque::new();
+        let mut postponed_moves = VecDeque::new();
         let mut columns = Vec::new();
         for _ in 0..MAX_MOVES_PER_POLL {
-            let Some(step) = moves.pop_front() else { break };
-            let target_count = per_target.entry(step.target.node).or_default();
+            let Some(planned_move) = moves.pop_front() else { break };
+            let target_count = per_target.entry(planned_move.target.node).or_default();
             if *target_count >= max_per_target || !ctx.may_copy(Urgency::LOWEST) {
-                postponed.push_back(step);
+                postponed_moves.push_back(planned_move);
                 continue;
             }
-            let row = query::block(&state, step.block)?;
+            let row = query::block(&state, planned_move.block)?;
             let stripe = row.as_ref().map(|row| Stripe::of_block(&state, row)).transpose()?.flatten();
             let is_valid = |row: &BlockRow| match &stripe {
-                Some(stripe) => balance::is_sound_column(&step, stripe, &facts),
-                None => balance::is_sound(&step, row, &facts) && !ctx.status.orders.is_copying(step.block),
+                Some(stripe) => balance::is_sound_column(&planned_move, stripe, &facts),
+                None => {
+                    balance::is_sound(&planned_move, row, &facts) && !ctx.status.orders.is_copying(planned_move.block)
+                }
             };
             let Some(row) = row.filter(is_valid) else {
-                debug!(block = %step.block, "replica move is obsolete");
+                debug!(block = %planned_move.block, "replica move is obsolete");
                 self.counts.failed_in_plan += 1;
                 continue;
             };
-            if !self.pace.admit(&step, now) {
-                postponed.push_back(step);
+            if !self.pacer.admit(&planned_move, now) {
+                postponed_moves.push_back(planned_move);
                 continue;
             }
             *target_count += 1;
             if let Some(stripe) = &stripe {
-                columns.push((stripe.id, step));
+                columns.push((stripe.id, planned_move));
                 continue;
             }
             let mut sources = row.replicas.clone();
-            sources.sort_by_key(|location| *location != step.source);
-            begin_move(ctx, self.pace.bandwidth(&step), &step, &sources);
-            self.in_flight.insert(step.block, step);
+            sources.sort_by_key(|location| *location != planned_move.source);
+            begin_move(ctx, self.pacer.bandwidth(&planned_move), &planned_move, &sources);
+            self.in_flight.insert(planned_move.block, planned_move);
         }
         drop(state);
         drop(guard);
         self.counts.failed_in_plan += self.columns.begin(ctx, columns);
         // Moves between busy datanodes must not hide the others.
-        moves.append(&mut postponed);
+        moves.append(&mut postponed_moves);
         if moves.is_empty() && self.in_flight.is_empty() && self.columns.running().next().is_none() {
             let all_failed = self.counts.completed_in_plan == 0 && self.counts.failed_in_plan > 0;
             self.counts.failed_plans = if all_failed { self.counts.failed_plans + 1 } else { 0 };
@@ -388,7 +391,7 @@ impl RunningBalance {
                     "no move can be made: all {} of the last plan failed; see the logs of the datanodes",
                     self.counts.failed_in_plan
                 );
-                self.ended = Some((true, result));
+                self.outcome = Some((true, result));
                 return Ok(());
             }
             self.phase = BalancePhase::Planning(Box::new(MovePlanner::resume(std::mem::take(&mut self.positions))));
@@ -400,22 +403,22 @@ impl RunningBalance {
 }
 
 /// Orders the target of a move to copy the replica.
-fn begin_move(ctx: &LeaderContext, bandwidth: ByteSize, step: &BalanceMove, sources: &[BlockLocation]) {
+fn begin_move(ctx: &LeaderContext, bandwidth: ByteSize, planned_move: &BalanceMove, sources: &[BlockLocation]) {
     let task = v1::CopyReplica {
-        storage: step.target.storage.as_bytes().to_vec(),
-        block: Some(step.block.into()),
-        generation: step.generation.get(),
-        length: step.length.get(),
+        storage: planned_move.target.storage.as_bytes().to_vec(),
+        block: Some(planned_move.block.into()),
+        generation: planned_move.generation.get(),
+        length: planned_move.length.get(),
         sources: ctx.datanodes.locations(sources),
-        instead_of: step.source.storage.as_bytes().to_vec(),
+        instead_of: planned_move.source.storage.as_bytes().to_vec(),
         rate: bandwidth.get(),
         // The token is signed when the order is sent, because it could expire in the queue.
         token: None,
     };
-    debug!(block = %step.block, from = %step.source.node, to = %step.target.node, "replica move started");
+    debug!(block = %planned_move.block, from = %planned_move.source.node, to = %planned_move.target.node, "replica move started");
     ctx.status.orders.copy(
-        step.block,
-        PlannedCopy { target: step.target, urgency: Urgency::LOWEST, good_sources: 1, reads: 1, task },
+        planned_move.block,
+        PlannedCopy { target: planned_move.target, urgency: Urgency::LOWEST, good_sources: 1, reads: 1, task },
     );
 }
 

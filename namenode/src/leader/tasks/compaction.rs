@@ -49,13 +49,13 @@ const CLIENT_NAME: &str = "compaction of the leading namenode";
 
 /// The background task that compacts extents.
 pub(super) struct Compaction {
-    due: Instant,
+    next_pass_at: Instant,
     /// The time of the next full pass. Earlier passes read only the files that have changed.
     full_pass_due: Instant,
     pass: Option<CompactionPass>,
-    waiting: VecDeque<(RunKind, ExtentRun)>,
+    queued_runs: VecDeque<(RunKind, ExtentRun)>,
     session: LeaderSession,
-    running: BTreeMap<BlockId, RunningJoin>,
+    running_joins: BTreeMap<BlockId, RunningJoin>,
 }
 
 struct RunningJoin {
@@ -70,17 +70,17 @@ struct RunningJoin {
 impl Compaction {
     pub(super) fn new(now: Instant, interval: Duration) -> Self {
         Self {
-            due: now + interval,
+            next_pass_at: now + interval,
             full_pass_due: now,
             pass: None,
-            waiting: VecDeque::new(),
+            queued_runs: VecDeque::new(),
             session: LeaderSession::new(CLIENT_NAME),
-            running: BTreeMap::new(),
+            running_joins: BTreeMap::new(),
         }
     }
 
     fn is_idle(&self) -> bool {
-        self.pass.is_none() && self.waiting.is_empty() && self.running.is_empty()
+        self.pass.is_none() && self.queued_runs.is_empty() && self.running_joins.is_empty()
     }
 }
 
@@ -96,7 +96,7 @@ impl LeaderTask for Compaction {
     fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if ctx.is_suspended(self.kind()) || ctx.status.restore.is_reconciling() {
             ctx.status.grace.set_compacted(ctx.status.grace.reclaimed());
-            for block in std::mem::take(&mut self.running).into_keys() {
+            for block in std::mem::take(&mut self.running_joins).into_keys() {
                 ctx.status.orders.withdraw(block);
             }
             self.session.abandon();
@@ -104,7 +104,7 @@ impl LeaderTask for Compaction {
         }
         for GatheredReplica { block, storage, checksum } in std::mem::take(&mut events.gathered) {
             ctx.status.orders.finish_step(block, storage);
-            if let Some(RunningJoin { replicas, .. }) = self.running.get_mut(&block)
+            if let Some(RunningJoin { replicas, .. }) = self.running_joins.get_mut(&block)
                 && let Some(result) = replicas.get_mut(&storage)
             {
                 *result = Some(checksum);
@@ -117,19 +117,21 @@ impl LeaderTask for Compaction {
                 .clamp(MIN_RUNNING, namespace::MAX_PENDING / 2)
         };
         let started = Instant::now();
-        while !self.waiting.is_empty()
+        while !self.queued_runs.is_empty()
             && started.elapsed() < STEP_TIME
-            && self.running.len() < max_running()
-            && let Some((kind, run)) = self.waiting.pop_front()
+            && self.running_joins.len() < max_running()
+            && let Some((kind, run)) = self.queued_runs.pop_front()
         {
             self.begin_join(ctx, kind, run)?;
         }
-        let can_begin = !self.waiting.is_empty() && self.running.len() < max_running();
+        let can_begin = !self.queued_runs.is_empty() && self.running_joins.len() < max_running();
         let is_idle = self.is_idle();
         self.session.maintain(ctx, is_idle);
-        ctx.status.counters.set_remaining(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
+        ctx.status
+            .counters
+            .set_remaining(BackgroundTask::Compaction, self.queued_runs.len() + self.running_joins.len());
         let can_scan =
-            self.pass.as_ref().is_some_and(CompactionPass::is_scanning) && self.waiting.len() < MAX_QUEUED_RUNS;
+            self.pass.as_ref().is_some_and(CompactionPass::is_scanning) && self.queued_runs.len() < MAX_QUEUED_RUNS;
         Ok(NextStep::now_if(can_finish || can_begin || can_scan))
     }
 }
@@ -140,27 +142,27 @@ impl Compaction {
         let now = Instant::now();
         let reclaimed = ctx.status.grace.reclaimed();
         let is_requested = reclaimed > ctx.status.grace.compacted();
-        if self.is_idle() && (now >= self.due || is_requested) {
+        if self.is_idle() && (now >= self.next_pass_at || is_requested) {
             let files = ctx.status.candidates.take_files();
             let is_full = is_requested || now >= self.full_pass_due;
             self.pass = Some(CompactionPass::new(now, reclaimed, (!is_full).then_some(files)));
         }
-        let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < MAX_QUEUED_RUNS) else { return Ok(()) };
+        let Some(pass) = self.pass.as_mut().filter(|_| self.queued_runs.len() < MAX_QUEUED_RUNS) else { return Ok(()) };
         if pass.is_scanning() {
             let runs = pass.advance(&ctx.store.state().snapshot_for_scan())?;
             // A run may be blocked by a writer, so queue its file for the next pass.
             let files = runs.iter().map(|(_, run)| run.inode).collect();
             ctx.status.candidates.add(WorkCandidates { files, ..WorkCandidates::default() });
-            self.waiting.extend(runs);
-        } else if self.waiting.is_empty() && self.running.is_empty() {
+            self.queued_runs.extend(runs);
+        } else if self.queued_runs.is_empty() && self.running_joins.is_empty() {
             let expects_sparse = ctx.level >= margin::SINCE
                 && (is_requested || !pass.is_full() || ctx.status.redundancy.has_sparse_blocks());
             if !(expects_sparse && pass.start_sparse_search()) {
                 let interval = ctx.settings.compaction.compaction_interval;
-                self.due = pass.next_due(now, interval);
+                self.next_pass_at = pass.next_due(now, interval);
                 if pass.is_full() {
-                    self.full_pass_due = self.due;
-                    self.due = self.due.min(now + interval);
+                    self.full_pass_due = self.next_pass_at;
+                    self.next_pass_at = self.next_pass_at.min(now + interval);
                 }
                 ctx.status.grace.set_compacted(pass.reclaimed);
                 self.pass = None;
@@ -170,7 +172,7 @@ impl Compaction {
     }
 
     /// Returns the part of a run that fits in one block. The rest of a sparse run is queued again.
-    fn select(
+    fn fit_to_block(
         &mut self,
         ctx: &LeaderContext,
         (kind, mut run): (RunKind, ExtentRun),
@@ -178,7 +180,7 @@ impl Compaction {
     ) -> Option<ExtentRun> {
         if kind == RunKind::Sparse {
             if let Some(rest) = run.split_off(file.block_size) {
-                self.waiting.push_front((kind, rest));
+                self.queued_runs.push_front((kind, rest));
             }
             return Some(run);
         }
@@ -199,19 +201,19 @@ impl Compaction {
             Ok(_) | Err(QueryError::Refused(_)) => return Ok(()),
             Err(QueryError::View(error)) => return Err(error),
         };
-        let Some(run) = self.select(ctx, (kind, run), &file) else { return Ok(()) };
+        let Some(run) = self.fit_to_block(ctx, (kind, run), &file) else { return Ok(()) };
         let facts = ctx.datanodes.repair_facts();
-        let Some((pieces, sources)) = pieces(ctx, &state, &run, &facts)? else {
+        let Some((pieces, sources)) = locate_pieces(ctx, &state, &run, &facts)? else {
             debug!(inode = %run.inode, "compaction skipped: some bytes are unreadable");
             return Ok(());
         };
         drop(state);
         drop(guard);
         let min_replicas = ctx.settings.min_replicas_of(file.replication);
-        let Some(targets) = targets(ctx, (kind, &run), (&file, &sources), &facts) else { return Ok(()) };
-        let allocated =
+        let Some(targets) = choose_targets(ctx, (kind, &run), (&file, &sources), &facts) else { return Ok(()) };
+        let new_block =
             self.session.allocate(ctx, file.replication, vec![targets.clone()]).and_then(|mut blocks| blocks.pop());
-        let Some(NewBlock { block, generation, .. }) = allocated else { return Ok(()) };
+        let Some(NewBlock { block, generation, .. }) = new_block else { return Ok(()) };
         info!(inode = %run.inode, pieces = run.pieces.len(), bytes = %run.bytes(), %block, ?kind, "compacting extents");
         let rate = ctx.settings.compaction.compaction_rate.get();
         for target in &targets {
@@ -224,33 +226,33 @@ impl Compaction {
             };
             ctx.status.orders.order(block, *target, v1::task::Kind::Gather(task));
         }
-        let paced = Duration::from_secs(MIN_RUNNING as u64 * run.bytes().get().checked_div(rate).unwrap_or(0));
-        let deadline = Instant::now() + ctx.settings.repair.copy_timeout + paced;
+        let transfer_time = Duration::from_secs(MIN_RUNNING as u64 * run.bytes().get().checked_div(rate).unwrap_or(0));
+        let deadline = Instant::now() + ctx.settings.repair.copy_timeout + transfer_time;
         let replicas = targets.iter().map(|target| (target.storage, None)).collect();
-        self.running.insert(block, RunningJoin { run, generation, min_replicas, deadline, replicas });
+        self.running_joins.insert(block, RunningJoin { run, generation, min_replicas, deadline, replicas });
         Ok(())
     }
 
     /// Finishes the joins that have all results or have timed out. Returns whether it ran out of time for this step.
     fn finish_joins(&mut self, ctx: &LeaderContext) -> bool {
-        if self.running.is_empty() {
+        if self.running_joins.is_empty() {
             return false;
         }
         let now = Instant::now();
         let facts = ctx.datanodes.repair_facts();
         let is_lost =
             |storage: &StorageId| facts.members.get(storage).is_none_or(|member| member.liveness == Liveness::Dead);
-        for (storage, result) in self.running.values_mut().flat_map(|join| &mut join.replicas) {
+        for (storage, result) in self.running_joins.values_mut().flat_map(|join| &mut join.replicas) {
             if result.is_none() && is_lost(storage) {
                 *result = Some(Err("its datanode is lost".to_owned()));
             }
         }
         let is_finished = |join: &RunningJoin| now >= join.deadline || join.replicas.values().all(Option::is_some);
-        let finished: Vec<BlockId> =
-            self.running.iter().filter(|(_, join)| is_finished(join)).map(|(block, _)| *block).collect();
-        for block in finished {
+        let finished_blocks: Vec<BlockId> =
+            self.running_joins.iter().filter(|(_, join)| is_finished(join)).map(|(block, _)| *block).collect();
+        for block in finished_blocks {
             ctx.status.orders.withdraw(block);
-            let Some(join) = self.running.remove(&block) else { continue };
+            let Some(join) = self.running_joins.remove(&block) else { continue };
             let inode = join.run.inode;
             match finish_join(ctx, &mut self.session, block, join) {
                 Ok(()) => ctx.status.counters.record_done(BackgroundTask::Compaction, 1),
@@ -269,7 +271,7 @@ impl Compaction {
 }
 
 /// Returns the volumes for the new block, unless they would give it a lower margin than its sources have.
-fn targets(
+fn choose_targets(
     ctx: &LeaderContext,
     (kind, run): (RunKind, &ExtentRun),
     (file, sources): (&Attributes, &[BlockRow]),
@@ -297,17 +299,18 @@ fn targets(
     let targets = ctx.datanodes.targets_for(purpose, &request);
     row.replicas = targets.inspect_err(|reason| debug!(%reason, "compaction postponed: no targets")).ok()?;
     // Assume that a coded source has the full host margin that the new block requires.
-    let coded = Margin { hosts: facts.wanted_margin(&row).hosts, racks: 0 };
-    let margin = |source: &BlockRow| if source.stripe.is_some() { coded } else { availability::margin(source, facts) };
-    let before = sources.iter().map(margin).fold(Margin::LOST, Margin::most);
-    availability::keeps_margin(&row, before, facts).then_some(row.replicas)
+    let coded_margin = Margin { hosts: facts.wanted_margin(&row).hosts, racks: 0 };
+    let margin =
+        |source: &BlockRow| if source.stripe.is_some() { coded_margin } else { availability::margin(source, facts) };
+    let source_margin = sources.iter().map(margin).fold(Margin::LOST, Margin::most);
+    availability::keeps_margin(&row, source_margin, facts).then_some(row.replicas)
 }
 
 /// The pieces that a datanode gathers, and the rows of their blocks.
 type Pieces = (Vec<v1::GatherPiece>, Vec<BlockRow>);
 
 /// Returns the pieces of a run with their sources, or `None` if any piece is unreadable.
-fn pieces(
+fn locate_pieces(
     ctx: &LeaderContext,
     state: &impl View,
     run: &ExtentRun,
@@ -349,23 +352,23 @@ fn finish_join(
     join: RunningJoin,
 ) -> Result<(), String> {
     let RunningJoin { run, generation, min_replicas, replicas, .. } = join;
-    let (written, failed) = partition_results(replicas);
-    for (storage, reason) in &failed {
+    let (written_replicas, failures) = partition_results(replicas);
+    for (storage, reason) in &failures {
         ctx.metrics.task_failed("gather");
         warn!(%block, %storage, reason, "compaction of a replica failed");
     }
-    let mut sums: Vec<u32> = written.iter().map(|(_, sum)| *sum).collect();
-    sums.sort_unstable();
-    sums.dedup();
+    let mut checksums: Vec<u32> = written_replicas.iter().map(|(_, checksum)| *checksum).collect();
+    checksums.sort_unstable();
+    checksums.dedup();
     // All replicas must be identical (invariant 2).
-    if sums.len() > 1 {
-        error!(%block, inode = %run.inode, made = ?written, "compacted replicas of the same data differ");
+    if checksums.len() > 1 {
+        error!(%block, inode = %run.inode, made = ?written_replicas, "compacted replicas of the same data differ");
         return Err("replicas of the same data differ".to_owned());
     }
-    if written.len() < usize::from(min_replicas) {
-        return Err(format!("{} replicas were written, but {min_replicas} are needed", written.len()));
+    if written_replicas.len() < usize::from(min_replicas) {
+        return Err(format!("{} replicas were written, but {min_replicas} are needed", written_replicas.len()));
     }
-    let replicas = written.into_iter().map(|(storage, _)| storage).collect();
+    let replicas = written_replicas.into_iter().map(|(storage, _)| storage).collect();
     let join = Command::JoinExtents(JoinExtents {
         inode: run.inode,
         block: BlockDone { block, generation, length: run.bytes(), replicas },
@@ -380,14 +383,14 @@ fn finish_join(
 type GatherResults = (Vec<(StorageId, u32)>, Vec<(StorageId, String)>);
 
 fn partition_results(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherResults {
-    let mut written = Vec::new();
-    let mut failed = Vec::new();
+    let mut written_replicas = Vec::new();
+    let mut failures = Vec::new();
     for (storage, result) in replicas {
         match result {
-            Some(Ok(sum)) => written.push((storage, sum)),
-            Some(Err(reason)) => failed.push((storage, reason)),
-            None => failed.push((storage, "its datanode did not reply in time".to_owned())),
+            Some(Ok(checksum)) => written_replicas.push((storage, checksum)),
+            Some(Err(reason)) => failures.push((storage, reason)),
+            None => failures.push((storage, "its datanode did not reply in time".to_owned())),
         }
     }
-    (written, failed)
+    (written_replicas, failures)
 }

@@ -25,7 +25,7 @@ impl LeaderTask for GarbageCollection {
     fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         self.pending |= events.garbage || self.poll.is_due(POLL_INTERVAL);
         if self.pending {
-            self.pending = query::garbage_pending(&ctx.store.state().snapshot())? && free(ctx);
+            self.pending = query::garbage_pending(&ctx.store.state().snapshot())? && free_garbage(ctx);
         }
         Ok(NextStep::now_if(self.pending))
     }
@@ -33,7 +33,7 @@ impl LeaderTask for GarbageCollection {
 
 /// Proposes one step and returns whether garbage remains. Returns `false` if the step is refused; the next poll retries
 /// it.
-fn free(ctx: &LeaderContext) -> bool {
+fn free_garbage(ctx: &LeaderContext) -> bool {
     let step = Command::GcStep(GcStep { limit: STEP_LIMIT, grace_nanos: ctx.delete_grace() });
     let Some(Ok(Reply::Step { more })) = ctx.propose(vec![step]).into_iter().next() else { return false };
     ctx.status.counters.record_done(BackgroundTask::Garbage, 1);

@@ -60,22 +60,22 @@ const MAX_POSTPONED: usize = 10_000;
 /// The background task that compares inventories.
 pub(super) struct InventoryComparison {
     /// When every storage is due again.
-    due: Instant,
+    next_comparison_at: Instant,
     /// No regular comparison begins before this time, which each step of a pass postpones.
     not_before: Instant,
-    step: ComparisonPhase,
+    phase: ComparisonPhase,
     /// The differing buckets that have not been listed yet.
-    waiting: BTreeMap<InventoryBucket, DifferingBucket>,
+    differing_buckets: BTreeMap<InventoryBucket, DifferingBucket>,
     /// The buckets with a harmless difference. They are skipped while the difference of their digests is unchanged.
-    settled: BTreeMap<InventoryBucket, Digest>,
-    /// A finished digest pass whose differences have not all been moved to `waiting`.
+    harmless_differences: BTreeMap<InventoryBucket, Digest>,
+    /// A finished digest pass whose differences have not all been moved to `differing_buckets`.
     finished_pass: Option<DigestPass>,
-    postponed: Vec<(BlockLocation, Stored)>,
+    postponed_replicas: Vec<(BlockLocation, Stored)>,
     poll: IntervalTimer,
     /// Whether a difference was found that could not be handled yet.
-    unfinished: bool,
-    /// Like `unfinished`, but ignoring deletions: the state does not describe the disks yet.
-    deferred: bool,
+    has_unfinished_work: bool,
+    /// Whether such a difference needs more than a deletion, so that the state does not describe the disks yet.
+    has_deferred_work: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -115,24 +115,24 @@ struct BucketListings {
 
 /// A bucket that is being listed.
 struct BucketListing {
-    collected: ExpectedBucket,
+    expected_bucket: ExpectedBucket,
     since: Instant,
-    acted: bool,
+    needed_action: bool,
 }
 
 impl InventoryComparison {
     pub(super) fn new(now: Instant, interval: Duration) -> Self {
         Self {
-            due: now + interval,
+            next_comparison_at: now + interval,
             not_before: now,
-            step: ComparisonPhase::Idle { ready: None },
-            waiting: BTreeMap::new(),
-            settled: BTreeMap::new(),
+            phase: ComparisonPhase::Idle { ready: None },
+            differing_buckets: BTreeMap::new(),
+            harmless_differences: BTreeMap::new(),
             finished_pass: None,
-            postponed: Vec::new(),
+            postponed_replicas: Vec::new(),
             poll: IntervalTimer(now),
-            unfinished: false,
-            deferred: false,
+            has_unfinished_work: false,
+            has_deferred_work: false,
         }
     }
 }
@@ -147,9 +147,9 @@ struct OrphanActions {
     /// The commands that list replicas without a copy order, in safe mode and after a restore.
     adoptions: Vec<Command>,
     /// The replicas whose blocks are being copied.
-    postponed: Vec<(BlockLocation, Stored)>,
+    postponed_replicas: Vec<(BlockLocation, Stored)>,
     /// Whether an order was skipped because the queue was full.
-    deferred: bool,
+    has_deferred_work: bool,
 }
 
 impl LeaderTask for InventoryComparison {
@@ -161,7 +161,7 @@ impl LeaderTask for InventoryComparison {
         let facts = ctx.datanodes.repair_facts();
         let mut orphans = OrphanActions::default();
         if self.poll.is_due(POLL_INTERVAL) {
-            for (location, stored) in std::mem::take(&mut self.postponed) {
+            for (location, stored) in std::mem::take(&mut self.postponed_replicas) {
                 handle_difference(ctx, location, &Difference::Unexpected(stored), &facts, &mut orphans)?;
             }
         }
@@ -182,53 +182,57 @@ impl LeaderTask for InventoryComparison {
                 debug!(%error, "cannot add a discovered replica");
             }
         }
-        self.postponed.extend(orphans.postponed.into_iter().take(MAX_POSTPONED - self.postponed.len()));
-        self.deferred |= orphans.deferred;
+        self.postponed_replicas
+            .extend(orphans.postponed_replicas.into_iter().take(MAX_POSTPONED - self.postponed_replicas.len()));
+        self.has_deferred_work |= orphans.has_deferred_work;
         // A volume that has just returned may hold parity that is still to be adopted.
         let may_drop =
             |storage: &StorageId, _: &mut _| ctx.may_delete() && !ctx.status.restore.is_unreconciled(*storage);
         drop_orphans(ctx, orphans.drops.extract_if(.., may_drop).collect());
-        self.unfinished |= orphans.deferred || !orphans.drops.is_empty();
+        self.has_unfinished_work |= orphans.has_deferred_work || !orphans.drops.is_empty();
         let started = Instant::now();
-        let is_scanning = matches!(self.step, ComparisonPhase::DigestPass(_) | ComparisonPhase::CollectionPass(_));
+        let is_scanning = matches!(self.phase, ComparisonPhase::DigestPass(_) | ComparisonPhase::CollectionPass(_));
         self.compare(ctx, &facts)?;
         if is_scanning {
             self.not_before = self.not_before.max(started) + started.elapsed() * IDLE_FACTOR;
         }
-        Ok(NextStep::now_if(matches!(self.step, ComparisonPhase::DigestPass(_) | ComparisonPhase::CollectionPass(_))))
+        Ok(NextStep::now_if(matches!(self.phase, ComparisonPhase::DigestPass(_) | ComparisonPhase::CollectionPass(_))))
     }
 }
 
 impl InventoryComparison {
     /// Advances the comparison by one step.
     fn compare(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) -> Result<(), ViewError> {
-        match &mut self.step {
+        match &mut self.phase {
             ComparisonPhase::Idle { ready } => {
                 let now = Instant::now();
                 // Reconciliation waits until no comparison runs, so periodic ones could starve it.
-                if now >= self.due.max(self.not_before) && (self.deferred || !ctx.status.restore.is_reconciling()) {
-                    self.due = now + ctx.settings.repair.digest_interval;
-                    self.deferred = false;
+                if now >= self.next_comparison_at.max(self.not_before)
+                    && (self.has_deferred_work || !ctx.status.restore.is_reconciling())
+                {
+                    self.next_comparison_at = now + ctx.settings.repair.digest_interval;
+                    self.has_deferred_work = false;
                     ctx.status.inventories.mark_all_due();
                 }
                 let count = ctx.status.inventories.count_ready();
-                let has_capacity = self.waiting.len() < MAX_WAITING;
+                let has_capacity = self.differing_buckets.len() < MAX_WAITING;
                 if has_capacity && self.finished_pass.is_some() {
-                    self.finished_pass
-                        .take_if(|finished_pass| finished_pass.take_differences(&mut self.settled, &mut self.waiting));
+                    self.finished_pass.take_if(|finished_pass| {
+                        finished_pass.take_differences(&mut self.harmless_differences, &mut self.differing_buckets)
+                    });
                 } else if has_capacity && count > 0 {
                     if ready.get_or_insert(DigestArrivals { count, first: now, last: now }).have_settled(count, now) {
                         let disks = ctx.status.inventories.take_due();
                         let cursor = cursor_over(ctx, disks.keys().copied().collect(), facts)?;
-                        self.step = ComparisonPhase::DigestPass(DigestPass::new(disks, cursor));
+                        self.phase = ComparisonPhase::DigestPass(DigestPass::new(disks, cursor));
                     }
-                } else if !self.waiting.is_empty() {
-                    self.step = collect(ctx, &mut self.waiting, facts)?;
+                } else if !self.differing_buckets.is_empty() {
+                    self.phase = collect(ctx, &mut self.differing_buckets, facts)?;
                 } else {
-                    if std::mem::take(&mut self.unfinished) {
-                        self.due = self.due.min(now + RETRY_DELAY);
+                    if std::mem::take(&mut self.has_unfinished_work) {
+                        self.next_comparison_at = self.next_comparison_at.min(now + RETRY_DELAY);
                     }
-                    if !self.deferred {
+                    if !self.has_deferred_work {
                         ctx.status.inventories.end_comparison();
                     }
                 }
@@ -237,7 +241,7 @@ impl InventoryComparison {
             ComparisonPhase::DigestPass(pass) => {
                 if pass.advance(&ctx.store.state().snapshot_for_scan())?
                     && let ComparisonPhase::DigestPass(finished_pass) =
-                        std::mem::replace(&mut self.step, ComparisonPhase::Idle { ready: None })
+                        std::mem::replace(&mut self.phase, ComparisonPhase::Idle { ready: None })
                 {
                     self.finished_pass = Some(finished_pass);
                 }
@@ -246,7 +250,7 @@ impl InventoryComparison {
             ComparisonPhase::CollectionPass(pass) => {
                 if pass.advance(&ctx.store.state().snapshot_for_scan())? {
                     let expected = std::mem::take(&mut pass.expected);
-                    self.step = start_listings(ctx, expected);
+                    self.phase = start_listings(ctx, expected);
                 }
                 Ok(())
             }
@@ -256,13 +260,13 @@ impl InventoryComparison {
                     if !is_pending {
                         warn!(storage = %key.0, bucket = key.1.number(), "inventory request unanswered");
                         ctx.status.inventories.cancel_page_request(key);
-                        self.deferred = true;
-                        self.unfinished = true;
+                        self.has_deferred_work = true;
+                        self.has_unfinished_work = true;
                     }
                     is_pending
                 });
                 if listing.open.is_empty() {
-                    self.step = ComparisonPhase::Idle { ready: None };
+                    self.phase = ComparisonPhase::Idle { ready: None };
                 }
                 Ok(())
             }
@@ -285,8 +289,8 @@ impl InventoryComparison {
                 Difference::Abandoned { block: *block, generation: *generation }
             }
             ReplicaChange::BucketMismatch(bucket) => {
-                let waiting = DifferingBucket { replicas: PAGE as u64, difference: None };
-                self.waiting.entry((location.storage, *bucket)).or_insert(waiting);
+                let differing_bucket = DifferingBucket { replicas: PAGE as u64, difference: None };
+                self.differing_buckets.entry((location.storage, *bucket)).or_insert(differing_bucket);
                 return Ok(());
             }
             // The task for replica reports has already recorded the damage.
@@ -304,24 +308,24 @@ impl InventoryComparison {
         facts: &ClusterFacts,
         orphans: &mut OrphanActions,
     ) -> Result<(), ViewError> {
-        let ComparisonPhase::BucketListings(listing) = &mut self.step else { return Ok(()) };
+        let ComparisonPhase::BucketListings(listing) = &mut self.phase else { return Ok(()) };
         let Some(open) = listing.open.get_mut(&key) else { return Ok(()) };
         let Some(node) = ctx.status.inventories.node_of(key.0) else { return Ok(()) };
         if !ctx.status.inventories.accept_page(&key, page) {
             return Ok(());
         }
         let location = BlockLocation { node, storage: key.0 };
-        for difference in inventory::compare(&open.collected.expected, page) {
-            open.acted |= handle_difference(ctx, location, &difference, facts, orphans)?;
+        for difference in inventory::compare(&open.expected_bucket.expected, page) {
+            open.needed_action |= handle_difference(ctx, location, &difference, facts, orphans)?;
         }
         open.since = Instant::now();
         match page.until {
             Some(until) => ctx.status.inventories.request_page(key, Some(until)),
             None => {
-                if let (false, Some(difference)) = (open.acted, open.collected.difference)
-                    && self.settled.len() < MAX_SETTLED
+                if let (false, Some(difference)) = (open.needed_action, open.expected_bucket.difference)
+                    && self.harmless_differences.len() < MAX_SETTLED
                 {
-                    self.settled.insert(key, difference);
+                    self.harmless_differences.insert(key, difference);
                 }
                 listing.open.remove(&key);
             }
@@ -333,15 +337,15 @@ impl InventoryComparison {
 /// Starts a collection pass over as many waiting buckets as fit in [`MAX_COLLECTED`].
 fn collect(
     ctx: &LeaderContext,
-    waiting: &mut BTreeMap<InventoryBucket, DifferingBucket>,
+    differing_buckets: &mut BTreeMap<InventoryBucket, DifferingBucket>,
     facts: &ClusterFacts,
 ) -> Result<ComparisonPhase, ViewError> {
     let mut expected = BTreeMap::new();
     let mut budget = MAX_COLLECTED;
-    while let Some((key, DifferingBucket { replicas, difference })) = waiting.pop_first() {
+    while let Some((key, DifferingBucket { replicas, difference })) = differing_buckets.pop_first() {
         expected.insert(key, ExpectedBucket { difference, expected: BTreeMap::new() });
         budget = budget.saturating_sub(replicas);
-        if waiting.first_key_value().is_none_or(|(_, next)| next.replicas > budget) {
+        if differing_buckets.first_key_value().is_none_or(|(_, next)| next.replicas > budget) {
             break;
         }
     }
@@ -360,13 +364,13 @@ fn cursor_over(ctx: &LeaderContext, volumes: Vec<StorageId>, facts: &ClusterFact
 }
 
 /// Requests the first page of each bucket from its datanode.
-fn start_listings(ctx: &LeaderContext, collected: BTreeMap<InventoryBucket, ExpectedBucket>) -> ComparisonPhase {
+fn start_listings(ctx: &LeaderContext, expected_buckets: BTreeMap<InventoryBucket, ExpectedBucket>) -> ComparisonPhase {
     let since = Instant::now();
     let mut open = BTreeMap::new();
-    for (key, collected) in collected {
+    for (key, expected_bucket) in expected_buckets {
         if ctx.status.inventories.node_of(key.0).is_some() {
             ctx.status.inventories.request_page(key, None);
-            open.insert(key, BucketListing { collected, since, acted: false });
+            open.insert(key, BucketListing { expected_bucket, since, needed_action: false });
         }
     }
     ComparisonPhase::BucketListings(BucketListings { open })
@@ -387,7 +391,7 @@ fn handle_difference(
     };
     if ctx.status.orders.is_copying(block) {
         if let Difference::Unexpected(stored) = difference {
-            orphans.postponed.push((location, *stored));
+            orphans.postponed_replicas.push((location, *stored));
         }
         return Ok(true);
     }
@@ -411,14 +415,14 @@ fn handle_difference(
         (InventoryVerdict::Wait, ..) => return Ok(true),
         (InventoryVerdict::Check { generation, length }, ..) => {
             info!(%block, storage = %location.storage, "replica differs from its metadata; verification ordered");
-            orphans.deferred |= !ctx.status.orders.check(location, block, generation, length);
+            orphans.has_deferred_work |= !ctx.status.orders.check(location, block, generation, length);
         }
         // After a restore, the operator judges the loss in safe mode. Readers verify the replica, and so does repair before it relies on it.
         (InventoryVerdict::Adopt, Some(row), _) if ctx.safe_mode || ctx.status.restore.is_reconciling() => {
             orphans.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
         (InventoryVerdict::Adopt, Some(row), _) if !ctx.may_copy(adoption_urgency(row, facts)) => {
-            orphans.deferred = true
+            orphans.has_deferred_work = true
         }
         (InventoryVerdict::Adopt, Some(row), _) => {
             info!(%block, storage = %location.storage, "adopting an orphan replica");

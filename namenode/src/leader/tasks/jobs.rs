@@ -42,7 +42,7 @@ pub(super) struct JobRunner {
 struct JobHistory {
     since: Instant,
     initial_done: u64,
-    written: Instant,
+    stored_at: Instant,
 }
 
 impl LeaderTask for JobRunner {
@@ -68,18 +68,18 @@ impl JobRunner {
 
     /// Polls every active job, and stores its progress or result.
     fn poll_jobs(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
-        let active = job::active(&ctx.store.state().snapshot())?;
-        self.history.retain(|job, _| active.iter().any(|(id, _)| id == job));
-        ctx.status.jobs.entries().retain(|job, _| active.iter().any(|(id, _)| id == job));
-        self.balance.forget_ended(&active);
-        if let Some(ended) = self.stripe_scrub.take_if(|scrub| active.iter().all(|(job, _)| *job != scrub.job)) {
-            ended.stop(ctx);
+        let active_jobs = job::active(&ctx.store.state().snapshot())?;
+        self.history.retain(|job, _| active_jobs.iter().any(|(id, _)| id == job));
+        ctx.status.jobs.entries().retain(|job, _| active_jobs.iter().any(|(id, _)| id == job));
+        self.balance.forget_ended(&active_jobs);
+        if let Some(scrub) = self.stripe_scrub.take_if(|scrub| active_jobs.iter().all(|(job, _)| *job != scrub.job)) {
+            scrub.stop(ctx);
         }
-        end_cancelled_scrubs(ctx, &active)?;
+        end_cancelled_scrubs(ctx, &active_jobs)?;
         let mut orders = Vec::new();
-        for (id, row) in &active {
+        for (id, row) in &active_jobs {
             match self.poll_job(ctx, *id, row) {
-                JobOutcome::Running(progress) => orders.extend(self.report(ctx, *id, row, progress)),
+                JobOutcome::Running(progress) => orders.extend(self.publish_progress(ctx, *id, row, progress)),
                 JobOutcome::Ended { failed, result, progress: JobProgress { done, total, .. } } => {
                     info!(job = %id, kind = row.plan.kind(), failed, result, "job ended");
                     orders.push(JobOrder::End { job: *id, failed, result, done, total });
@@ -116,31 +116,37 @@ impl JobRunner {
     }
 
     /// Publishes the progress of a job. Returns the order that stores it, if one is due.
-    fn report(&mut self, ctx: &LeaderContext, id: JobId, row: &JobRow, mut progress: JobProgress) -> Option<JobOrder> {
+    fn publish_progress(
+        &mut self,
+        ctx: &LeaderContext,
+        id: JobId,
+        row: &JobRow,
+        mut progress: JobProgress,
+    ) -> Option<JobOrder> {
         let now = Instant::now();
-        let new = || JobHistory { since: now, initial_done: progress.done, written: now };
-        let history = self.history.entry(id).or_insert_with(new);
+        let new_history = || JobHistory { since: now, initial_done: progress.done, stored_at: now };
+        let history = self.history.entry(id).or_insert_with(new_history);
         if progress.eta.is_none() {
             progress.eta = eta(&progress, history.initial_done, now - history.since);
         }
         let done = progress.done;
         let total = progress.total;
         ctx.status.jobs.entries().insert(id, progress);
-        if (done, total) == (row.done, row.total) || now - history.written < STORE_INTERVAL {
+        if (done, total) == (row.done, row.total) || now - history.stored_at < STORE_INTERVAL {
             return None;
         }
-        history.written = now;
+        history.stored_at = now;
         Some(JobOrder::Advance { job: id, done, total })
     }
 }
 
 /// Cancels the scrub passes that belong to no job. Datanodes at the first cluster level do not support this order.
-fn end_cancelled_scrubs(ctx: &LeaderContext, active: &[JobEntry]) -> Result<(), ViewError> {
+fn end_cancelled_scrubs(ctx: &LeaderContext, active_jobs: &[JobEntry]) -> Result<(), ViewError> {
     if query::level(&ctx.store.state().snapshot())? == ClusterLevel::FIRST {
         return Ok(());
     }
     let has_job = |node: NodeId, pass: u64| {
-        active.iter().any(|(_, row)| match row.plan {
+        active_jobs.iter().any(|(_, row)| match row.plan {
             JobPlan::Scrub { node: job_node, pass: job_pass } => {
                 job_pass == pass && job_node.is_none_or(|job_node| job_node == node)
             }
@@ -157,12 +163,12 @@ fn end_cancelled_scrubs(ctx: &LeaderContext, active: &[JobEntry]) -> Result<(), 
 
 /// Estimates the remaining time from the rate so far. Returns `None` if there is no progress or too little history.
 fn eta(progress: &JobProgress, initial_done: u64, elapsed: Duration) -> Option<Duration> {
-    let advanced = progress.done.checked_sub(initial_done).filter(|advanced| *advanced > 0)?;
+    let work_done = progress.done.checked_sub(initial_done).filter(|work_done| *work_done > 0)?;
     if elapsed < MIN_ETA_WINDOW {
         return None;
     }
     let remaining = progress.total.saturating_sub(progress.done);
-    let millis = elapsed.as_millis() * u128::from(remaining) / u128::from(advanced);
+    let millis = elapsed.as_millis() * u128::from(remaining) / u128::from(work_done);
     Some(Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX)))
 }
 
@@ -176,14 +182,14 @@ fn drain_progress(row: &JobRow, tally: Option<DrainTally>) -> JobProgress {
     // The total grows while blocks that were allocated before the drain are still being written.
     let total = row.total.max(remaining).max(row.done + remaining);
     let mut parts = Vec::new();
-    for (number, label) in [
+    for (count, label) in [
         (tally.waiting, "to be copied"),
         (tally.written, "being written, or allocated for a writer"),
         (tally.no_target, "stuck: no other datanode in service has free space on a host without a replica"),
         (tally.no_source, "stuck: no replica is readable; restore a datanode that has one"),
     ] {
-        if number > 0 {
-            parts.push(format!("{number} {label}"));
+        if count > 0 {
+            parts.push(format!("{count} {label}"));
         }
     }
     let note =
@@ -195,24 +201,25 @@ fn drain_progress(row: &JobRow, tally: Option<DrainTally>) -> JobProgress {
 fn scrub_outcome(status: &ScrubStatus) -> JobOutcome {
     let ScrubStatus { waiting, nodes, dead, checked, bytes, bad, ended } = status;
     let progress = |note| JobProgress { done: *checked, total: *bytes, note, eta: None };
-    let missed = match dead[..] {
+    let dead_note = match dead[..] {
         [] => String::new(),
         _ => format!("; not checked, because dead: {}", format_nodes(dead)),
     };
-    let found = format!("{bad} damaged replicas found on {nodes} datanodes{missed}");
+    let summary = format!("{bad} damaged replicas found on {nodes} datanodes{dead_note}");
     if *nodes == 0 {
         return JobOutcome::Ended {
             failed: true,
-            result: format!("nothing was checked{missed}"),
+            result: format!("nothing was checked{dead_note}"),
             progress: progress(String::new()),
         };
     }
     if *ended {
-        let result = format!("{} checked, {found}", ByteSize::new(*checked).human());
+        let result = format!("{} checked, {summary}", ByteSize::new(*checked).human());
         return JobOutcome::Ended { failed: false, result, progress: progress(String::new()) };
     }
-    let waits = if waiting.is_empty() { String::new() } else { format!("; not begun: {}", format_nodes(waiting)) };
-    JobOutcome::Running(progress(format!("{found}{waits}")))
+    let waiting_note =
+        if waiting.is_empty() { String::new() } else { format!("; not begun: {}", format_nodes(waiting)) };
+    JobOutcome::Running(progress(format!("{summary}{waiting_note}")))
 }
 
 /// Formats datanode ids, such as `101, 102`.
@@ -245,19 +252,28 @@ mod tests {
 
     #[test]
     fn decommission_progress_counts_remaining_blocks() {
-        let unknown = drain_progress(&decommission_job(2, 9), None);
-        assert_eq!((unknown.done, unknown.total), (2, 9), "stored progress applies until the first scan");
-        let tally = DrainTally { waiting: 5, no_target: 2, ..DrainTally::default() };
-        let started = drain_progress(&decommission_job(0, 0), Some(tally));
-        assert_eq!((started.done, started.total), (0, 7));
-        assert!(started.note.starts_with("5 to be copied; 2 stuck: no other datanode"), "{}", started.note);
-        let later = drain_progress(&decommission_job(3, 9), Some(DrainTally { written: 1, ..DrainTally::default() }));
+        let stored_progress = drain_progress(&decommission_job(2, 9), None);
         assert_eq!(
-            (later.done, later.total, later.note.as_str()),
+            (stored_progress.done, stored_progress.total),
+            (2, 9),
+            "stored progress applies until the first scan"
+        );
+        let tally = DrainTally { waiting: 5, no_target: 2, ..DrainTally::default() };
+        let initial_progress = drain_progress(&decommission_job(0, 0), Some(tally));
+        assert_eq!((initial_progress.done, initial_progress.total), (0, 7));
+        assert!(
+            initial_progress.note.starts_with("5 to be copied; 2 stuck: no other datanode"),
+            "{}",
+            initial_progress.note
+        );
+        let later_progress =
+            drain_progress(&decommission_job(3, 9), Some(DrainTally { written: 1, ..DrainTally::default() }));
+        assert_eq!(
+            (later_progress.done, later_progress.total, later_progress.note.as_str()),
             (8, 9, "1 being written, or allocated for a writer")
         );
-        let ended = drain_progress(&decommission_job(3, 9), Some(DrainTally::default()));
-        assert_eq!((ended.done, ended.total), (9, 9));
+        let final_progress = drain_progress(&decommission_job(3, 9), Some(DrainTally::default()));
+        assert_eq!((final_progress.done, final_progress.total), (9, 9));
     }
 
     #[test]
@@ -272,18 +288,18 @@ mod tests {
 
     #[test]
     fn scrub_ends_when_all_live_datanodes_finish() {
-        let running =
+        let running_status =
             ScrubStatus { nodes: 2, checked: 5, bytes: 9, waiting: vec![NodeId::new(101)], ..ScrubStatus::default() };
-        let JobOutcome::Running(progress) = scrub_outcome(&running) else { panic!("expected a running job") };
+        let JobOutcome::Running(progress) = scrub_outcome(&running_status) else { panic!("expected a running job") };
         assert_eq!((progress.done, progress.total), (5, 9));
         assert!(progress.note.ends_with("not begun: 101"), "{}", progress.note);
-        let finished =
-            ScrubStatus { waiting: vec![], dead: vec![NodeId::new(102)], checked: 9, ended: true, ..running };
-        let JobOutcome::Ended { failed: false, result, .. } = scrub_outcome(&finished) else {
+        let final_status =
+            ScrubStatus { waiting: vec![], dead: vec![NodeId::new(102)], checked: 9, ended: true, ..running_status };
+        let JobOutcome::Ended { failed: false, result, .. } = scrub_outcome(&final_status) else {
             panic!("expected a successful job")
         };
         assert_eq!(result, "9B checked, 0 damaged replicas found on 2 datanodes; not checked, because dead: 102");
-        let all_dead = ScrubStatus { nodes: 0, ..finished };
+        let all_dead = ScrubStatus { nodes: 0, ..final_status };
         assert!(matches!(scrub_outcome(&all_dead), JobOutcome::Ended { failed: true, .. }));
     }
 }

@@ -22,17 +22,18 @@ impl LeaderTask for NodeKeys {
 
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if !self.is_done && self.poll.is_due(POLL_INTERVAL) {
-            self.is_done = adopt(ctx)?;
+            self.is_done = adopt_configured_keys(ctx)?;
         }
         Ok(NextStep::Wait)
     }
 }
 
 /// Proposes the configured keys if the state has none. Returns `false` if the proposal must be retried.
-fn adopt(ctx: &LeaderContext) -> Result<bool, ViewError> {
-    let listed = ctx.settings.access.node_keys.iter().flatten();
-    let nodes: Vec<_> =
-        listed.map(|(name, key)| NodeKey { name: name.clone(), key: PublicKey::from_bytes(*key.as_bytes()) }).collect();
+fn adopt_configured_keys(ctx: &LeaderContext) -> Result<bool, ViewError> {
+    let configured_keys = ctx.settings.access.node_keys.iter().flatten();
+    let nodes: Vec<_> = configured_keys
+        .map(|(name, key)| NodeKey { name: name.clone(), key: PublicKey::from_bytes(*key.as_bytes()) })
+        .collect();
     if nodes.is_empty() || !query::keyed_nodes(&*ctx.store)?.is_empty() {
         return Ok(true);
     }

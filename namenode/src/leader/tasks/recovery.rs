@@ -57,7 +57,7 @@ struct RecoveryAttempt {
     /// The records of a journal, from the first replica that has ended.
     tail: JournalTail,
     replicas: Vec<BlockLocation>,
-    since: Instant,
+    phase_started_at: Instant,
     /// The storages that have not replied in the current phase.
     awaiting_reply: BTreeSet<StorageId>,
     phase: RecoveryPhase,
@@ -118,21 +118,22 @@ impl Recovery {
 
     /// Starts attempts for the blocks that need recovery, and drops those that are obsolete.
     fn start_attempts(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
-        let mut waiting = query::recovering_journals(&ctx.store.state().snapshot(), MAX_CONCURRENT)?;
+        let mut unclosed_files = query::recovering_journals(&ctx.store.state().snapshot(), MAX_CONCURRENT)?;
         if !ctx.safe_mode {
-            waiting.extend(query::recovering(&ctx.store.state().snapshot(), None, MAX_CONCURRENT)?);
+            unclosed_files.extend(query::recovering(&ctx.store.state().snapshot(), None, MAX_CONCURRENT)?);
         }
-        let blocks: BTreeSet<BlockId> = waiting.iter().map(|file| file.block).collect();
+        let blocks: BTreeSet<BlockId> = unclosed_files.iter().map(|file| file.block).collect();
         for (block, _) in self.attempts.extract_if(.., |block, _| !blocks.contains(block)) {
             ctx.status.orders.withdraw(block);
         }
         self.only_visible.retain(|block| blocks.contains(block));
-        ctx.status.counters.set_remaining(BackgroundTask::Recovery, waiting.len());
-        self.report_stalled(ctx, &waiting);
-        let new: Vec<UnclosedFile> =
-            waiting.into_iter().filter(|file| !self.attempts.contains_key(&file.block)).collect();
-        let begin = new.iter().map(|file| Command::BeginRecovery(BeginRecovery { block: file.block })).collect();
-        for (file, outcome) in new.into_iter().zip(ctx.propose(begin)) {
+        ctx.status.counters.set_remaining(BackgroundTask::Recovery, unclosed_files.len());
+        self.report_stalled(ctx, &unclosed_files);
+        let new_files: Vec<UnclosedFile> =
+            unclosed_files.into_iter().filter(|file| !self.attempts.contains_key(&file.block)).collect();
+        let commands =
+            new_files.iter().map(|file| Command::BeginRecovery(BeginRecovery { block: file.block })).collect();
+        for (file, outcome) in new_files.into_iter().zip(ctx.propose(commands)) {
             match outcome {
                 Ok(Reply::Generation { generation }) => self.begin_attempt(ctx, file, generation),
                 other => debug!(block = %file.block, ?other, "cannot start recovery"),
@@ -142,19 +143,19 @@ impl Recovery {
     }
 
     /// Publishes the recoveries that are overdue.
-    fn report_stalled(&mut self, ctx: &LeaderContext, waiting: &[UnclosedFile]) {
-        if waiting.is_empty() {
+    fn report_stalled(&mut self, ctx: &LeaderContext, unclosed_files: &[UnclosedFile]) {
+        if unclosed_files.is_empty() {
             self.first_seen.clear();
             return ctx.status.stalled.clear();
         }
         let now = Instant::now();
-        self.first_seen.retain(|block, _| waiting.iter().any(|file| file.block == *block));
+        self.first_seen.retain(|block, _| unclosed_files.iter().any(|file| file.block == *block));
         let facts = ctx.datanodes.health_facts();
         let is_dead = |location: &&BlockLocation| {
             facts.members.get(&location.storage).is_none_or(|member| member.liveness == Liveness::Dead)
         };
-        let mut stuck = Vec::new();
-        for file in waiting {
+        let mut stalled_files = Vec::new();
+        for file in unclosed_files {
             let age = now - *self.first_seen.entry(file.block).or_insert(now);
             if age < ctx.settings.sessions.recovery_patience * STALL_FACTOR {
                 continue;
@@ -168,9 +169,9 @@ impl Recovery {
                 nodes: file.row.replicas.iter().filter(is_dead).map(|location| location.node.get()).collect(),
                 ..Default::default()
             };
-            stuck.push((inode, report));
+            stalled_files.push((inode, report));
         }
-        ctx.status.stalled.set(stuck);
+        ctx.status.stalled.set(stalled_files);
     }
 
     fn begin_attempt(&mut self, ctx: &LeaderContext, file: UnclosedFile, generation: GenStamp) {
@@ -193,7 +194,7 @@ impl Recovery {
             tail: JournalTail::default(),
             awaiting_reply: row.replicas.iter().map(|location| location.storage).collect(),
             replicas: row.replicas,
-            since: Instant::now(),
+            phase_started_at: Instant::now(),
             phase: RecoveryPhase::Offering(Vec::new()),
         };
         self.attempts.insert(block, attempt);
@@ -246,7 +247,7 @@ impl Recovery {
 impl RecoveryAttempt {
     /// Moves to the next phase once all replicas have replied or the current phase has timed out.
     fn advance(&mut self, ctx: &LeaderContext, block: BlockId) -> RecoveryAction {
-        let timed_out = self.since.elapsed() >= ctx.settings.sessions.recovery_patience;
+        let timed_out = self.phase_started_at.elapsed() >= ctx.settings.sessions.recovery_patience;
         if !self.awaiting_reply.is_empty() && !timed_out {
             return RecoveryAction::Wait;
         }
@@ -264,7 +265,7 @@ impl RecoveryAttempt {
                     commit(length, Vec::new())
                 }
                 Some(decision) => {
-                    self.order_end(ctx, block, decision);
+                    self.order_finalization(ctx, block, decision);
                     RecoveryAction::Wait
                 }
                 None => {
@@ -276,11 +277,13 @@ impl RecoveryAttempt {
                     RecoveryAction::Wait
                 }
             },
-            RecoveryPhase::Finalizing(_, finalized) if finalized.is_empty() => {
+            RecoveryPhase::Finalizing(_, finalized_replicas) if finalized_replicas.is_empty() => {
                 self.fail();
                 RecoveryAction::Wait
             }
-            RecoveryPhase::Finalizing(decision, finalized) => commit(decision.length, finalized.clone()),
+            RecoveryPhase::Finalizing(decision, finalized_replicas) => {
+                commit(decision.length, finalized_replicas.clone())
+            }
             RecoveryPhase::Failed if timed_out => RecoveryAction::Restart,
             RecoveryPhase::Failed => RecoveryAction::Wait,
         }
@@ -304,7 +307,7 @@ impl RecoveryAttempt {
         ReplayJournal { recovered, records, mtime, grace_nanos }.into()
     }
 
-    fn order_end(&mut self, ctx: &LeaderContext, block: BlockId, decision: RecoveryDecision) {
+    fn order_finalization(&mut self, ctx: &LeaderContext, block: BlockId, decision: RecoveryDecision) {
         ctx.status.orders.withdraw(block);
         let survives = |location: &&BlockLocation| decision.survivors.contains(&location.storage);
         for location in self.replicas.iter().filter(survives) {
@@ -318,7 +321,7 @@ impl RecoveryAttempt {
             ctx.status.orders.order(block, *location, Order::End(end));
         }
         self.awaiting_reply = decision.survivors.iter().copied().collect();
-        self.since = Instant::now();
+        self.phase_started_at = Instant::now();
         self.phase = RecoveryPhase::Finalizing(decision, Vec::new());
     }
 
@@ -330,18 +333,18 @@ impl RecoveryAttempt {
             return false;
         }
         match (outcome, &mut self.phase) {
-            (Ok(StepOutcome::Offered(offered)), RecoveryPhase::Offering(offers)) => {
-                let RecoveryOffer { length, intact, reaches_sync_mark, has_all_syncs } = offered;
+            (Ok(StepOutcome::Offered(offer)), RecoveryPhase::Offering(offers)) => {
+                let RecoveryOffer { length, intact, reaches_sync_mark, has_all_syncs } = offer;
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
                 offers.push(ReplicaOffer { storage, length, intact, reaches_sync_mark, has_all_syncs });
             }
-            (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Finalizing(decision, finalized))
+            (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Finalizing(decision, finalized_replicas))
                 if length == decision.length && tail.is_some() == self.journal.is_some() =>
             {
-                if finalized.is_empty() {
+                if finalized_replicas.is_empty() {
                     self.tail = tail.unwrap_or_default();
                 }
-                finalized.push(storage);
+                finalized_replicas.push(storage);
             }
             (Err(error), RecoveryPhase::Offering(_) | RecoveryPhase::Finalizing(..)) => {
                 info!(%block, %storage, error, "replica unusable for recovery");
@@ -355,7 +358,7 @@ impl RecoveryAttempt {
 
     /// Marks the attempt as failed. It restarts after `recovery_patience`.
     fn fail(&mut self) {
-        self.since = Instant::now();
+        self.phase_started_at = Instant::now();
         self.awaiting_reply.clear();
         self.phase = RecoveryPhase::Failed;
     }
@@ -363,8 +366,8 @@ impl RecoveryAttempt {
 
 fn is_any_alive(ctx: &LeaderContext, storages: &BTreeSet<StorageId>) -> bool {
     let facts = ctx.datanodes.health_facts();
-    let alive = |storage| facts.members.get(storage).is_some_and(|member| member.liveness != Liveness::Dead);
-    storages.iter().any(alive)
+    let is_alive = |storage| facts.members.get(storage).is_some_and(|member| member.liveness != Liveness::Dead);
+    storages.iter().any(is_alive)
 }
 
 #[cfg(test)]
@@ -373,8 +376,8 @@ mod tests {
 
     use super::*;
 
-    fn storage(number: u8) -> StorageId {
-        StorageId::from_bytes([number; 16])
+    fn storage(id: u8) -> StorageId {
+        StorageId::from_bytes([id; 16])
     }
 
     fn attempt() -> RecoveryAttempt {
@@ -385,7 +388,7 @@ mod tests {
             journal: None,
             tail: JournalTail::default(),
             replicas: Vec::new(),
-            since: Instant::now(),
+            phase_started_at: Instant::now(),
             awaiting_reply: BTreeSet::from([storage(1), storage(2)]),
             phase: RecoveryPhase::Offering(Vec::new()),
         }
@@ -395,12 +398,9 @@ mod tests {
     fn stale_or_mismatched_results_are_ignored() {
         let mut attempt = attempt();
         let block = BlockId::new(InodeId::new(2), 0);
-        let replica = |number, generation| ReportedReplica {
-            storage: storage(number),
-            block,
-            generation: GenStamp::new(generation),
-        };
-        let offered = || {
+        let replica =
+            |id, generation| ReportedReplica { storage: storage(id), block, generation: GenStamp::new(generation) };
+        let offer = || {
             Ok(StepOutcome::Offered(RecoveryOffer {
                 length: ByteSize::new(7),
                 intact: true,
@@ -408,14 +408,14 @@ mod tests {
                 has_all_syncs: false,
             }))
         };
-        assert!(!attempt.record_result(&replica(1, 4), offered()), "a stale generation must be ignored");
-        assert!(!attempt.record_result(&replica(3, 5), offered()), "an unknown storage must be ignored");
+        assert!(!attempt.record_result(&replica(1, 4), offer()), "a stale generation must be ignored");
+        assert!(!attempt.record_result(&replica(3, 5), offer()), "an unknown storage must be ignored");
         assert!(
             !attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))),
             "a result of another phase must be ignored"
         );
-        assert!(attempt.record_result(&replica(1, 5), offered()));
-        assert!(!attempt.record_result(&replica(1, 5), offered()), "a duplicate must be ignored");
+        assert!(attempt.record_result(&replica(1, 5), offer()));
+        assert!(!attempt.record_result(&replica(1, 5), offer()), "a duplicate must be ignored");
         assert!(attempt.record_result(&replica(2, 5), Err("gone".to_owned())));
         let RecoveryPhase::Offering(offers) = &attempt.phase else { panic!("{:?}", attempt.phase) };
         assert_eq!(
@@ -437,6 +437,8 @@ mod tests {
         );
         assert!(!attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8), None))));
         assert!(attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))));
-        assert!(matches!(&attempt.phase, RecoveryPhase::Finalizing(_, finalized) if finalized == &[storage(1)]));
+        assert!(
+            matches!(&attempt.phase, RecoveryPhase::Finalizing(_, finalized_replicas) if finalized_replicas == &[storage(1)])
+        );
     }
 }

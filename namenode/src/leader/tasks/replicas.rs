@@ -27,7 +27,7 @@ pub(super) struct ReplicaReports;
 #[derive(Default)]
 struct ReportBatch {
     commands: Vec<Command>,
-    deleted: BTreeMap<StorageId, Vec<DeletedReplica>>,
+    deleted_replicas: BTreeMap<StorageId, Vec<DeletedReplica>>,
 }
 
 impl LeaderTask for ReplicaReports {
@@ -74,7 +74,7 @@ impl ReportBatch {
             TaskOutcome::Deleted { replica, due, error: None } => {
                 let ReportedReplica { storage, block, generation } = replica;
                 events.changed.insert(block);
-                self.deleted.entry(storage).or_default().push(DeletedReplica { due, block, generation });
+                self.deleted_replicas.entry(storage).or_default().push(DeletedReplica { due, block, generation });
             }
             TaskOutcome::Deleted { replica, error: Some(error), .. } => {
                 // The deletion is ordered again after its timeout.
@@ -177,8 +177,8 @@ impl ReportBatch {
     }
 
     fn propose(self, ctx: &LeaderContext) {
-        let Self { mut commands, deleted } = self;
-        for (storage, replicas) in deleted {
+        let Self { mut commands, deleted_replicas } = self;
+        for (storage, replicas) in deleted_replicas {
             commands.push(Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }));
         }
         for (command, outcome) in commands.iter().zip(ctx.propose_in_batches(&commands)) {

@@ -26,51 +26,51 @@ pub(super) struct SessionExpiry {
 impl LeaderTask for SessionExpiry {
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if self.poll.is_due(POLL_INTERVAL) {
-            expire(ctx)?;
+            expire_sessions(ctx)?;
         }
         Ok(NextStep::Wait)
     }
 }
 
-fn expire(ctx: &LeaderContext) -> Result<(), ViewError> {
+fn expire_sessions(ctx: &LeaderContext) -> Result<(), ViewError> {
     let guard = ctx.store.state();
     let state = guard.snapshot();
-    let mut existing = Vec::new();
-    let mut timed_out = Vec::new();
-    let mut overdue = Vec::new();
+    let mut all_sessions = Vec::new();
+    let mut timed_out_sessions = Vec::new();
+    let mut overdue_sessions = Vec::new();
     loop {
-        let page = query::sessions(&state, existing.last().copied(), PAGE)?;
-        timed_out.extend(ctx.sessions.timed_out(&page, ctx.settings.sessions.session_timeout));
-        overdue.extend(ctx.sessions.timed_out(&page, ctx.settings.sessions.lease_hard_limit));
-        existing.extend_from_slice(&page);
+        let page = query::sessions(&state, all_sessions.last().copied(), PAGE)?;
+        timed_out_sessions.extend(ctx.sessions.timed_out(&page, ctx.settings.sessions.session_timeout));
+        overdue_sessions.extend(ctx.sessions.timed_out(&page, ctx.settings.sessions.lease_hard_limit));
+        all_sessions.extend_from_slice(&page);
         if page.len() < PAGE {
             break;
         }
     }
-    let mut expired = Vec::new();
-    for session in timed_out {
+    let mut expired_sessions = Vec::new();
+    for session in timed_out_sessions {
         // A named writer has no connection that keeps its session, and renews its leases less often.
-        if overdue.binary_search(&session).is_ok() || !query::is_named_writer(&state, session)? {
-            expired.push(session);
+        if overdue_sessions.binary_search(&session).is_ok() || !query::is_named_writer(&state, session)? {
+            expired_sessions.push(session);
         }
     }
-    let mut timed_out = expired;
-    overdue.retain(|session| timed_out.binary_search(session).is_err());
+    let mut timed_out_sessions = expired_sessions;
+    overdue_sessions.retain(|session| timed_out_sessions.binary_search(session).is_err());
     let mut leases = Vec::new();
-    for session in overdue {
+    for session in overdue_sessions {
         let files = query::open_files(&state, session, None, MAX_LEASES as usize)?;
         leases.extend(files.into_iter().map(|inode| (session, inode)));
     }
     drop(state);
     drop(guard);
-    ctx.sessions.retain(&existing);
-    end_leases(ctx, leases);
-    timed_out.truncate(BATCH_SIZE);
+    ctx.sessions.retain(&all_sessions);
+    recover_leases(ctx, leases);
+    timed_out_sessions.truncate(BATCH_SIZE);
     let expire = |session| {
         info!(%session, "session expired");
         Command::ExpireSession(ExpireSession { session, limit: MAX_LEASES })
     };
-    for outcome in ctx.propose(timed_out.into_iter().map(expire).collect()) {
+    for outcome in ctx.propose(timed_out_sessions.into_iter().map(expire).collect()) {
         if let Err(error) = outcome {
             debug!(%error, "cannot expire a session");
         }
@@ -79,17 +79,17 @@ fn expire(ctx: &LeaderContext) -> Result<(), ViewError> {
 }
 
 /// Recovers the leases that are past their hard limit. Unlinked files are released with their session instead.
-fn end_leases(ctx: &LeaderContext, mut leases: Vec<(SessionId, InodeId)>) {
+fn recover_leases(ctx: &LeaderContext, mut leases: Vec<(SessionId, InodeId)>) {
     leases.truncate(BATCH_SIZE);
     let soft_limit = wall_clock();
-    let end = |(session, inode)| {
+    let recover_lease = |(session, inode)| {
         Command::RecoverLease(RecoverLease {
             place: PathRef { base: inode, path: Vec::new() },
             force: false,
             holder: Some(ObservedLeaseHolder { session, soft_limit }),
         })
     };
-    for outcome in ctx.propose(leases.into_iter().map(end).collect()) {
+    for outcome in ctx.propose(leases.into_iter().map(recover_lease).collect()) {
         match outcome {
             Ok(_) => info!("lease hard limit expired"),
             Err(error) => debug!(%error, "cannot expire a lease"),

@@ -22,15 +22,15 @@ impl LeaderTask for TokenKeys {
 
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if self.poll.is_due(POLL_INTERVAL)
-            && let Some(due) = ctx.datanodes.tokens.due(wall_clock())
+            && let Some(rotation) = ctx.datanodes.tokens.due(wall_clock())
         {
-            renew(ctx, due);
+            rotate_key(ctx, rotation);
         }
         Ok(NextStep::Wait)
     }
 }
 
-fn renew(ctx: &LeaderContext, tokens::KeyRotation { after, unused_since }: tokens::KeyRotation) {
+fn rotate_key(ctx: &LeaderContext, tokens::KeyRotation { after, unused_since }: tokens::KeyRotation) {
     let mut secret = [0; 32];
     if let Err(error) = getrandom::fill(&mut secret) {
         return error!(%error, "cannot generate a block token key: no source of randomness");

@@ -31,13 +31,13 @@ impl LeaderTask for TrashExpiry {
             self.pending |= query::trash_is_due(&ctx.store.state().snapshot(), wall_clock())?;
             purge_soft_deleted(ctx)?;
         }
-        self.pending = self.pending && remove(ctx);
+        self.pending = self.pending && remove_expired_items(ctx);
         Ok(NextStep::now_if(self.pending))
     }
 }
 
 /// Removes one batch of expired items. Returns whether more are due.
-fn remove(ctx: &LeaderContext) -> bool {
+fn remove_expired_items(ctx: &LeaderContext) -> bool {
     let step = Command::ExpireTrash(ExpireTrash { limit: BATCH_SIZE });
     let Some(Ok(Reply::Step { more })) = ctx.propose(vec![step]).into_iter().next() else { return false };
     ctx.status.counters.record_done(BackgroundTask::Trash, 1);
@@ -50,7 +50,7 @@ fn purge_soft_deleted(ctx: &LeaderContext) -> Result<(), ViewError> {
     let grace = ctx.effective.current().removal.delete_grace;
     let time = time(&ctx.store.state().snapshot())?;
     // Items are listed in order of removal.
-    let expired = |limit| -> Result<Vec<Command>, ViewError> {
+    let purge_commands = |limit| -> Result<Vec<Command>, ViewError> {
         let items = match query::trash(
             &ctx.store.state().snapshot(),
             AccessContext::SYSTEM,
@@ -62,11 +62,13 @@ fn purge_soft_deleted(ctx: &LeaderContext) -> Result<(), ViewError> {
             Err(QueryError::View(error)) => return Err(error),
             Err(QueryError::Refused(_)) => Vec::new(),
         };
-        let expired = items.into_iter().take_while(|item| item.row.removed.saturating_add(grace) <= time);
-        Ok(expired.map(|item| EmptyTrash { uid: SOFT_DELETED_UID, item: Some(item.item), limit: 1 }.into()).collect())
+        let expired_items = items.into_iter().take_while(|item| item.row.removed.saturating_add(grace) <= time);
+        Ok(expired_items
+            .map(|item| EmptyTrash { uid: SOFT_DELETED_UID, item: Some(item.item), limit: 1 }.into())
+            .collect())
     };
-    if !expired(1)?.is_empty() {
-        ctx.propose(expired(EARLY_BATCH_SIZE)?);
+    if !purge_commands(1)?.is_empty() {
+        ctx.propose(purge_commands(EARLY_BATCH_SIZE)?);
     }
     Ok(())
 }

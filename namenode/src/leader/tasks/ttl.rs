@@ -23,10 +23,10 @@ const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The background task that periodically walks the directories with a TTL.
 pub(super) struct TtlExpiry {
-    due: Instant,
-    running: Option<RunningWalk>,
+    next_walk_at: Instant,
+    current_walk: Option<RunningWalk>,
     /// A removal that waits for the return of delegations.
-    waiting: Option<RemoveAged>,
+    blocked_removal: Option<RemoveAged>,
 }
 
 struct RunningWalk {
@@ -37,7 +37,7 @@ struct RunningWalk {
 
 impl TtlExpiry {
     pub(super) const fn new(now: Instant) -> Self {
-        Self { due: now, running: None, waiting: None }
+        Self { next_walk_at: now, current_walk: None, blocked_removal: None }
     }
 }
 
@@ -48,36 +48,36 @@ impl LeaderTask for TtlExpiry {
 
     /// Examines the next page of entries, and removes the expired ones.
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
-        if let Some(waiting) = self.waiting.take() {
-            self.waiting = remove(ctx, waiting);
+        if let Some(removal) = self.blocked_removal.take() {
+            self.blocked_removal = propose_removal(ctx, removal);
             return Ok(NextStep::Wait);
         }
         let now = Instant::now();
-        if self.running.is_none() && now >= self.due {
-            self.running = Some(RunningWalk { started: now, walk: TtlWalk::default(), removed: 0 });
+        if self.current_walk.is_none() && now >= self.next_walk_at {
+            self.current_walk = Some(RunningWalk { started: now, walk: TtlWalk::default(), removed: 0 });
         }
-        let Some(running) = &mut self.running else { return Ok(NextStep::Wait) };
-        let step = running.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
+        let Some(current_walk) = &mut self.current_walk else { return Ok(NextStep::Wait) };
+        let step = current_walk.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
         if !step.expired.is_empty() {
-            running.removed += step.expired.len();
+            current_walk.removed += step.expired.len();
             ctx.status.counters.record_done(BackgroundTask::Ttl, step.expired.len());
-            self.waiting = remove(ctx, RemoveAged { expired: step.expired });
+            self.blocked_removal = propose_removal(ctx, RemoveAged { expired: step.expired });
         }
         if step.is_done {
-            let took = running.started.elapsed();
-            if running.removed > 0 {
-                info!(count = running.removed, ?took, "expired entries removed");
+            let elapsed = current_walk.started.elapsed();
+            if current_walk.removed > 0 {
+                info!(count = current_walk.removed, took = ?elapsed, "expired entries removed");
             }
-            self.due = Instant::now()
-                + ctx.settings.removal.ttl_interval.max(took.saturating_mul(IDLE_FACTOR)).max(MIN_INTERVAL);
-            self.running = None;
+            self.next_walk_at = Instant::now()
+                + ctx.settings.removal.ttl_interval.max(elapsed.saturating_mul(IDLE_FACTOR)).max(MIN_INTERVAL);
+            self.current_walk = None;
         }
-        Ok(NextStep::now_if(self.running.is_some()))
+        Ok(NextStep::now_if(self.current_walk.is_some()))
     }
 }
 
 /// Proposes a removal. If delegations block it, recalls them and returns the command for a retry.
-fn remove(ctx: &LeaderContext, command: RemoveAged) -> Option<RemoveAged> {
+fn propose_removal(ctx: &LeaderContext, command: RemoveAged) -> Option<RemoveAged> {
     match ctx.propose(vec![command.clone().into()]).pop()?.err()? {
         Error::Delegated { delegations } => {
             ctx.status.recalls.recall(&delegations, ctx.sessions.clock.now());

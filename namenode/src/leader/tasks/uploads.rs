@@ -25,13 +25,13 @@ const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The background task that scans for abandoned uploads.
 pub(super) struct UploadExpiry {
-    due: Instant,
-    after: Option<AbandonedUpload>,
+    next_scan_at: Instant,
+    cursor: Option<AbandonedUpload>,
 }
 
 impl UploadExpiry {
     pub(super) fn new(now: Instant) -> Self {
-        Self { due: now, after: None }
+        Self { next_scan_at: now, cursor: None }
     }
 }
 
@@ -43,16 +43,16 @@ impl LeaderTask for UploadExpiry {
     /// Examines the next page of uploads, and aborts the abandoned ones.
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let now = Instant::now();
-        if now < self.due {
+        if now < self.next_scan_at {
             return Ok(NextStep::Wait);
         }
         let expiry = ctx.settings.removal.upload_expiry;
         let age = u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX);
-        let before = Timestamp::from_nanos(wall_clock().nanos().saturating_sub(age));
+        let cutoff = Timestamp::from_nanos(wall_clock().nanos().saturating_sub(age));
         let state = ctx.store.state();
-        let (abandoned, next) = query::abandoned_uploads(&state.snapshot(), self.after.as_ref(), before, PAGE)?;
+        let (uploads, next_cursor) = query::abandoned_uploads(&state.snapshot(), self.cursor.as_ref(), cutoff, PAGE)?;
         drop(state);
-        for batch in abandoned.chunks(BATCH_SIZE) {
+        for batch in uploads.chunks(BATCH_SIZE) {
             let abort = |upload: &AbandonedUpload| {
                 info!(upload = %upload.id, "aborting an abandoned upload");
                 let AbandonedUpload { directory, key, id } = upload.clone();
@@ -68,13 +68,13 @@ impl LeaderTask for UploadExpiry {
                 }
             }
         }
-        self.due = now
-            + if next.is_some() {
+        self.next_scan_at = now
+            + if next_cursor.is_some() {
                 POLL_INTERVAL
             } else {
                 (expiry / SCANS_PER_EXPIRY).clamp(MIN_INTERVAL, MAX_INTERVAL)
             };
-        self.after = next;
+        self.cursor = next_cursor;
         Ok(NextStep::Wait)
     }
 }

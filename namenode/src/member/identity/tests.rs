@@ -65,10 +65,10 @@ fn directory_is_not_world_accessible() {
     join(&dir, CLUSTER, 4, &[]).expect("formatted");
     assert_eq!(mode(), 0o700);
     // The first mode is that of older releases; the second is an operator's choice.
-    for (old, new) in [(0o755, 0o700), (0o750, 0o750)] {
-        fs::set_permissions(&dir, Permissions::from_mode(old)).expect("permissions set");
+    for (old_mode, new_mode) in [(0o755, 0o700), (0o750, 0o750)] {
+        fs::set_permissions(&dir, Permissions::from_mode(old_mode)).expect("permissions set");
         admit(&dir, CLUSTER, 4).expect("admitted");
-        assert_eq!(mode(), new);
+        assert_eq!(mode(), new_mode);
     }
 }
 

@@ -56,9 +56,9 @@ fn only_the_recorded_directory_is_the_member() {
         assert_eq!(roster.admit(&hello, now), Err(refusal.clone()));
         assert_eq!(refusal.is_final(), is_final, "{refusal}");
     }
-    for reported in [Some(disk(5)), None] {
+    for reported_disk in [Some(disk(5)), None] {
         let refusal = roster
-            .admit(&PeerHello { disk: reported, ..hello(2) }, now)
+            .admit(&PeerHello { disk: reported_disk, ..hello(2) }, now)
             .expect_err("a foreign disk id must be refused");
         assert!(matches!(refusal, PeerRefusal::DiskMismatch { node: 2, .. }) && refusal.is_final(), "{refusal}");
     }
@@ -106,8 +106,8 @@ fn addresses_are_ordered_reported_recorded_configured() {
     assert_eq!(roster.addresses(3), [address(33), address(3)]);
     assert_eq!(roster.addresses(8), []);
     assert_eq!(roster.unrecorded(), []);
-    let moved = PeerHello { address: Some(address(333)), ..hello(3) };
-    assert_eq!(roster.admit(&moved, now), Ok(()));
+    let moved_hello = PeerHello { address: Some(address(333)), ..hello(3) };
+    assert_eq!(roster.admit(&moved_hello, now), Ok(()));
     assert_eq!(roster.addresses(3), [address(333), address(33), address(3)]);
     assert_eq!(roster.unrecorded(), [(3, "127.0.0.1:333".to_owned())]);
     assert_eq!(roster.member_addresses(), [address(1), address(2), address(333)]);

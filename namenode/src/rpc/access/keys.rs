@@ -19,7 +19,7 @@ impl AccessControl {
     }
 
     fn is_cluster_key(&self, key: tls::PublicKey) -> bool {
-        self.cluster_key == Some(key) || self.old_key.as_ref().is_some_and(|old| old.public == key)
+        self.cluster_key == Some(key) || self.old_key.as_ref().is_some_and(|old_key| old_key.public == key)
     }
 
     /// Accepts or refuses a client's key during the handshake, before any request is read.

@@ -46,12 +46,12 @@ impl OldKey {
 impl AccessControl {
     /// Records a connection on which either side authenticated with the old key.
     pub(in crate::rpc) fn track_old_key(&self, host: IpAddr, stream: &AcceptedStream) -> Option<ConnectionGuard> {
-        let old = self.old_key.as_ref()?;
+        let old_key = self.old_key.as_ref()?;
         let client = stream.client_key()?;
-        if client != old.public && stream.server_key() != Some(old.public) {
+        if client != old_key.public && stream.server_key() != Some(old_key.public) {
             return None;
         }
-        let mut peers = old.peers();
+        let mut peers = old_key.peers();
         let peer = (host.to_canonical(), client);
         if peers.len() >= MAX_PEERS {
             peers.retain(|_, (_, guard)| guard.is_open());
@@ -62,9 +62,13 @@ impl AccessControl {
     }
 
     pub(in crate::rpc) fn old_key_peers(&self) -> Vec<v1::OldKeyPeer> {
-        let Some(old) = &self.old_key else { return Vec::new() };
-        let peers: Vec<_> = old.peers().iter().map(|(peer, (since, guard))| (*peer, *since, guard.is_open())).collect();
-        let listed = peers.into_iter().filter_map(|((host, key), since, connected)| {
+        let Some(old_key) = &self.old_key else { return Vec::new() };
+        let peers: Vec<_> = old_key
+            .peers()
+            .iter()
+            .map(|(peer, (connected_at, guard))| (*peer, *connected_at, guard.is_open()))
+            .collect();
+        let reports = peers.into_iter().filter_map(|((host, key), connected_at, connected)| {
             let holder = match self.holder(key).ok()? {
                 Requester::Trusted(_) => "a holder of the cluster key".to_owned(),
                 Requester::User(user) => user.to_string(),
@@ -75,9 +79,9 @@ impl AccessControl {
                 host: host.to_string(),
                 holder,
                 connected,
-                age_ms: since.elapsed().as_millis() as u64,
+                age_ms: connected_at.elapsed().as_millis() as u64,
             })
         });
-        listed.collect()
+        reports.collect()
     }
 }

@@ -57,7 +57,7 @@ impl Requester {
     pub(in crate::rpc) fn is_datanode(&self, node: NodeId) -> bool {
         match self {
             Self::Trusted(_) => true,
-            Self::Datanode { node: own, .. } => *own == Some(node),
+            Self::Datanode { node: own_node, .. } => *own_node == Some(node),
             Self::User(_) | Self::Invited { .. } | Self::Unidentified(_) => false,
         }
     }
@@ -135,7 +135,7 @@ impl Requester {
         };
         if claimed.uid != user.principal.uid {
             let uid = claimed.uid;
-            let other = user.key.as_ref().and_then(|key| key.principal_of(claimed, user.principal.uid));
+            let other_principal = user.key.as_ref().and_then(|key| key.principal_of(claimed, user.principal.uid));
             let remedy = || {
                 let own_uid = user.principal.uid;
                 match &user.key {
@@ -146,7 +146,7 @@ impl Requester {
                     _ => format!("{user} may not act for uid {uid}; {}", user.remedy()),
                 }
             };
-            return other.ok_or_else(|| Self::not_permitted(remedy()));
+            return other_principal.ok_or_else(|| Self::not_permitted(remedy()));
         }
         // Only the user's real groups are granted (invariant 2).
         let Principal { uid, gid: primary_gid, groups, .. } = &user.principal;

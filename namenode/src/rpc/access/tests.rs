@@ -28,11 +28,11 @@ fn datanode() -> Requester {
     Requester::Datanode { name: "dn1".into(), node: Some(NodeId::new(1)) }
 }
 
-fn invited() -> Requester {
+fn invited_node() -> Requester {
     Requester::Invited { name: "dn2".into(), invitation: KEY }
 }
 
-fn allowed(requester: &Requester) -> BTreeSet<String> {
+fn allowed_methods(requester: &Requester) -> BTreeSet<String> {
     let may_call = |method: &String| {
         let required = permission(method).unwrap_or_else(|| panic!("{method} is missing from the permission table"));
         requester.check(required, Some(SUPERGROUP)).is_ok()
@@ -45,7 +45,7 @@ fn allowed(requester: &Requester) -> BTreeSet<String> {
 fn each_caller_kind_may_call_only_its_methods() {
     let method_set =
         |names: &[&str]| -> BTreeSet<String> { names.iter().map(|name| format!("/ashlar.v1.{name}")).collect() };
-    let unidentified = Requester::Unidentified("it is gone".into());
+    let unidentified = Requester::Unidentified("socket closed".into());
     let stream = method_set(&["Metadata/Stream"]);
     let user_methods = method_set(&[
         "Admin/Classes",
@@ -65,16 +65,16 @@ fn each_caller_kind_may_call_only_its_methods() {
     let join = method_set(&["Datanodes/Join"]);
     let node_methods = &(&datanode_methods | &join) | &method_set(&["Raft/ReadSnapshot", "Raft/Send"]);
 
-    assert_eq!(allowed(&Requester::Trusted(None)), methods());
-    assert_eq!(allowed(&unidentified), stream);
-    assert_eq!(allowed(&user(1001, &[])), &stream | &user_methods);
-    assert_eq!(allowed(&user(1001, &[SUPERGROUP])), &(&methods() - &node_methods) - &report);
-    assert_eq!(allowed(&datanode()), &(&stream | &datanode_methods) | &report);
-    assert_eq!(allowed(&invited()), &stream | &join);
-    assert_eq!(allowed(&user_with_key(1001, &[])), &stream | &user_methods);
-    assert_eq!(allowed(&user_with_key(0, &[])), &methods() - &node_methods);
+    assert_eq!(allowed_methods(&Requester::Trusted(None)), methods());
+    assert_eq!(allowed_methods(&unidentified), stream);
+    assert_eq!(allowed_methods(&user(1001, &[])), &stream | &user_methods);
+    assert_eq!(allowed_methods(&user(1001, &[SUPERGROUP])), &(&methods() - &node_methods) - &report);
+    assert_eq!(allowed_methods(&datanode()), &(&stream | &datanode_methods) | &report);
+    assert_eq!(allowed_methods(&invited_node()), &stream | &join);
+    assert_eq!(allowed_methods(&user_with_key(1001, &[])), &stream | &user_methods);
+    assert_eq!(allowed_methods(&user_with_key(0, &[])), &methods() - &node_methods);
     assert_eq!(
-        allowed(&user_with_key(0, &[UidRange::ALL])),
+        allowed_methods(&user_with_key(0, &[UidRange::ALL])),
         &(&stream | &user_methods) | &report,
         "a gateway is not an operator"
     );
@@ -94,8 +94,8 @@ fn user_acts_only_as_itself_with_its_own_groups() {
     let refusal = ann.acting_for(root.clone()).expect_err("a user must not act as root");
     assert_eq!(refusal.class.code(), Code::NotPermitted);
     assert!(refusal.message.contains("user1001") && refusal.message.contains("trusted_users"), "{}", refusal.message);
-    let unidentified = Requester::Unidentified("it is gone".into());
-    assert!(unidentified.acting_for(root.clone()).is_err_and(|refusal| refusal.message.contains("it is gone")));
+    let unidentified = Requester::Unidentified("socket closed".into());
+    assert!(unidentified.acting_for(root.clone()).is_err_and(|refusal| refusal.message.contains("socket closed")));
     assert_eq!(Requester::Trusted(None).acting_for(root.clone()), Ok(root.clone()));
 }
 
@@ -141,11 +141,11 @@ fn session_is_usable_only_by_its_owner() {
     );
     assert!(user(7, &[]).owns(by_process) && !user(7, &[]).owns(by_key) && !user(8, &[]).owns(by_process));
     assert!(!user_with_key(7, &[]).owns(Some(SessionOwner::Key(PublicKey::from_bytes([8; 32])))));
-    for node in [datanode(), invited()] {
+    for node in [datanode(), invited_node()] {
         let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
-        assert!(node.acting_for(root).is_err_and(|refused| refused.message.contains("file of a user")));
+        assert!(node.acting_for(root).is_err_and(|refusal| refusal.message.contains("file of a user")));
         assert!(!node.owns(None) && node.owner().is_none());
     }
     assert!(datanode().is_datanode(NodeId::new(1)) && !datanode().is_datanode(NodeId::new(2)));
-    assert!(!invited().is_datanode(NodeId::new(1)));
+    assert!(!invited_node().is_datanode(NodeId::new(1)));
 }

@@ -81,14 +81,14 @@ pub(super) struct LocalUsers {
 
 impl LocalUsers {
     pub(super) async fn find(&self, uid: u32) -> io::Result<Arc<AuthenticatedUser>> {
-        if let Some((_, user)) = self.cache().get(&uid).filter(|(since, _)| since.elapsed() < CACHE_TTL) {
+        if let Some((_, user)) = self.cache().get(&uid).filter(|(cached_at, _)| cached_at.elapsed() < CACHE_TTL) {
             return Ok(Arc::clone(user));
         }
         let user =
             tokio::task::spawn_blocking(move || AuthenticatedUser::look_up(uid)).await.map_err(io::Error::other)?;
         let user = Arc::new(user?);
         let mut cache = self.cache();
-        cache.retain(|_, (since, _)| since.elapsed() < CACHE_TTL);
+        cache.retain(|_, (cached_at, _)| cached_at.elapsed() < CACHE_TTL);
         cache.insert(uid, (Instant::now(), Arc::clone(&user)));
         Ok(user)
     }

@@ -30,34 +30,34 @@ pub(super) struct BlockVerdict {
 #[derive(Debug)]
 struct PendingVerification {
     finding: PathFinding,
-    outstanding: Vec<BlockLocation>,
+    pending_replicas: Vec<BlockLocation>,
     verdict: BlockVerdict,
 }
 
 #[derive(Debug)]
 pub(super) struct BlockVerifier {
-    waiting: BTreeMap<u64, PendingVerification>,
-    /// The number of the next check. Checks are not keyed by block, because a shared block is verified once per file.
-    next: u64,
+    pending_checks: BTreeMap<u64, PendingVerification>,
+    /// The id of the next check. Checks are not keyed by block, because a shared block is verified once per file.
+    next_check_id: u64,
     receivers: BTreeMap<u64, (Receiver<VerificationResult>, usize)>,
-    finished: Vec<(PathFinding, BlockVerdict)>,
+    verdicts: Vec<(PathFinding, BlockVerdict)>,
 }
 
 impl BlockVerifier {
     pub(super) const fn new() -> Self {
-        Self { waiting: BTreeMap::new(), next: 0, receivers: BTreeMap::new(), finished: Vec::new() }
+        Self { pending_checks: BTreeMap::new(), next_check_id: 0, receivers: BTreeMap::new(), verdicts: Vec::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
+        self.pending_checks.is_empty()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.waiting.values().map(|pending| pending.outstanding.len()).sum::<usize>() >= MAX_IN_FLIGHT
+        self.pending_checks.values().map(|pending| pending.pending_replicas.len()).sum::<usize>() >= MAX_IN_FLIGHT
     }
 
     pub(super) fn take_finished(&mut self) -> Vec<(PathFinding, BlockVerdict)> {
-        std::mem::take(&mut self.finished)
+        std::mem::take(&mut self.verdicts)
     }
 
     /// Orders the verification of every good replica of a block. Replicas on dead datanodes count as unverified.
@@ -73,20 +73,20 @@ impl BlockVerifier {
         let is_live = |location: &BlockLocation| {
             facts.members.get(&location.storage).is_some_and(|member| member.liveness != Liveness::Dead)
         };
-        let (outstanding, unknown): (Vec<_>, Vec<_>) = row.replicas.iter().copied().partition(is_live);
-        for location in &outstanding {
+        let (pending_replicas, unknown): (Vec<_>, Vec<_>) = row.replicas.iter().copied().partition(is_live);
+        for location in &pending_replicas {
             service.leader.orders.verify(*location, block, &row, sender.clone());
         }
         // A damaged replica that turns out to be intact is reinstated, which the next fsck shows.
         for location in facts.sources(&row.bad) {
             service.leader.orders.check(location, block, row.generation, row.length);
         }
-        let number = self.next;
-        self.next += 1;
-        self.receivers.insert(number, (receiver, outstanding.len()));
-        self.waiting.insert(
-            number,
-            PendingVerification { finding, outstanding, verdict: BlockVerdict { bad: Vec::new(), unknown } },
+        let check_id = self.next_check_id;
+        self.next_check_id += 1;
+        self.receivers.insert(check_id, (receiver, pending_replicas.len()));
+        self.pending_checks.insert(
+            check_id,
+            PendingVerification { finding, pending_replicas, verdict: BlockVerdict { bad: Vec::new(), unknown } },
         );
     }
 
@@ -99,15 +99,15 @@ impl BlockVerifier {
         last_sent: &mut Instant,
     ) -> Result<(), Status> {
         require_leader(service)?;
-        let Some((number, (receiver, remaining))) = self.receivers.first_key_value() else { return Ok(()) };
-        let number = *number;
+        let Some((check_id, (receiver, remaining))) = self.receivers.first_key_value() else { return Ok(()) };
+        let check_id = *check_id;
         let remaining = *remaining;
-        let received =
+        let recv_result =
             if remaining == 0 { Err(RecvTimeoutError::Disconnected) } else { receiver.recv_timeout(POLL_INTERVAL) };
-        match received {
-            Ok(verified) => self.record(number, verified),
+        match recv_result {
+            Ok(result) => self.record(check_id, result),
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => self.finish(number),
+            Err(RecvTimeoutError::Disconnected) => self.finish(check_id),
         }
         if last_sent.elapsed() >= PROGRESS_INTERVAL {
             *last_sent = Instant::now();
@@ -116,13 +116,14 @@ impl BlockVerifier {
         Ok(())
     }
 
-    fn record(&mut self, number: u64, verified: VerificationResult) {
-        let Some(pending) = self.waiting.get_mut(&number) else { return };
-        let Some(index) = pending.outstanding.iter().position(|location| location.storage == verified.storage) else {
+    fn record(&mut self, check_id: u64, result: VerificationResult) {
+        let Some(pending) = self.pending_checks.get_mut(&check_id) else { return };
+        let Some(index) = pending.pending_replicas.iter().position(|location| location.storage == result.storage)
+        else {
             return;
         };
-        let location = pending.outstanding.swap_remove(index);
-        match verified.error.map(types::Code::kind) {
+        let location = pending.pending_replicas.swap_remove(index);
+        match result.error.map(types::Code::kind) {
             None => {}
             Some(ErrorKind::Corrupt | ErrorKind::NotFound) => pending.verdict.bad.push(location),
             Some(
@@ -134,17 +135,19 @@ impl BlockVerifier {
                 | ErrorKind::Full,
             ) => pending.verdict.unknown.push(location),
         }
-        if pending.outstanding.is_empty() {
-            self.finish(number);
+        if pending.pending_replicas.is_empty() {
+            self.finish(check_id);
         }
     }
 
     /// Completes the check of a block. Replicas without a result count as unverified.
-    fn finish(&mut self, number: u64) {
-        self.receivers.remove(&number);
-        if let Some(PendingVerification { finding, outstanding, mut verdict }) = self.waiting.remove(&number) {
-            verdict.unknown.extend(outstanding);
-            self.finished.push((finding, verdict));
+    fn finish(&mut self, check_id: u64) {
+        self.receivers.remove(&check_id);
+        if let Some(PendingVerification { finding, pending_replicas, mut verdict }) =
+            self.pending_checks.remove(&check_id)
+        {
+            verdict.unknown.extend(pending_replicas);
+            self.verdicts.push((finding, verdict));
         }
     }
 }

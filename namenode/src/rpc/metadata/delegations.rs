@@ -50,13 +50,13 @@ impl ClientStream {
         self.work.pending.remove(&tag);
         self.work.renewals.remove(&tag);
         self.service.metrics.record_refusal_kind("delegated", 1);
-        let busy = wire::refusal(&Error::Delegated { delegations: Vec::new() });
+        let busy_error = wire::refusal(&Error::Delegated { delegations: Vec::new() });
         let error = if self.reads_only && self.level > ClusterLevel::FIRST {
             // The client itself may be the holder, which can only be determined on its session's stream.
-            v1::Error { delegated: true, ..busy }
+            v1::Error { delegated: true, ..busy_error }
         } else if self.leadership.borrow().serving {
             self.service.leader.recalls.recall(&delegations, self.service.clients.sessions.clock.now());
-            busy
+            busy_error
         } else {
             proto::error(Code::NotLeader, "only the leader can recall a delegation; try another namenode")
         };

@@ -116,7 +116,7 @@ impl ClientStream {
                 });
             }
         }
-        self.service.clients.audit.write(std::mem::take(&mut self.work.audited)).await;
+        self.service.clients.audit.write(std::mem::take(&mut self.work.audit_records)).await;
     }
 
     /// Records a reply in the metrics, and prepares its audit entries.
@@ -147,7 +147,7 @@ impl ClientStream {
             let at = SystemTime::now();
             let from = self.identity.from.clone();
             let session = self.identity.session;
-            self.work.audited.push(AuditRecord {
+            self.work.audit_records.push(AuditRecord {
                 at,
                 operation,
                 principal,
@@ -162,7 +162,7 @@ impl ClientStream {
     /// Sends the pending watch notifications.
     pub(super) async fn send_changes(&mut self) -> Result<(), StreamEnd> {
         self.check_key()?;
-        while let Some(event) = self.service.clients.watches.take(self.number) {
+        while let Some(event) = self.service.clients.watches.take(self.stream_id) {
             self.send(v1::ReplyBatch { changes: Some(wire::changes(event)), ..Default::default() }).await?;
         }
         Ok(())
@@ -172,27 +172,27 @@ impl ClientStream {
     pub(super) async fn reply(&mut self, replies: Vec<v1::Reply>) -> Result<(), StreamEnd> {
         let mut batch = v1::ReplyBatch::default();
         let mut bytes = 0;
-        let mut sent = Ok(());
+        let mut send_result = Ok(());
         for reply in replies {
             self.record_reply(&reply);
             let size = reply.encoded_len();
             if bytes + size > BATCH_BYTES && !batch.replies.is_empty() {
-                let full = std::mem::take(&mut batch);
-                if sent.is_ok() {
-                    sent = self.send(full).await;
+                let full_batch = std::mem::take(&mut batch);
+                if send_result.is_ok() {
+                    send_result = self.send(full_batch).await;
                 }
                 bytes = 0;
             }
             bytes += size;
             batch.replies.push(reply);
         }
-        if sent.is_ok() && !batch.replies.is_empty() {
-            sent = self.send(batch).await;
+        if send_result.is_ok() && !batch.replies.is_empty() {
+            send_result = self.send(batch).await;
         }
         // The audit entries are queued last, so that replies never wait for the audit log.
-        let audited = std::mem::take(&mut self.work.audited);
-        self.service.clients.audit.write(audited).await;
-        sent
+        let audit_records = std::mem::take(&mut self.work.audit_records);
+        self.service.clients.audit.write(audit_records).await;
+        send_result
     }
 
     pub(super) async fn send(&self, batch: v1::ReplyBatch) -> Result<(), StreamEnd> {

@@ -38,7 +38,7 @@ struct RequestBatch {
     reads: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
     /// The replies that are ready immediately, mostly refusals.
     replies: Vec<v1::Reply>,
-    waits: usize,
+    lock_wait_count: usize,
     /// Whether the cluster is in safe mode.
     safe_mode: bool,
 }
@@ -59,28 +59,29 @@ impl ClientStream {
         for op in ops {
             let tag = op.tag;
             let mut kind = op.kind;
-            let found = self.inherited_policy(kind.as_ref(), op.principal.as_ref());
-            let (inherited, class) = match found.and_then(|found| Ok((found, self.requested_class(kind.as_ref())?))) {
-                Ok(found) => found,
-                Err(refusal) => {
-                    let applied = self.service.state.progress.applied.get();
-                    batch.replies.push(v1::Reply {
-                        tag,
-                        applied,
-                        result: Some(v1::reply::Result::Error(wire::refusal(&refusal))),
-                    });
-                    continue;
-                }
-            };
-            if let (Some(kind), Some(policy)) = (&mut kind, inherited) {
+            let policy = self.inherited_policy(kind.as_ref(), op.principal.as_ref());
+            let (inherited_policy, class) =
+                match policy.and_then(|policy| Ok((policy, self.requested_class(kind.as_ref())?))) {
+                    Ok(policy_and_class) => policy_and_class,
+                    Err(refusal) => {
+                        let applied = self.service.state.progress.applied.get();
+                        batch.replies.push(v1::Reply {
+                            tag,
+                            applied,
+                            result: Some(v1::reply::Result::Error(wire::refusal(&refusal))),
+                        });
+                        continue;
+                    }
+                };
+            if let (Some(kind), Some(policy)) = (&mut kind, inherited_policy) {
                 wire::inherit(kind, policy);
             }
             let result = self.decode(tag, kind, &settings).and_then(|mut request| {
                 if let DecodedOp::Request(request) = &mut request {
-                    if let (ClientRequest::Command(command, _), Some(policy)) = (&mut *request, inherited) {
+                    if let (ClientRequest::Command(command, _), Some(policy)) = (&mut *request, inherited_policy) {
                         wire::spread(command, policy.spread);
                     }
-                    wire::classes::assign(request, class, inherited.and_then(|policy| policy.class));
+                    wire::classes::assign(request, class, inherited_policy.and_then(|policy| policy.class));
                 }
                 let operation = request.audit();
                 let principal = self.identity.principal.clone();
@@ -105,7 +106,7 @@ impl ClientStream {
             }
             _ => None,
         }));
-        self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.waits;
+        self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.lock_wait_count;
         self.propose(batch.updates);
         self.read(batch.reads);
         self.reply(batch.replies).await
@@ -127,7 +128,7 @@ impl ClientStream {
     /// Returns the storage class that an operation names, if it names one.
     fn requested_class(&self, kind: Option<&Kind>) -> Result<Option<ClassId>, Error> {
         // The names of the classes are not revealed to a client that is refused anyway.
-        let name = kind.and_then(wire::classes::requested).filter(|_| self.identity.refused.is_none());
+        let name = kind.and_then(wire::classes::requested).filter(|_| self.identity.refusal.is_none());
         name.map(|name| wire::classes::resolve(name, &self.service.datanodes.classes())).transpose()
     }
 
@@ -161,15 +162,19 @@ impl ClientStream {
     /// superuser and of keys that act for others may name another user.
     fn resolve_principal(&self, claimed: Option<v1::Principal>) -> Result<Option<Arc<Principal>>, RequestRefusal> {
         let Some(claimed) = claimed else { return Ok(self.identity.principal.clone()) };
-        if let Some(refused) = &self.identity.refused {
-            return Err(refused.clone());
+        if let Some(refusal) = &self.identity.refusal {
+            return Err(refusal.clone());
         }
         // The superuser could do the same in its own name, so it gains nothing.
         let is_path_checked = claimed.path_checked
-            && self.identity.principal.as_ref().is_some_and(|own| own.uid == 0)
+            && self.identity.principal.as_ref().is_some_and(|stream_principal| stream_principal.uid == 0)
             && self.service.state.progress.level.get() >= PathCheck::SINCE;
         let claimed = wire::principal(claimed)?;
-        let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == claimed.uid);
+        let may_name = self
+            .identity
+            .principal
+            .as_ref()
+            .is_some_and(|stream_principal| stream_principal.uid == 0 || stream_principal.uid == claimed.uid);
         if !may_name && self.identity.requester.acts_for().is_empty() {
             return Err(refusal_with(
                 Code::NotPermitted,
@@ -192,11 +197,11 @@ impl ClientStream {
             _ => drop(self.require_principal(principal.as_ref())?),
         }
         if let ClientQuery::RenewLeases(renew) = &query {
-            self.renew(self.require_principal(principal.as_ref())?.uid, &renew.writer);
+            self.renew_leases(self.require_principal(principal.as_ref())?.uid, &renew.writer);
         }
         // Register the watch before the read, so that every change that the read misses is notified.
         if let ClientQuery::Watch(watch) = &query
-            && !self.service.clients.watches.watch(self.number, watch.inode)
+            && !self.service.clients.watches.watch(self.stream_id, watch.inode)
         {
             let message = format!("{MAX_WATCHES_PER_STREAM} inodes are already watched; unwatch some");
             return Err(refusal_with(Code::NoSpace, message));
@@ -224,7 +229,7 @@ impl ClientStream {
         let time = wall_clock();
         match request {
             ClientRequest::Unwatch(inode) => {
-                self.service.clients.watches.unwatch(self.number, inode);
+                self.service.clients.watches.unwatch(self.stream_id, inode);
                 let applied = self.service.state.progress.applied.get();
                 batch.replies.push(v1::Reply { tag, applied, result: Some(wire::empty_reply()) });
             }
@@ -236,7 +241,7 @@ impl ClientStream {
             }
             ClientRequest::WaitForLock { inode, lock, kind } => {
                 self.wait_for_lock(tag, inode, lock, kind, self.require_principal(principal.as_ref())?.clone())?;
-                batch.waits += 1;
+                batch.lock_wait_count += 1;
             }
             ClientRequest::CancelLocks { inode, owner } => {
                 let owner = LockOwner { session: self.require_session()?, owner };
@@ -272,7 +277,7 @@ impl ClientStream {
                     return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                 }
                 if let Some(writer) = relay.as_ref().and_then(|relay| relay.writer.as_ref()) {
-                    self.renew(principal.uid, writer);
+                    self.renew_leases(principal.uid, writer);
                 }
                 if sequence == 0 {
                     return Err(refusal_with(Code::InvalidArgument, "an update needs a sequence number"));
@@ -303,12 +308,12 @@ impl ClientStream {
                     *holder = self.holder(place, time);
                 }
                 if let Some(targets) = targets
-                    && let Err(too_few) = self.assign_targets(&mut command, &targets)
+                    && let Err(error) = self.assign_targets(&mut command, &targets)
                 {
                     // A retry gets its stored result, even if there are too few datanodes now.
-                    let known = query::known_result(&*self.service.state.store, origin);
-                    if !matches!(known, Ok(Some(_))) {
-                        return Err(refusal_with(Code::NoDatanodes, too_few));
+                    let stored_result = query::known_result(&*self.service.state.store, origin);
+                    if !matches!(stored_result, Ok(Some(_))) {
+                        return Err(refusal_with(Code::NoDatanodes, error));
                     }
                 }
                 batch
@@ -320,7 +325,7 @@ impl ClientStream {
     }
 
     /// Restarts the timeout of a named writer's leases.
-    fn renew(&self, uid: u32, writer: &str) {
+    fn renew_leases(&self, uid: u32, writer: &str) {
         match relay::session_of(&*self.service.state.store, uid, writer) {
             Ok(Some(session)) => self.service.clients.sessions.touch(session),
             Ok(None) => {}
@@ -355,7 +360,7 @@ impl ClientStream {
             });
         });
         self.service.clients.locks.acquire(LockWait {
-            stream: self.number,
+            stream: self.stream_id,
             session,
             inode,
             lock,
@@ -371,9 +376,9 @@ impl ClientStream {
     }
 
     fn no_principal(&self) -> RequestRefusal {
-        let missing =
+        let missing_principal =
             || refusal_with(Code::InvalidArgument, "the hello specified no principal; specify one in the request");
-        self.identity.refused.clone().unwrap_or_else(missing)
+        self.identity.refusal.clone().unwrap_or_else(missing_principal)
     }
 
     fn require_session(&self) -> Result<SessionId, RequestRefusal> {
@@ -389,9 +394,9 @@ impl ClientStream {
     fn holder(&self, place: &PathRef, time: Timestamp) -> Option<ObservedLeaseHolder> {
         let state = &*self.service.state.store;
         // Use the later of the two times, as `apply` does, because the local clock may be behind the cluster's.
-        let found = query::holder(state, AccessContext::SYSTEM, place)
+        let result = query::holder(state, AccessContext::SYSTEM, place)
             .and_then(|session| Ok((session, query::time(state)?.max(time))));
-        let (session, now) = match found {
+        let (session, now) = match result {
             Ok((session, now)) => (session?, now),
             // `apply` reports the same error.
             Err(QueryError::Refused(_)) => return None,

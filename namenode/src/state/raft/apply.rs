@@ -39,18 +39,18 @@ pub(super) enum ApplyTask {
 pub(super) struct FlushTrigger {
     requests: SignalSender<()>,
     threshold: u64,
-    unflushed: u64,
+    unflushed_bytes: u64,
 }
 
 impl FlushTrigger {
     pub(super) const fn new(requests: SignalSender<()>, threshold: u64) -> Self {
-        Self { requests, threshold, unflushed: 0 }
+        Self { requests, threshold, unflushed_bytes: 0 }
     }
 
     fn applied(&mut self, bytes: u64) {
-        self.unflushed += bytes;
-        if self.unflushed >= self.threshold {
-            self.unflushed = 0;
+        self.unflushed_bytes += bytes;
+        if self.unflushed_bytes >= self.threshold {
+            self.unflushed_bytes = 0;
             // If the channel is full, a flush is already requested.
             let _ = self.requests.try_send(());
         }
@@ -90,9 +90,9 @@ impl Applier {
                 && let Ok(task) = self.tasks.try_recv()
             {
                 match task {
-                    ApplyTask::Entries(more) => {
-                        bytes += total_bytes(&more);
-                        entries.extend(more);
+                    ApplyTask::Entries(next_entries) => {
+                        bytes += total_bytes(&next_entries);
+                        entries.extend(next_entries);
                     }
                     install @ ApplyTask::Install { .. } => {
                         next = Some(install);
@@ -109,24 +109,25 @@ impl Applier {
     /// Applies entries as one batch of the store, then runs their callbacks.
     fn apply(&mut self, entries: Vec<Committed<ProposalCallback>>) -> Result<(), String> {
         // Only this thread changes the store, and only after the batch.
-        let stored = RowCache::new(&*self.store);
-        let mut overlay = Overlay::new(&stored);
+        let row_cache = RowCache::new(&*self.store);
+        let mut overlay = Overlay::new(&row_cache);
         // A watch that starts after this point gets its reply after this batch, which is already committed, so its
         // client reads these changes.
         let has_watches = self.observer.is_watched();
         let observer = &self.observer;
-        let mut changed = Vec::new();
-        let executed = consensus::execute_watched(&mut overlay, &mut self.state, entries, |before, request, writes| {
-            if has_watches {
-                let changes =
-                    namespace::changes::changes(before, &request.command, writes, |inode| observer.watches(inode))?;
-                if !changes.is_empty() {
-                    changed.push((request.origin.map(|origin| origin.session), changes));
+        let mut watched_changes = Vec::new();
+        let execution =
+            consensus::execute_watched(&mut overlay, &mut self.state, entries, |before, request, writes| {
+                if has_watches {
+                    let changes =
+                        namespace::changes::changes(before, &request.command, writes, |inode| observer.watches(inode))?;
+                    if !changes.is_empty() {
+                        watched_changes.push((request.origin.map(|origin| origin.session), changes));
+                    }
                 }
-            }
-            Ok(())
-        });
-        let executed = executed.map_err(|error| error.to_string())?;
+                Ok(())
+            });
+        let execution = execution.map_err(|error| error.to_string())?;
         let writes = overlay.into_writes();
         // Load the classes before the rows are visible, so that no reader finds a class without a name.
         if let Some(classes) = ClassTable::written_by(&writes).map_err(|error| error.to_string())? {
@@ -137,29 +138,30 @@ impl Applier {
             self.failures.abort("apply thread", error);
         }
         drop(write);
-        self.progress.counters.commands.inc_by(executed.commands);
-        if executed.formatted {
+        self.progress.counters.commands.inc_by(execution.commands);
+        if execution.formatted {
             self.progress.formatted.store(true, Ordering::Release);
         }
         self.progress.level.raise(self.state.level);
         self.progress.applied.raise(self.state.index);
-        for (session, changes) in changed {
+        for (session, changes) in watched_changes {
             self.observer.changed(session, changes);
         }
-        if executed.regrouped {
+        if execution.regrouped {
             self.observer.membership_changed(&self.state.group);
         }
-        if executed.nodes_changed {
+        if execution.nodes_changed {
             let nodes = namespace::query::nodes(&*self.store).map_err(|error| error.to_string())?;
-            let keyed = namespace::query::keyed_nodes(&*self.store).map_err(|error| error.to_string())?;
-            let draining = namespace::query::draining_volumes(&*self.store).map_err(|error| error.to_string())?;
-            self.observer.nodes_changed(nodes, keyed, draining);
+            let keyed_nodes = namespace::query::keyed_nodes(&*self.store).map_err(|error| error.to_string())?;
+            let draining_volumes =
+                namespace::query::draining_volumes(&*self.store).map_err(|error| error.to_string())?;
+            self.observer.nodes_changed(nodes, keyed_nodes, draining_volumes);
         }
-        if executed.keys_changed {
+        if execution.keys_changed {
             let keys = namespace::query::token_keys(&*self.store).map_err(|error| error.to_string())?;
             self.observer.keys_changed(keys);
         }
-        for consensus::ProposalReplies { ticket, outcomes } in executed.replies {
+        for consensus::ProposalReplies { ticket, outcomes } in execution.replies {
             for outcome in &outcomes {
                 // A writer may be waiting for a copy that a former leader had planned. An audit would find it only after hours.
                 if let Err(namespace::Error::NotEnoughReplicas { block, .. }) = outcome {
@@ -168,7 +170,7 @@ impl Applier {
             }
             ticket(Ok(ProposalResults { applied: self.state.index, outcomes }));
         }
-        self.observe(executed.effects);
+        self.notify_effects(execution.effects);
         self.observer.stored(&writes).map_err(|error| error.to_string())?;
         if self.progress.wake_on_apply.swap(false, Ordering::AcqRel) {
             // If the inbox is full, the raft thread is awake anyway.
@@ -179,10 +181,10 @@ impl Applier {
 
     /// Replaces the state with the staged snapshot, and reloads everything derived from it.
     fn install(&mut self, manifest: &Manifest) -> Result<(), String> {
-        let replaced = self.store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let result = self.store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
             Ok(snapshot::install(&self.member_dir, manifest, &*self.log)?)
         });
-        if let Err(error) = replaced {
+        if let Err(error) = result {
             self.failures.abort("apply thread", error);
         }
         let text = |error: &dyn std::fmt::Display| error.to_string();
@@ -191,18 +193,18 @@ impl Applier {
             return Err(format!("the installed state is at {applied:?}, expected {:?}", manifest.at()));
         }
         self.state = manifest.applied();
-        self.flush.unflushed = 0;
+        self.flush.unflushed_bytes = 0;
         let cluster = namespace::query::cluster(&*self.store).map_err(|error| text(&error))?;
         let nodes = namespace::query::nodes(&*self.store).map_err(|error| text(&error))?;
-        let keyed = namespace::query::keyed_nodes(&*self.store).map_err(|error| text(&error))?;
-        let draining = namespace::query::draining_volumes(&*self.store).map_err(|error| text(&error))?;
+        let keyed_nodes = namespace::query::keyed_nodes(&*self.store).map_err(|error| text(&error))?;
+        let draining_volumes = namespace::query::draining_volumes(&*self.store).map_err(|error| text(&error))?;
         let keys = namespace::query::token_keys(&*self.store).map_err(|error| text(&error))?;
         self.observer.classes_changed(ClassTable::load(&*self.store).map_err(|error| text(&error))?);
         self.progress.formatted.store(cluster.is_some(), Ordering::Release);
         self.progress.level.raise(self.state.level);
         self.progress.persisted.raise(self.state.index);
         self.progress.applied.raise(self.state.index);
-        self.observer.nodes_changed(nodes, keyed, draining);
+        self.observer.nodes_changed(nodes, keyed_nodes, draining_volumes);
         self.observer.keys_changed(keys);
         self.observer.membership_changed(&self.state.group);
         self.metrics.installed_snapshots.inc();
@@ -210,7 +212,7 @@ impl Applier {
         Ok(())
     }
 
-    fn observe(&mut self, effects: Vec<Effect>) {
+    fn notify_effects(&mut self, effects: Vec<Effect>) {
         let mut garbage = false;
         for effect in effects {
             match effect {
@@ -243,12 +245,12 @@ impl Flusher {
     /// Flushes on request, at every interval, and once more after the apply thread has stopped.
     pub(super) fn run(self) -> Result<(), String> {
         loop {
-            let ended = match self.requests.recv_timeout(self.interval) {
+            let is_disconnected = match self.requests.recv_timeout(self.interval) {
                 Ok(()) | Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => true,
             };
             self.flush();
-            if ended {
+            if is_disconnected {
                 return Ok(());
             }
         }

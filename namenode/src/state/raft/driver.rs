@@ -84,7 +84,7 @@ fn boot_time() -> Duration {
 
 impl RaftDriver {
     pub(super) fn new(
-        membership: &RaftMemberConfig,
+        config: &RaftMemberConfig,
         applied: &AppliedState,
         log: &Arc<dyn LogStore>,
         exports: Arc<SnapshotExports>,
@@ -92,15 +92,15 @@ impl RaftDriver {
         progress: Arc<RaftProgress>,
     ) -> Result<Self, RaftError> {
         let settings = consensus::CoreSettings {
-            node: membership.node,
-            tick: membership.tick,
-            truncate_entries: membership.truncate_entries,
-            log_keep: membership.log_keep,
+            node: config.node,
+            tick: config.tick,
+            truncate_entries: config.truncate_entries,
+            log_keep: config.log_keep,
             // The node id distinguishes the seeds of members that start at the same time.
-            seed: wall_clock().nanos() ^ membership.node << 48,
+            seed: wall_clock().nanos() ^ config.node << 48,
         };
         let core = Core::new(settings, Duration::ZERO, applied, log, exports)?;
-        let cluster = membership.cluster;
+        let cluster = config.cluster;
         let clock = BootClock::start();
         let outputs = Vec::new();
         Ok(Self {
@@ -132,7 +132,7 @@ impl RaftDriver {
                 self.advance();
             }
             self.dispatch_outputs()?;
-            self.publish();
+            self.publish_leadership();
         }
         Ok(())
     }
@@ -200,11 +200,11 @@ impl RaftDriver {
     fn change(&mut self, change: &MembershipChange, callback: ChangeCallback) {
         let now = self.clock.now();
         let mut callback = Some(callback);
-        let proposed = self.core.change(now, change, || {
+        let proposal_result = self.core.change(now, change, || {
             let callback = callback.take().expect("called once");
             Box::new(move |result| callback(result.map(drop).map_err(ChangeFailure::Lost)))
         });
-        if let Some((callback, error)) = callback.zip(proposed.err()) {
+        if let Some((callback, error)) = callback.zip(proposal_result.err()) {
             callback(Err(ChangeFailure::Refused(error)));
         }
     }
@@ -299,25 +299,25 @@ impl RaftDriver {
 
     /// Waits for the log thread to become idle, then for the apply thread to install the snapshot.
     fn install(&mut self, manifest: Manifest) -> Result<(), String> {
-        let (reached, written) = crossbeam_channel::bounded(1);
-        self.send_to_log(LogTask::Barrier(reached))?;
-        written.recv().map_err(|_| "the log thread has ended")?;
-        let (installed, done) = crossbeam_channel::bounded(1);
+        let (barrier_tx, barrier_rx) = crossbeam_channel::bounded(1);
+        self.send_to_log(LogTask::Barrier(barrier_tx))?;
+        barrier_rx.recv().map_err(|_| "the log thread has ended")?;
+        let (installed, installed_rx) = crossbeam_channel::bounded(1);
         self.send_to_apply(ApplyTask::Install { manifest, installed })?;
-        done.recv().map_err(|_| "the apply thread has ended")?;
+        installed_rx.recv().map_err(|_| "the apply thread has ended")?;
         self.core.installed();
         Ok(())
     }
 
-    fn publish(&self) {
+    fn publish_leadership(&self) {
         let current = self.core.leadership();
         self.channels.leadership.send_if_modified(|published| {
-            let changed = *published != current;
+            let has_changed = *published != current;
             if published.leader != current.leader {
                 self.channels.metrics.leader_changes.inc();
             }
             *published = current;
-            changed
+            has_changed
         });
     }
 }

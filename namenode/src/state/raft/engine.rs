@@ -70,25 +70,27 @@ impl EngineLog {
         self.watermark.lock()
     }
 
-    fn truncated(&self) -> Result<(u64, u64), LogError> {
+    fn truncation_point(&self) -> Result<(u64, u64), LogError> {
         let Some(bytes) = self.engine.get(GROUP, TRUNCATED) else { return Ok((0, 0)) };
         let bytes: [u8; 16] =
             bytes.try_into().map_err(|_| LogError::Damaged("the truncation mark is not 16 bytes".to_owned()))?;
-        let number = |half: &[u8]| u64::from_be_bytes(half.try_into().expect("8 of 16 bytes"));
-        Ok((number(&bytes[..8]), number(&bytes[8..])))
+        let read_u64 = |half: &[u8]| u64::from_be_bytes(half.try_into().expect("8 of 16 bytes"));
+        Ok((read_u64(&bytes[..8]), read_u64(&bytes[8..])))
     }
 }
 
 impl LogStore for EngineLog {
     fn contents(&self) -> Result<LogContents, LogError> {
         let hard_state: Option<HardState> = self.engine.get_message(GROUP, HARD_STATE).map_err(engine_error("read"))?;
-        let truncated = self.truncated()?;
+        let truncated = self.truncation_point()?;
         let last = match (self.engine.first_index(GROUP), self.engine.last_index(GROUP)) {
             (Some(first), Some(last)) => {
                 // There must be no gap after the truncation point (invariant 2).
                 if first > truncated.0 + 1 || last < truncated.0 {
-                    let (cut, _) = truncated;
-                    return Err(LogError::Damaged(format!("it holds {first} to {last} and was cut at {cut}")));
+                    let (truncated_index, _) = truncated;
+                    return Err(LogError::Damaged(format!(
+                        "it holds {first} to {last} and was cut at {truncated_index}"
+                    )));
                 }
                 last
             }
@@ -100,10 +102,10 @@ impl LogStore for EngineLog {
             Ok(entries) => entries.first().map_or(0, |entry| entry.term),
             Err(error) => return Err(error),
         };
-        let mark = self.watermark().mark();
-        if !mark.is_reached_by(&hard_state, last, last_term) {
-            let found = format!("term {}, last entry {last} of term {last_term}", hard_state.term);
-            return Err(LogError::Damaged(format!("it has {found}, and was known to have {mark:?}")));
+        let watermark = self.watermark().current();
+        if !watermark.is_reached_by(&hard_state, last, last_term) {
+            let log_state = format!("term {}, last entry {last} of term {last_term}", hard_state.term);
+            return Err(LogError::Damaged(format!("it has {log_state}, and was known to have {watermark:?}")));
         }
         Ok(LogContents { hard_state, truncated, last })
     }
@@ -130,8 +132,8 @@ impl LogStore for EngineLog {
 
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError> {
         let mut batch = LogBatch::with_capacity(2);
-        let mark = [index.to_be_bytes(), term.to_be_bytes()].concat();
-        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(engine_error("store the truncation mark"))?;
+        let truncation_point = [index.to_be_bytes(), term.to_be_bytes()].concat();
+        batch.put(GROUP, TRUNCATED.to_vec(), truncation_point).map_err(engine_error("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
         self.engine.write(&mut batch, true).map_err(engine_error("write"))?;
         self.engine.purge_expired_files().map_err(engine_error("purge"))?;
@@ -156,8 +158,8 @@ impl LogStore for EngineLog {
         }
         hard_state.commit = hard_state.commit.max(index);
         batch.put_message(GROUP, HARD_STATE.to_vec(), &hard_state).map_err(engine_error("store the vote"))?;
-        let mark = [index.to_be_bytes(), term.to_be_bytes()].concat();
-        batch.put(GROUP, TRUNCATED.to_vec(), mark).map_err(engine_error("store the truncation mark"))?;
+        let truncation_point = [index.to_be_bytes(), term.to_be_bytes()].concat();
+        batch.put(GROUP, TRUNCATED.to_vec(), truncation_point).map_err(engine_error("store the truncation mark"))?;
         batch.add_command(GROUP, Command::Compact { index: index + 1 });
         self.engine.write(&mut batch, true).map_err(engine_error("be reset"))?;
         self.engine.purge_expired_files().map_err(engine_error("purge"))?;
@@ -235,10 +237,10 @@ mod tests {
     fn append_fails_after_directory_is_moved() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("log");
-        let moved = dir.path().join("away");
+        let new_path = dir.path().join("away");
         let log = EngineLog::open(&path).expect("opened");
         append(&log, &[entry(1, 1, "a")]);
-        fs::rename(&path, &moved).expect("renamed");
+        fs::rename(&path, &new_path).expect("renamed");
         fs::create_dir(&path).expect("created");
         let result = log.append(&LogAppend { entries: vec![entry(2, 1, "b")], hard_state: None });
         let reason = result.expect_err("an append to a moved log must fail").to_string();
@@ -266,7 +268,7 @@ mod tests {
         append(&log, &[entry(1, 1, "a")]);
         drop(log);
         let intact_length = fs::metadata(log_file(dir.path())).expect("exists").len();
-        let mark = fs::read(dir.path().join("watermark")).expect("exists");
+        let watermark = fs::read(dir.path().join("watermark")).expect("exists");
         let log = EngineLog::open(dir.path()).expect("opened");
         append(&log, &[entry(2, 1, &"torn".repeat(100))]);
         drop(log);
@@ -276,7 +278,7 @@ mod tests {
         file.set_len(length - 20).expect("truncated");
         drop(file);
         // A torn record was never synced, so the watermark does not cover it.
-        fs::write(dir.path().join("watermark"), mark).expect("written");
+        fs::write(dir.path().join("watermark"), watermark).expect("written");
         let log = EngineLog::open(dir.path()).expect("opened");
         assert_eq!(log.contents().map(|contents| contents.last), Ok(1));
         append(&log, &[entry(2, 3, "again")]);
@@ -294,20 +296,20 @@ mod tests {
         drop(log);
         let path = log_file(dir.path());
         let original = fs::read(&path).expect("readable");
-        let mut detected = 0;
+        let mut detected_count = 0;
         for offset in (0..original.len()).step_by(29) {
             let mut bytes = original.clone();
             bytes[offset] ^= 0x04;
             fs::write(&path, bytes).expect("writable");
-            let read = EngineLog::open(dir.path()).and_then(|log| {
+            let result = EngineLog::open(dir.path()).and_then(|log| {
                 let contents = log.contents()?;
                 Ok((contents.last, log.entries(1, 10, u64::MAX)?))
             });
-            match read {
-                Err(_) => detected += 1,
-                Ok(read) => assert_eq!(read, (9, entries.clone()), "byte {offset}"),
+            match result {
+                Err(_) => detected_count += 1,
+                Ok(contents) => assert_eq!(contents, (9, entries.clone()), "byte {offset}"),
             }
         }
-        assert!(detected > 10, "only {detected} corruptions were detected");
+        assert!(detected_count > 10, "only {detected_count} corruptions were detected");
     }
 }

@@ -54,9 +54,9 @@ pub(crate) type NewPeerQueues = mpsc::UnboundedReceiver<(u64, PeerQueue)>;
 pub(crate) struct Outbox {
     /// The queue of each member to which a message was ever sent.
     peers: Mutex<BTreeMap<u64, PeerQueueSender>>,
-    opened: mpsc::UnboundedSender<(u64, PeerQueue)>,
+    new_queues: mpsc::UnboundedSender<(u64, PeerQueue)>,
     inputs: Sender<RaftInput>,
-    lost: Counter,
+    lost_messages: Counter,
 }
 
 impl std::fmt::Debug for Outbox {
@@ -67,9 +67,9 @@ impl std::fmt::Debug for Outbox {
 
 impl Outbox {
     /// Creates an outbox. A member's queue is created with its first message, and again if the receiver was dropped.
-    pub(crate) fn new(inputs: Sender<RaftInput>, lost: Counter) -> (Self, NewPeerQueues) {
-        let (opened, queues) = mpsc::unbounded_channel();
-        (Self { peers: Mutex::default(), opened, inputs, lost }, queues)
+    pub(crate) fn new(inputs: Sender<RaftInput>, lost_messages: Counter) -> (Self, NewPeerQueues) {
+        let (new_queues, queues) = mpsc::unbounded_channel();
+        (Self { peers: Mutex::default(), new_queues, inputs, lost_messages }, queues)
     }
 
     fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, PeerQueueSender>> {
@@ -80,7 +80,7 @@ impl Outbox {
         let (queue, messages) = mpsc::channel(QUEUE_CAPACITY);
         let bytes = Arc::new(AtomicUsize::new(0));
         // The send fails only during shutdown.
-        let _ = self.opened.send((node, PeerQueue { messages, bytes: bytes.clone() }));
+        let _ = self.new_queues.send((node, PeerQueue { messages, bytes: bytes.clone() }));
         PeerQueueSender { queue, bytes }
     }
 
@@ -100,18 +100,18 @@ impl Outbox {
                 }
             };
             let length = bytes.len();
-            let fits = peer.bytes.fetch_add(length, Ordering::AcqRel) + length <= QUEUE_BYTES;
-            if !fits || peer.queue.try_send(bytes).is_err() {
+            let has_capacity = peer.bytes.fetch_add(length, Ordering::AcqRel) + length <= QUEUE_BYTES;
+            if !has_capacity || peer.queue.try_send(bytes).is_err() {
                 peer.bytes.fetch_sub(length, Ordering::AcqRel);
-                self.lost.inc();
-                self.unreachable(node);
+                self.lost_messages.inc();
+                self.report_unreachable(node);
             }
         }
     }
 
     /// Reports that messages to a member are being dropped. Never blocks, because the caller may be the raft thread
     /// itself.
-    fn unreachable(&self, node: u64) {
+    fn report_unreachable(&self, node: u64) {
         let _ = self.inputs.try_send(RaftInput::Unreachable(node));
     }
 }

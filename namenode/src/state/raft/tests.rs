@@ -48,7 +48,7 @@ impl RaftFixture {
         let progress = Arc::new(RaftProgress::default());
         let inbox = Inbox::new(&Arc::default());
         let (outbox, _) = Outbox::new(inbox.sender(), Default::default());
-        let membership = RaftMemberConfig {
+        let config = RaftMemberConfig {
             cluster: ClusterId::from_bytes([1; 16]),
             node: 1,
             founders: Group::of(&voters),
@@ -71,7 +71,7 @@ impl RaftFixture {
         let quarantine = Quarantine::new(dir, &FailureReporter::new());
         let stall_timeouts = StallTimeouts { hand_over: TIMEOUT, abort: TIMEOUT };
         let outbox = Arc::new(outbox);
-        let parts = RaftDependencies {
+        let dependencies = RaftDependencies {
             store,
             progress: progress.clone(),
             inbox,
@@ -85,7 +85,7 @@ impl RaftFixture {
         };
         let member_dir = MemberDirectory::new(dir);
         let log = open_log(&member_dir)?;
-        let raft = RaftThreads::start(&member_dir, log, membership, parts, NoopObserver, &FailureReporter::new())?;
+        let raft = RaftThreads::start(&member_dir, log, config, dependencies, NoopObserver, &FailureReporter::new())?;
         Ok(Self { raft, progress })
     }
 
@@ -160,7 +160,7 @@ fn log_is_truncated_up_to_the_persisted_index() {
     let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("started");
     member.wait_until_serving();
     let applied = member.propose(1).expect("the member is the leader").applied;
-    let truncated =
+    let truncated_index =
         || -> Result<u64, LogError> { Ok(engine::EngineLog::open(&dir.path().join("log"))?.contents()?.truncated.0) };
     let deadline = std::time::Instant::now() + TIMEOUT;
     while member.progress.truncatable.get() < applied {
@@ -168,7 +168,7 @@ fn log_is_truncated_up_to_the_persisted_index() {
         std::thread::yield_now();
     }
     member.raft.stop();
-    assert!(truncated().expect("intact") >= applied);
+    assert!(truncated_index().expect("intact") >= applied);
     let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("started");
     member.wait_until_serving();
     assert!(member.propose(1).expect("the member is the leader").applied > applied);
@@ -181,12 +181,12 @@ fn lost_state_is_replayed_from_the_log() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
     member.wait_until_serving();
-    let before = member.propose(1).expect("the member is the leader").applied;
+    let applied_before = member.propose(1).expect("the member is the leader").applied;
     member.raft.stop();
     std::fs::remove_dir_all(dir.path().join("state")).expect("removed");
     let member = RaftFixture::start(dir.path(), vec![1]).expect("started");
     member.wait_until_serving();
-    assert!(member.progress.applied.get() > before);
+    assert!(member.progress.applied.get() > applied_before);
     assert!(member.progress.formatted.load(Ordering::Acquire), "the format command must be replayed");
     member.raft.stop();
 }
@@ -214,18 +214,18 @@ fn follower_refuses_proposals_and_reads() {
     let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("started");
     assert_eq!(member.propose(1).expect_err("there is no leader"), RaftRefusal::NotLeader);
     assert_eq!(member.read(), Err(RaftRefusal::NotLeader));
-    let forwarded = ::raft::eraftpb::Message {
+    let forwarded_proposal = ::raft::eraftpb::Message {
         msg_type: ::raft::eraftpb::MessageType::MsgPropose,
         from: 2,
         to: 1,
         ..Default::default()
     };
-    let messages = vec![forwarded.write_to_bytes().expect("encoded"), vec![0xff; 9]];
+    let messages = vec![forwarded_proposal.write_to_bytes().expect("encoded"), vec![0xff; 9]];
     member.raft.handle().messages(messages).expect("the inbox has capacity");
     assert_eq!(member.propose(1).expect_err("there is no leader"), RaftRefusal::NotLeader);
     assert_eq!(member.progress.applied.get(), 0);
     member.raft.stop();
-    let restarted = RaftFixture::start(dir.path(), vec![1]);
-    assert!(restarted.is_ok(), "nothing was applied, so the group can still change");
-    restarted.expect("checked above").raft.stop();
+    let result = RaftFixture::start(dir.path(), vec![1]);
+    assert!(result.is_ok(), "nothing was applied, so the group can still change");
+    result.expect("checked above").raft.stop();
 }

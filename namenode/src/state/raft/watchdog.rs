@@ -52,8 +52,8 @@ impl WriteCounter {
     }
 
     fn in_progress(&self) -> Option<u64> {
-        let number = self.0.load(Ordering::Acquire);
-        (!number.is_multiple_of(2)).then_some(number)
+        let sequence = self.0.load(Ordering::Acquire);
+        (!sequence.is_multiple_of(2)).then_some(sequence)
     }
 }
 
@@ -99,9 +99,9 @@ impl DiskWatchdog {
         let interval = (self.stall_timeouts.hand_over.min(self.stall_timeouts.abort) / 8).max(Duration::from_millis(1));
         let mut log = WriteAge::default();
         let mut state = WriteAge::default();
-        let mut last = Instant::now();
+        let mut last_sample_at = Instant::now();
         while self.running.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
+            let elapsed = std::mem::replace(&mut last_sample_at, Instant::now()).elapsed();
             let log = log.sample(self.disk.log.in_progress(), elapsed, interval);
             let state = state.sample(self.disk.state.in_progress(), elapsed, interval);
             if log >= self.stall_timeouts.abort {

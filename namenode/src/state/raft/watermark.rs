@@ -37,7 +37,7 @@ pub(super) struct WatermarkFile {
     file: File,
     /// The device and inode number of the file.
     id: (u64, u64),
-    mark: Watermark,
+    watermark: Watermark,
 }
 
 fn io_error(action: &'static str) -> impl FnOnce(std::io::Error) -> LogError {
@@ -48,9 +48,9 @@ impl Watermark {
     fn encode(self) -> [u8; LENGTH] {
         let mut bytes = [0; LENGTH];
         bytes[..4].copy_from_slice(MAGIC);
-        let numbers = [self.term, self.vote, self.last_index, self.last_term];
-        for (field, number) in bytes[4..36].chunks_exact_mut(8).zip(numbers) {
-            field.copy_from_slice(&number.to_be_bytes());
+        let values = [self.term, self.vote, self.last_index, self.last_term];
+        for (field, value) in bytes[4..36].chunks_exact_mut(8).zip(values) {
+            field.copy_from_slice(&value.to_be_bytes());
         }
         let crc = crc32fast::hash(&bytes[..36]);
         bytes[36..].copy_from_slice(&crc.to_be_bytes());
@@ -62,8 +62,8 @@ impl Watermark {
         if &head[..4] != MAGIC || crc != crc32fast::hash(head).to_be_bytes() {
             return None;
         }
-        let mut numbers = head[4..].chunks_exact(8).map(|part| u64::from_be_bytes(part.try_into().expect("8 bytes")));
-        let mut next = || numbers.next().expect("four fields");
+        let mut values = head[4..].chunks_exact(8).map(|part| u64::from_be_bytes(part.try_into().expect("8 bytes")));
+        let mut next = || values.next().expect("four fields");
         Some(Self { term: next(), vote: next(), last_index: next(), last_term: next() })
     }
 
@@ -71,8 +71,8 @@ impl Watermark {
     /// term, because a later term may have replaced a longer tail.
     pub(super) fn is_reached_by(&self, hard_state: &HardState, last_index: u64, last_term: u64) -> bool {
         let vote = (hard_state.term, hard_state.vote);
-        let voted = vote.0 > self.term || (vote.0 == self.term && (self.vote == 0 || vote.1 == self.vote));
-        voted && (last_term, last_index) >= (self.last_term, self.last_index)
+        let has_vote = vote.0 > self.term || (vote.0 == self.term && (self.vote == 0 || vote.1 == self.vote));
+        has_vote && (last_term, last_index) >= (self.last_term, self.last_index)
     }
 }
 
@@ -80,21 +80,21 @@ impl WatermarkFile {
     /// Opens or creates the file. An empty or zeroed file, as a power loss may leave, counts as a zero watermark.
     pub(super) fn open(path: &Path) -> Result<Self, LogError> {
         let mut options = OpenOptions::new();
-        let opened = options.read(true).write(true).create(true).truncate(false).open(path);
-        let file = opened.map_err(io_error("open its watermark"))?;
+        let result = options.read(true).write(true).create(true).truncate(false).open(path);
+        let file = result.map_err(io_error("open its watermark"))?;
         let bytes = std::fs::read(path).map_err(io_error("read its watermark"))?;
-        let mark = if bytes.iter().all(|byte| *byte == 0) {
+        let watermark = if bytes.iter().all(|byte| *byte == 0) {
             Watermark::default()
         } else {
             Watermark::decode(&bytes).ok_or_else(|| LogError::Damaged("its watermark cannot be read".to_owned()))?
         };
         let id =
             file.metadata().map(|metadata| (metadata.dev(), metadata.ino())).map_err(io_error("read its watermark"))?;
-        Ok(Self { path: path.to_owned(), file, id, mark })
+        Ok(Self { path: path.to_owned(), file, id, watermark })
     }
 
     fn write(&self) -> Result<(), LogError> {
-        self.file.write_all_at(&self.mark.encode(), 0).map_err(io_error("write its watermark"))?;
+        self.file.write_all_at(&self.watermark.encode(), 0).map_err(io_error("write its watermark"))?;
         let metadata = std::fs::metadata(&self.path).map(|metadata| (metadata.dev(), metadata.ino()));
         if metadata.ok() == Some(self.id) {
             return Ok(());
@@ -103,25 +103,30 @@ impl WatermarkFile {
         Err(LogError::Engine { action: "be persisted", reason })
     }
 
-    pub(super) fn mark(&self) -> Watermark {
-        self.mark
+    pub(super) fn current(&self) -> Watermark {
+        self.watermark
     }
 
-    /// Sets the mark, possibly lower, for a log that was reset to `index`.
+    /// Overwrites the watermark after the log was reset to a snapshot. `index` and `term` identify the snapshot's last
+    /// entry; the current term and the vote come from `hard_state`. The watermark may move backwards.
+    ///
+    /// The log must already be synced; this file is written but not synced. Fails if the write fails, or if the file
+    /// was deleted, moved or unmounted.
     pub(super) fn reset(&mut self, index: u64, term: u64, hard_state: &HardState) -> Result<(), LogError> {
-        self.mark = Watermark { term: hard_state.term, vote: hard_state.vote, last_index: index, last_term: term };
+        self.watermark = Watermark { term: hard_state.term, vote: hard_state.vote, last_index: index, last_term: term };
         self.write()
     }
 
-    /// Raises the mark to entries and a vote that were just synced.
+    /// Advances the watermark to the last of `entries` and to `hard_state`, which must already be synced. Fails like
+    /// [`Self::reset`].
     pub(super) fn raise(&mut self, entries: &[Entry], hard_state: Option<&HardState>) -> Result<(), LogError> {
         if let Some(hard_state) = hard_state {
-            self.mark.term = hard_state.term;
-            self.mark.vote = hard_state.vote;
+            self.watermark.term = hard_state.term;
+            self.watermark.vote = hard_state.vote;
         }
         if let Some(last) = entries.last() {
-            self.mark.last_index = last.index;
-            self.mark.last_term = last.term;
+            self.watermark.last_index = last.index;
+            self.watermark.last_term = last.term;
         }
         self.write()
     }
@@ -137,25 +142,25 @@ mod tests {
 
     #[test]
     fn log_behind_the_mark_is_detected() {
-        let mark = Watermark { term: 5, vote: 2, last_index: 100, last_term: 4 };
-        assert!(mark.is_reached_by(&vote(5, 2), 100, 4));
-        assert!(mark.is_reached_by(&vote(6, 0), 101, 4));
-        assert!(mark.is_reached_by(&vote(6, 1), 90, 6), "a later leader replaced the end");
-        assert!(!mark.is_reached_by(&vote(5, 2), 99, 4), "entries are lost");
-        assert!(!mark.is_reached_by(&vote(5, 2), 200, 3), "entries are lost");
-        assert!(!mark.is_reached_by(&vote(4, 2), 100, 4), "a term is lost");
-        assert!(!mark.is_reached_by(&vote(5, 0), 100, 4), "a vote is lost");
+        let watermark = Watermark { term: 5, vote: 2, last_index: 100, last_term: 4 };
+        assert!(watermark.is_reached_by(&vote(5, 2), 100, 4));
+        assert!(watermark.is_reached_by(&vote(6, 0), 101, 4));
+        assert!(watermark.is_reached_by(&vote(6, 1), 90, 6), "a later leader replaced the end");
+        assert!(!watermark.is_reached_by(&vote(5, 2), 99, 4), "entries are lost");
+        assert!(!watermark.is_reached_by(&vote(5, 2), 200, 3), "entries are lost");
+        assert!(!watermark.is_reached_by(&vote(4, 2), 100, 4), "a term is lost");
+        assert!(!watermark.is_reached_by(&vote(5, 0), 100, 4), "a vote is lost");
         assert!(Watermark::default().is_reached_by(&HardState::default(), 0, 0));
     }
 
     /// Checks the golden bytes, which later versions must still read.
     #[test]
     fn bytes_are_stable_and_damage_is_refused() {
-        let mark = Watermark { term: 1, vote: 2, last_index: 3, last_term: 4 };
-        let mut bytes = mark.encode();
+        let watermark = Watermark { term: 1, vote: 2, last_index: 3, last_term: 4 };
+        let mut bytes = watermark.encode();
         assert_eq!(&bytes[..4], b"AWM1");
         assert_eq!((bytes[11], bytes[19], bytes[27], bytes[35]), (1, 2, 3, 4));
-        assert_eq!(Watermark::decode(&bytes), Some(mark));
+        assert_eq!(Watermark::decode(&bytes), Some(watermark));
         bytes[20] ^= 1;
         assert_eq!(Watermark::decode(&bytes), None);
         assert_eq!(Watermark::decode(&bytes[..20]), None);

@@ -42,47 +42,47 @@ impl LogWriter {
     pub(super) fn run(self) -> Result<(), String> {
         while let Ok(task) = self.tasks.recv() {
             let mut task = Some(task);
-            let mut merged = LogWriteBatch::default();
+            let mut batch = LogWriteBatch::default();
             let mut truncate = None;
             let mut barrier = None;
             while let Some(next) = task {
                 match next {
-                    LogTask::Write(write) => merged.add(write),
+                    LogTask::Write(write) => batch.add(write),
                     LogTask::Truncate { index, term } => {
                         truncate = Some((index, term));
                         break;
                     }
-                    LogTask::Barrier(reached) => {
-                        barrier = Some(reached);
+                    LogTask::Barrier(sender) => {
+                        barrier = Some(sender);
                         break;
                     }
                 }
-                task = if merged.bytes < MERGE_BYTES { self.tasks.try_recv().ok() } else { None };
+                task = if batch.bytes < MERGE_BYTES { self.tasks.try_recv().ok() } else { None };
             }
-            self.write(merged);
+            self.write(batch);
             if let Some((index, term)) = truncate {
                 let _write = self.disk.log.begin();
                 if let Err(error) = self.log.truncate(index, term) {
                     self.failures.abort("log thread", error);
                 }
             }
-            if let Some(reached) = barrier {
+            if let Some(sender) = barrier {
                 // The raft thread may have ended.
-                let _ = reached.send(());
+                let _ = sender.send(());
             }
         }
         Ok(())
     }
 
-    fn write(&self, merged: LogWriteBatch) {
-        if merged.number == 0 {
+    fn write(&self, batch: LogWriteBatch) {
+        if batch.number == 0 {
             return;
         }
-        if merged.sync {
-            let entries = merged.append.entries.len() as u64;
+        if batch.sync {
+            let entries = batch.append.entries.len() as u64;
             let write = self.disk.log.begin();
             let started = Instant::now();
-            match self.log.append(&merged.append) {
+            match self.log.append(&batch.append) {
                 Ok(bytes) => {
                     let counters = &self.progress.counters;
                     counters.seconds.observe(started.elapsed().as_secs_f64());
@@ -94,9 +94,9 @@ impl LogWriter {
             }
             drop(write);
         }
-        self.progress.written.raise(merged.number);
+        self.progress.written.raise(batch.number);
         // These messages may only be sent after the sync (invariant 1 of the core).
-        self.outbox.send(merged.messages);
+        self.outbox.send(batch.messages);
         // If the inbox is full, the raft thread is awake anyway.
         let _ = self.wake.try_send(RaftInput::Wake);
     }

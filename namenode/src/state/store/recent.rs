@@ -38,10 +38,10 @@ impl<V: View> View for RowCache<'_, V> {
         hasher.write(key);
         let index = (hasher.finish() % SLOTS as u64) as usize;
         let slot = &mut self.slots.borrow_mut()[index];
-        if let Some(cached) = slot
-            && cached.key == key
+        if let Some(row) = slot
+            && row.key == key
         {
-            return Ok(cached.value.clone());
+            return Ok(row.value.clone());
         }
         let value = self.view.get(key)?;
         if value.as_ref().is_none_or(|value| value.len() <= MAX_ROW_BYTES) {
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn colliding_keys_are_not_confused() {
-        let row = |number: u32| (number.to_be_bytes().to_vec(), number.to_le_bytes().to_vec());
+        let row = |index: u32| (index.to_be_bytes().to_vec(), index.to_le_bytes().to_vec());
         let state = ReadCountingView { rows: (0..2000).map(row).collect(), ..ReadCountingView::default() };
         let cache = RowCache::new(&state);
         for (key, value) in (0..2000).chain((0..2000).rev()).map(row) {

@@ -40,13 +40,13 @@ fn crash_before_flush_loses_rows_and_index_together() {
     assert_eq!(store.persisted(), Ok(1));
 
     let copy = crash_copy(dir.path());
-    let reopened = open(copy.path());
-    assert_eq!(reopened.applied(), Ok(Some(applied_at(1))));
-    assert_eq!(reopened.scan(b"a", b"z", 9), Ok(vec![(b"a".to_vec(), b"1".to_vec())]));
+    let recovered_store = open(copy.path());
+    assert_eq!(recovered_store.applied(), Ok(Some(applied_at(1))));
+    assert_eq!(recovered_store.scan(b"a", b"z", 9), Ok(vec![(b"a".to_vec(), b"1".to_vec())]));
 
     // The replay brings back the rest.
-    reopened.commit(&[put(b"a", b"2"), put(b"b", b"2")], &applied_at(2)).expect("stored");
-    assert_eq!(reopened.scan(b"a", b"z", 9), store.scan(b"a", b"z", 9));
+    recovered_store.commit(&[put(b"a", b"2"), put(b"b", b"2")], &applied_at(2)).expect("stored");
+    assert_eq!(recovered_store.scan(b"a", b"z", 9), store.scan(b"a", b"z", 9));
 }
 
 #[test]
@@ -55,10 +55,10 @@ fn snapshot_ignores_later_commits() {
     let store = open(dir.path());
     store.commit(&[put(b"a", b"1"), put(b"b", b"1")], &applied_at(1)).expect("stored");
     let state = store.state();
-    let before = state.snapshot();
+    let snapshot = state.snapshot();
     store.commit(&[put(b"a", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &applied_at(2)).expect("stored");
-    assert_eq!(before.get(b"a"), Ok(Some(b"1".to_vec())));
-    assert_eq!(before.scan(b"a", b"c", 9).map(|rows| rows.len()), Ok(2));
+    assert_eq!(snapshot.get(b"a"), Ok(Some(b"1".to_vec())));
+    assert_eq!(snapshot.scan(b"a", b"c", 9).map(|rows| rows.len()), Ok(2));
     assert_eq!(store.scan(b"a", b"c", 9), Ok(vec![(b"a".to_vec(), b"2".to_vec())]));
     assert_eq!(store.scan(b"a", b"c", 0), Ok(vec![]));
     assert_eq!(store.scan(b"c", b"a", 9), Ok(vec![]));

@@ -64,39 +64,43 @@ impl DigestPass {
         Ok(self.cursor.is_finished())
     }
 
-    /// Moves differing buckets to `waiting`, up to its limit. Returns whether all volumes have been processed.
+    /// Moves differing buckets to `differing_buckets`, up to its limit. Returns whether all volumes have been processed.
     pub(super) fn take_differences(
         &mut self,
-        settled: &mut BTreeMap<InventoryBucket, Digest>,
-        waiting: &mut BTreeMap<InventoryBucket, DifferingBucket>,
+        harmless_differences: &mut BTreeMap<InventoryBucket, Digest>,
+        differing_buckets: &mut BTreeMap<InventoryBucket, DifferingBucket>,
     ) -> bool {
         for (storage, VolumeDifference { buckets, replicas }) in self.volumes.extract_if(|_, _| true).take(PAGE) {
             let first = Bucket::all().next().expect("at least one bucket exists");
-            let known = settled.range((storage, first)..).take_while(|((owner, _), _)| *owner == storage);
-            let outdated: Vec<_> =
-                known.filter(|((_, bucket), known)| buckets[bucket.index()] != **known).map(|(key, _)| *key).collect();
-            for key in outdated {
-                settled.remove(&key);
+            let known_differences =
+                harmless_differences.range((storage, first)..).take_while(|((owner, _), _)| *owner == storage);
+            let outdated_keys: Vec<_> = known_differences
+                .filter(|((_, bucket), digest)| buckets[bucket.index()] != **digest)
+                .map(|(key, _)| *key)
+                .collect();
+            for key in outdated_keys {
+                harmless_differences.remove(&key);
             }
             for (bucket, difference) in Bucket::all().zip(buckets) {
-                if difference != Digest::default() && !settled.contains_key(&(storage, bucket)) {
+                if difference != Digest::default() && !harmless_differences.contains_key(&(storage, bucket)) {
                     let replicas = replicas / BUCKETS as u64 + 1;
-                    waiting.insert((storage, bucket), DifferingBucket { replicas, difference: Some(difference) });
+                    differing_buckets
+                        .insert((storage, bucket), DifferingBucket { replicas, difference: Some(difference) });
                 }
             }
-            if waiting.len() >= MAX_WAITING {
+            if differing_buckets.len() >= MAX_WAITING {
                 break;
             }
         }
-        debug!(left = self.volumes.len(), differing = waiting.len(), took = ?self.started.elapsed(), "storage digests compared");
+        debug!(left = self.volumes.len(), differing = differing_buckets.len(), took = ?self.started.elapsed(), "storage digests compared");
         self.volumes.is_empty()
     }
 }
 
 /// Returns the complete replicas that a row lists, including damaged ones.
 fn stored_replicas(row: &BlockRow) -> impl Iterator<Item = &BlockLocation> {
-    let written = row.state == BlockState::Committed;
-    row.replicas.iter().chain(&row.bad).filter(move |_| written)
+    let is_committed = row.state == BlockState::Committed;
+    row.replicas.iter().chain(&row.bad).filter(move |_| is_committed)
 }
 
 impl CollectionPass {
@@ -115,11 +119,11 @@ impl CollectionPass {
         for (block, row) in &page {
             let bucket = Bucket::of(*block);
             for location in stored_replicas(row) {
-                let Some(collected) = self.expected.get_mut(&(location.storage, bucket)) else { continue };
+                let Some(expected_bucket) = self.expected.get_mut(&(location.storage, bucket)) else { continue };
                 let generation = row.generation;
                 let length = row.length;
                 let bad = row.bad.contains(location);
-                collected.expected.insert(*block, ExpectedState::Kept { generation, length, bad });
+                expected_bucket.expected.insert(*block, ExpectedState::Kept { generation, length, bad });
             }
         }
         Ok(())
@@ -130,8 +134,10 @@ impl CollectionPass {
     fn read_removals(&mut self, state: &impl View, storage: StorageId) -> Result<(), ViewError> {
         let page = query::removals(state, storage, self.last_removal.as_ref(), PAGE)?;
         for removal in &page {
-            if let Some(collected) = self.expected.get_mut(&(storage, Bucket::of(removal.block))) {
-                collected.expected.insert(removal.block, ExpectedState::Leaving { generation: removal.generation });
+            if let Some(expected_bucket) = self.expected.get_mut(&(storage, Bucket::of(removal.block))) {
+                expected_bucket
+                    .expected
+                    .insert(removal.block, ExpectedState::Leaving { generation: removal.generation });
             }
         }
         self.last_removal = page.last().copied();
@@ -150,13 +156,16 @@ mod tests {
     #[test]
     fn unsettled_differences_beyond_limit_are_taken_later() {
         let volumes = MAX_WAITING / BUCKETS + 3;
-        let storage = |number: usize| StorageId::from_bytes([number as u8; 16]);
-        let disks = (0..volumes).map(|number| (storage(number), vec![Digest::new(1); BUCKETS]));
+        let storage = |index: usize| StorageId::from_bytes([index as u8; 16]);
+        let disks = (0..volumes).map(|index| (storage(index), vec![Digest::new(1); BUCKETS]));
         let mut pass = DigestPass::new(disks.collect(), BlockCursor::all());
-        let mut settled =
-            Bucket::all().zip([1, 2]).map(|(bucket, known)| ((storage(0), bucket), Digest::new(known))).collect();
+        let mut harmless_differences =
+            Bucket::all().zip([1, 2]).map(|(bucket, digest)| ((storage(0), bucket), Digest::new(digest))).collect();
         let mut batches = [BTreeMap::new(), BTreeMap::new()];
-        assert_eq!(batches.each_mut().map(|waiting| pass.take_differences(&mut settled, waiting)), [false, true]);
-        assert_eq!((batches[0].len() + batches[1].len(), settled.len()), (volumes * BUCKETS - 1, 1));
+        assert_eq!(
+            batches.each_mut().map(|batch| pass.take_differences(&mut harmless_differences, batch)),
+            [false, true]
+        );
+        assert_eq!((batches[0].len() + batches[1].len(), harmless_differences.len()), (volumes * BUCKETS - 1, 1));
     }
 }

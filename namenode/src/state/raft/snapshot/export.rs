@@ -129,8 +129,8 @@ impl SnapshotExports {
     }
 
     fn publish(&self, export: Option<SnapshotExport>) {
-        let created = export.map_or(ExportState::None, |export| ExportState::Ready(Arc::new(export)));
-        let previous = std::mem::replace(&mut *self.current(), created);
+        let state = export.map_or(ExportState::None, |export| ExportState::Ready(Arc::new(export)));
+        let previous = std::mem::replace(&mut *self.current(), state);
         // Removing the files is slow, so it happens outside the lock.
         drop(previous);
     }
@@ -171,7 +171,7 @@ pub(crate) struct SnapshotExporter {
 type TableChecksums = BTreeMap<(String, u64, SystemTime), (u64, u32)>;
 
 impl SnapshotExporter {
-    /// Creates an exporter, and removes the checkpoints that an earlier process left in `home`.
+    /// Creates an exporter, and removes the checkpoints that an earlier process left in `member_dir`.
     pub(crate) fn new(member_dir: &Path, store: Arc<StateStore>, exports: &Arc<SnapshotExports>) -> io::Result<Self> {
         for entry in fs::read_dir(member_dir)? {
             let entry = entry?;
@@ -194,8 +194,8 @@ impl SnapshotExporter {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
             let started = Instant::now();
-            let created = self.create_checkpoint();
-            match &created {
+            let result = self.create_checkpoint();
+            match &result {
                 Ok(export) => {
                     let index = export.manifest.index;
                     let bytes = export.manifest.bytes();
@@ -204,33 +204,33 @@ impl SnapshotExporter {
                 // The disk may be full, for example. Raft repeats its request.
                 Err(error) => warn!(%error, "cannot create a snapshot"),
             }
-            self.exports.publish(created.ok());
+            self.exports.publish(result.ok());
         }
     }
 
     pub(super) fn create_checkpoint(&self) -> Result<SnapshotExport, StoreError> {
-        let temporary = self.member_dir.join(format!("{PREFIX}new"));
+        let temp_dir = self.member_dir.join(format!("{PREFIX}new"));
         let io = |source: io::Error| StoreError::Rocks { action: "make a checkpoint", reason: source.to_string() };
-        if temporary.exists() {
-            fs::remove_dir_all(&temporary).map_err(io)?;
+        if temp_dir.exists() {
+            fs::remove_dir_all(&temp_dir).map_err(io)?;
         }
-        self.store.checkpoint(&temporary)?;
-        let applied = store::peek(&temporary)?;
-        let files = list_files(&temporary, &mut self.checksums.lock()).map_err(io)?;
+        self.store.checkpoint(&temp_dir)?;
+        let applied = store::peek(&temp_dir)?;
+        let files = list_files(&temp_dir, &mut self.checksums.lock()).map_err(io)?;
         let dir = self.member_dir.join(format!("{PREFIX}{}", applied.index));
         if dir.exists() {
             // An earlier checkpoint of the same index is still being pulled, and its export owns the directory.
             let reason = format!("{} is in use", dir.display());
             return Err(StoreError::Rocks { action: "make a checkpoint", reason });
         }
-        fs::rename(&temporary, &dir).map_err(io)?;
+        fs::rename(&temp_dir, &dir).map_err(io)?;
         Ok(SnapshotExport { manifest: Manifest::new(applied, files), dir, last_used: Mutex::new(Instant::now()) })
     }
 }
 
 /// Lists the files of a checkpoint, with checksums. Only new files are read.
 fn list_files(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFile>> {
-    let mut previous = std::mem::take(checksums);
+    let mut cached_checksums = std::mem::take(checksums);
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
@@ -241,7 +241,7 @@ fn list_files(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<Mani
         }
         let metadata = entry.metadata()?;
         let identity = (name.clone(), metadata.ino(), metadata.modified()?);
-        let (length, crc) = previous.remove(&identity).map_or_else(|| checksum(&entry.path()), Ok)?;
+        let (length, crc) = cached_checksums.remove(&identity).map_or_else(|| checksum(&entry.path()), Ok)?;
         checksums.extend(name.ends_with(".sst").then_some((identity, (length, crc))));
         files.push(ManifestFile { name, length, crc });
     }
@@ -256,12 +256,12 @@ pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut buffer = vec![0; BUFFER_SIZE];
     let mut length = 0;
     loop {
-        let read = file.read(&mut buffer)?;
-        if read == 0 {
+        let bytes_read = file.read(&mut buffer)?;
+        if bytes_read == 0 {
             return Ok((length, hasher.finalize()));
         }
-        hasher.update(&buffer[..read]);
-        length += read as u64;
+        hasher.update(&buffer[..bytes_read]);
+        length += bytes_read as u64;
     }
 }
 

@@ -73,12 +73,12 @@ impl MemberDirectory {
     /// Step 1: writes the marker. From here on the installation always completes, at the latest on the next start.
     pub(super) fn mark(&self, manifest: &Manifest) -> Result<(), InstallError> {
         let path = self.path(MARKER);
-        let temporary = self.path("state-install.new");
+        let temp_path = self.path("state-install.new");
         let write = || {
-            let mut file = File::create(&temporary)?;
+            let mut file = File::create(&temp_path)?;
             file.write_all(&manifest.encode())?;
             file.sync_all()?;
-            fs::rename(&temporary, &path)
+            fs::rename(&temp_path, &path)
         };
         write().map_err(io_error(&path))?;
         self.sync()
@@ -100,11 +100,11 @@ impl MemberDirectory {
     /// Step 2: renames the old state to `state-replaced`.
     pub(super) fn set_aside(&self) -> Result<(), InstallError> {
         let state = self.state();
-        let replaced = self.path(REPLACED);
+        let replaced_dir = self.path(REPLACED);
         if self.path(staging::NAME).exists() && state.exists() {
             // An earlier installation may have failed to remove this directory.
-            remove(&replaced)?;
-            fs::rename(&state, &replaced).map_err(io_error(&state))?;
+            remove(&replaced_dir)?;
+            fs::rename(&state, &replaced_dir).map_err(io_error(&state))?;
             self.sync()?;
         }
         Ok(())
@@ -113,9 +113,9 @@ impl MemberDirectory {
     /// Step 3: renames the pulled state to `state`.
     pub(super) fn swap(&self) -> Result<(), InstallError> {
         let state = self.state();
-        let incoming = self.path(staging::NAME);
-        if incoming.exists() {
-            fs::rename(&incoming, &state).map_err(io_error(&state))?;
+        let staging_dir = self.path(staging::NAME);
+        if staging_dir.exists() {
+            fs::rename(&staging_dir, &state).map_err(io_error(&state))?;
             self.sync()?;
         }
         if state.exists() { Ok(()) } else { Err(InstallError::Lost { home: self.0.clone() }) }

@@ -53,8 +53,8 @@ impl SnapshotStaging {
             let is_listed = entry.file_name().to_str().and_then(|name| manifest.file(name)).is_some();
             if !is_listed {
                 let path = entry.path();
-                let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
-                removed.map_err(io_error(&path))?;
+                let result = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+                result.map_err(io_error(&path))?;
             }
         }
         Ok(Self { dir })
@@ -68,12 +68,12 @@ impl SnapshotStaging {
     /// complete.
     pub(crate) fn resume(&self, expected: &ManifestFile) -> Result<Option<IncomingFile>, StagingError> {
         let path = self.dir.join(&expected.name);
-        let existing = match fs::metadata(&path) {
+        let existing_length = match fs::metadata(&path) {
             Ok(metadata) => Some(metadata.len()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(source) => return Err(StagingError::Io { path, source }),
         };
-        match existing {
+        match existing_length {
             Some(length) if length < expected.length => {
                 let file = OpenOptions::new().append(true).open(&path).map_err(io_error(&path))?;
                 let mut hasher = crc32fast::Hasher::new();
@@ -107,9 +107,12 @@ impl SnapshotStaging {
                 return Err(StagingError::Corrupt { name: expected.name.clone(), length, crc: 0 });
             }
         }
-        let found = store::peek(&self.dir)?;
-        if (found.index, found.term) != manifest.at() {
-            return Err(StagingError::Index { found: (found.index, found.term), expected: manifest.at() });
+        let applied_state = store::peek(&self.dir)?;
+        if (applied_state.index, applied_state.term) != manifest.at() {
+            return Err(StagingError::Index {
+                found: (applied_state.index, applied_state.term),
+                expected: manifest.at(),
+            });
         }
         File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(io_error(&self.dir))
     }

@@ -42,28 +42,28 @@ fn source() -> (TempDir, SnapshotExport) {
 /// Pulls a snapshot without a network, and returns the number of bytes transferred.
 fn pull(export: &SnapshotExport, member_dir: &Path) -> Result<u64, StagingError> {
     let staging = SnapshotStaging::open(member_dir, &export.manifest)?;
-    let mut transferred = 0;
+    let mut bytes_transferred = 0;
     for file in &export.manifest.files {
         let Some(mut incoming) = staging.resume(file)? else { continue };
         let mut source = export.open(file).expect("opened");
         source.seek(SeekFrom::Start(incoming.offset())).expect("seek succeeds");
         let mut bytes = Vec::new();
         source.read_to_end(&mut bytes).expect("readable");
-        transferred += bytes.len() as u64;
+        bytes_transferred += bytes.len() as u64;
         incoming.write(&bytes)?;
         incoming.finish()?;
     }
     staging.complete(&export.manifest)?;
-    Ok(transferred)
+    Ok(bytes_transferred)
 }
 
 /// Returns the directory of a member whose state is at index 2, with a log from 1 to 4.
 fn lagging_member() -> (TempDir, MemberDirectory) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let member_dir = MemberDirectory::new(dir.path());
-    let old = store(&member_dir.state());
-    commit(&old, 2, 1, b"old");
-    old.flush().expect("flushed");
+    let old_store = store(&member_dir.state());
+    commit(&old_store, 2, 1, b"old");
+    old_store.flush().expect("flushed");
     let log = EngineLog::open(&member_dir.log()).expect("opened");
     let entries = (1..=4).map(|index| Entry { index, term: 1, ..Entry::default() }).collect();
     let hard_state = Some(HardState { term: 6, vote: 2, ..HardState::default() });
@@ -101,13 +101,17 @@ fn interrupted_install_completes_on_next_start() {
             finish(&member_dir, EngineLog::open).expect("finished");
         }
         let contents = EngineLog::open(&member_dir.log()).expect("opened").contents().expect("intact");
-        let found = peek(&member_dir.state()).expect("a state");
+        let applied_state = peek(&member_dir.state()).expect("a state");
         assert_eq!((contents.hard_state.term, contents.hard_state.vote), (6, 2), "the vote must survive");
         if steps == 0 {
-            assert_eq!((found.index, contents.truncated, contents.last), (2, (0, 0), 4));
+            assert_eq!((applied_state.index, contents.truncated, contents.last), (2, (0, 0), 4));
             assert_eq!(pull(&export, dir.path()).expect("intact"), 0, "staged files must be reused");
         } else {
-            assert_eq!((found, contents.truncated, contents.last), (manifest.applied(), (70, 5), 70), "{steps}");
+            assert_eq!(
+                (applied_state, contents.truncated, contents.last),
+                (manifest.applied(), (70, 5), 70),
+                "{steps}"
+            );
             assert_eq!(value(&member_dir.state()).as_deref(), Some(b"new".as_slice()));
             let mut names: Vec<_> =
                 fs::read_dir(dir.path()).expect("readable").map(|entry| entry.expect("a directory entry")).collect();
@@ -126,10 +130,10 @@ fn state_is_replaced_under_a_running_store() {
     let store = store(&member_dir.state());
     commit(&store, 3, 1, b"old");
     pull(&export, dir.path()).expect("intact");
-    let replaced = store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let result = store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         Ok(install(&member_dir, &export.manifest, &log)?)
     });
-    replaced.expect("installed");
+    result.expect("installed");
     assert_eq!(store.applied(), Ok(Some(export.manifest.applied())));
     assert_eq!(store.get(&7_u32.to_be_bytes()), Ok(Some(b"new".to_vec())));
     assert_eq!(store.persisted(), Ok(70));
@@ -144,12 +148,12 @@ fn interrupted_pull_resumes() {
     let (_source, export) = source();
     let manifest = &export.manifest;
     let (dir, _) = lagging_member();
-    let largest = manifest.files.iter().max_by_key(|file| file.length).expect("the manifest has files");
-    let half = largest.length / 2;
+    let largest_file = manifest.files.iter().max_by_key(|file| file.length).expect("the manifest has files");
+    let half = largest_file.length / 2;
     let staging = SnapshotStaging::open(dir.path(), manifest).expect("opened");
-    let mut incoming = staging.resume(largest).expect("readable").expect("the file is incomplete");
+    let mut incoming = staging.resume(largest_file).expect("readable").expect("the file is incomplete");
     let mut bytes = Vec::new();
-    export.open(largest).expect("opened").take(half).read_to_end(&mut bytes).expect("readable");
+    export.open(largest_file).expect("opened").take(half).read_to_end(&mut bytes).expect("readable");
     incoming.write(&bytes).expect("written");
     drop(incoming);
     fs::write(dir.path().join("state-incoming/000099.sst"), b"of another snapshot").expect("written");
@@ -166,18 +170,21 @@ fn mismatched_file_is_refused_and_fetched_again() {
     let staging = SnapshotStaging::open(dir.path(), manifest).expect("opened");
     let file = manifest.files.iter().max_by_key(|file| file.length).expect("the manifest has files");
     let path = dir.path().join("state-incoming").join(&file.name);
-    let corrupt = vec![0xee; file.length as usize];
+    let corrupt_bytes = vec![0xee; file.length as usize];
     let mut incoming = staging.resume(file).expect("readable").expect("the file is incomplete");
-    incoming.write(&corrupt).expect("written");
+    incoming.write(&corrupt_bytes).expect("written");
     assert!(matches!(incoming.finish(), Err(StagingError::Corrupt { .. })));
     assert!(!path.exists(), "a corrupt file must be removed");
     let mut incoming = staging.resume(file).expect("readable").expect("the file is incomplete");
-    assert!(matches!(incoming.write(&[&corrupt[..], b"x"].concat()), Err(StagingError::Corrupt { .. })));
+    assert!(matches!(incoming.write(&[&corrupt_bytes[..], b"x"].concat()), Err(StagingError::Corrupt { .. })));
     assert!(staging.complete(manifest).is_err(), "files are missing");
-    fs::write(&path, &corrupt).expect("written");
+    fs::write(&path, &corrupt_bytes).expect("written");
     assert_eq!(pull(&export, dir.path()).expect("intact"), manifest.bytes());
-    let other = Manifest { index: 69, ..manifest.clone() };
-    assert!(matches!(staging.complete(&other), Err(StagingError::Index { found: (70, 5), expected: (69, 5) })));
+    let other_manifest = Manifest { index: 69, ..manifest.clone() };
+    assert!(matches!(
+        staging.complete(&other_manifest),
+        Err(StagingError::Index { found: (70, 5), expected: (69, 5) })
+    ));
 }
 
 /// Checks invariant 4.

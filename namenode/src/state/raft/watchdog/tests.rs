@@ -18,14 +18,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Default)]
 struct GatedLog {
     open: Mutex<bool>,
-    opened: Condvar,
-    fails: bool,
+    gate_opened: Condvar,
+    should_fail: bool,
 }
 
 impl GatedLog {
     fn open(&self) {
         *self.open.lock() = true;
-        self.opened.notify_all();
+        self.gate_opened.notify_all();
     }
 }
 
@@ -39,12 +39,12 @@ impl LogStore for GatedLog {
     }
 
     fn append(&self, _: &LogAppend) -> Result<u64, LogError> {
-        if self.fails {
+        if self.should_fail {
             return Err(LogError::Engine { action: "write", reason: "Input/output error".to_owned() });
         }
         let mut open = self.open.lock();
         while !*open {
-            open = self.opened.wait(open);
+            open = self.gate_opened.wait(open);
         }
         Ok(1)
     }
@@ -72,12 +72,12 @@ impl WatchdogFixture {
         let log = Arc::new(log);
         let disk = Arc::new(DiskActivity::default());
         let progress = Arc::new(RaftProgress::default());
-        let (tasks, received) = queue::bounded(1, &Arc::default());
+        let (tasks, receiver) = queue::bounded(1, &Arc::default());
         let (guard, running) = crossbeam_channel::bounded(0);
         let inbox = Inbox::new(&Arc::default());
         let (outbox, _) = Outbox::new(inbox.sender(), Default::default());
         let writer = LogWriter {
-            tasks: received,
+            tasks: receiver,
             log: log.clone(),
             outbox: Arc::new(outbox),
             progress: progress.clone(),
@@ -179,7 +179,7 @@ fn endless_write_aborts_the_process() {
 fn failed_sync_aborts_the_process() {
     if is_child() {
         let stall_timeouts = StallTimeouts { hand_over: TIMEOUT, abort: TIMEOUT };
-        let fixture = WatchdogFixture::start(GatedLog { fails: true, ..GatedLog::default() }, stall_timeouts);
+        let fixture = WatchdogFixture::start(GatedLog { should_fail: true, ..GatedLog::default() }, stall_timeouts);
         fixture.threads.into_iter().for_each(|thread| drop(thread.join()));
         return;
     }
