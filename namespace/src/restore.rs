@@ -51,8 +51,8 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     system.next_inode = InodeId::new(system.next_inode.get() + skipped_inodes);
     system.next_session = SessionId::new(skip(system.next_session.get(), now));
     system.next_node = NodeId::new(system.next_node.get() + SKIPPED_NODES);
-    let first = system.first_generation.unwrap_or(GenStamp::FIRST);
-    system.first_generation = Some(GenStamp::new(skip(first.get(), now)));
+    let first_generation = system.first_generation.unwrap_or(GenStamp::FIRST);
+    system.first_generation = Some(GenStamp::new(skip(first_generation.get(), now)));
 
     let first = system.time;
     let last = now.max(system.time);
@@ -80,15 +80,15 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     // The replicas of a journal are deleted soon after it was closed, so its recovery would not end.
     system.blocks -= system.journals.take().unwrap_or(0);
     // Preallocated blocks may have been committed since, and may now be members or parity of a stripe.
-    let pending = view.page(&key::all_pending(), usize::MAX)?;
-    system.blocks -= pending.len() as u64;
+    let preallocated_rows = view.page(&key::all_pending(), usize::MAX)?;
+    system.blocks -= preallocated_rows.len() as u64;
     let mut writes = vec![
         write(key::SYSTEM, codec::encode(&system)),
         write(key::POLICY, codec::encode(&policies)),
         write(key::INCIDENTS, codec::encode(&incidents)),
     ];
     writes.extend(cancel_removals(view)?);
-    for (key, _) in pending {
+    for (key, _) in preallocated_rows {
         let block = key::block(key::pending_block(&key)?);
         writes.extend([key, block].map(|key| RowWrite { key, value: None }));
     }

@@ -94,12 +94,12 @@ struct DirectoryFrame {
     /// The usage that was counted in the whole subtree.
     counted: Usage,
     /// The usage that follows from the files in this directory and the stored usage of its subdirectories.
-    from_children: Usage,
+    children_usage: Usage,
     subdirectories: u64,
     /// The key of the last entry that was read.
     after: Vec<u8>,
     entries: VecDeque<Row>,
-    read_to_end: bool,
+    is_exhausted: bool,
 }
 
 /// A check in progress. All its steps must read the same state.
@@ -121,9 +121,9 @@ impl Fsck {
     pub fn new(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Self, QueryError> {
         caller.check_superuser(|| path::show(place))?;
         let (snapshot, (slot, row)) = match snapshots::split_path(view, place)? {
-            Some((id, inside)) => {
-                let snapshot_view = SnapshotView::open(view, caller, inside.base, id)?;
-                (Some((inside.base, id)), resolve::find(&snapshot_view, caller, &inside)?)
+            Some((id, inner_path)) => {
+                let snapshot_view = SnapshotView::open(view, caller, inner_path.base, id)?;
+                (Some((inner_path.base, id)), resolve::find(&snapshot_view, caller, &inner_path)?)
             }
             None => (None, resolve::find(view, caller, place)?),
         };
@@ -163,20 +163,20 @@ impl Fsck {
         self.advance(FsckStep { view: &snapshot_view, facts, report: &mut report, budget: rows })
     }
 
-    fn advance<V: View, T: FnMut(PathFinding)>(&mut self, mut check: FsckStep<'_, V, T>) -> Result<bool, ViewError> {
+    fn advance<V: View, T: FnMut(PathFinding)>(&mut self, mut step: FsckStep<'_, V, T>) -> Result<bool, ViewError> {
         if let Some((slot, path, row)) = self.start.take() {
-            self.check_inode(&mut check, &slot, path, row)?;
+            self.check_inode(&mut step, &slot, path, row)?;
         }
-        while check.budget > 0 {
+        while step.budget > 0 {
             let Some(frame) = self.stack.last_mut() else { return Ok(true) };
-            match frame.next(&mut check)? {
-                Some((key, value)) => self.check_entry(&mut check, &key, &value)?,
+            match frame.next_entry(&mut step)? {
+                Some((key, value)) => self.check_entry(&mut step, &key, &value)?,
                 None => {
                     let frame = self.stack.pop().expect("the stack is not empty");
                     if let Some(parent) = self.stack.last_mut() {
                         add_usage(&mut parent.counted, frame.counted);
                     }
-                    frame.finish(&mut check);
+                    frame.finish(&mut step);
                 }
             }
         }
@@ -185,16 +185,16 @@ impl Fsck {
 
     fn check_entry<V: View, T: FnMut(PathFinding)>(
         &mut self,
-        check: &mut FsckStep<'_, V, T>,
+        step: &mut FsckStep<'_, V, T>,
         key: &[u8],
         value: &[u8],
     ) -> Result<(), ViewError> {
-        check.budget = check.budget.saturating_sub(1);
+        step.budget = step.budget.saturating_sub(1);
         let frame = self.stack.last_mut().expect("the entry belongs to the top frame");
         let name = key::name_of(key)?;
         let is_listed = !key::is_noncurrent_name(name);
         frame.counted.entries += u64::from(is_listed);
-        frame.from_children.entries += u64::from(is_listed);
+        frame.children_usage.entries += u64::from(is_listed);
         let slot = EntryRef { directory: frame.inode, name: name.to_vec() };
         let mut path = frame.path.clone();
         if path.last() != Some(&b'/') {
@@ -204,15 +204,15 @@ impl Fsck {
             true => path.extend_from_slice(name),
             false => path.extend([b"(noncurrent version ", &name[1..], b")"].concat()),
         }
-        match check.entry_of(key, value) {
+        match step.decode_entry(key, value) {
             Err(ViewError::Store(reason)) => return Err(ViewError::Store(reason)),
-            Err(damaged) => check.report_broken(&path, InodeId::NONE, BrokenInvariant::Unreadable(damaged)),
+            Err(error) => step.report_broken(&path, InodeId::NONE, BrokenInvariant::Unreadable(error)),
             Ok((row, is_reference)) => {
                 let back_link = key::back_link(row.inode, &slot);
-                if is_reference && check.view.get(&back_link)?.is_none() {
-                    check.report_broken(&path, row.inode, BrokenInvariant::MissingBackLink);
+                if is_reference && step.view.get(&back_link)?.is_none() {
+                    step.report_broken(&path, row.inode, BrokenInvariant::MissingBackLink);
                 }
-                self.check_inode(check, &slot, path, row)?;
+                self.check_inode(step, &slot, path, row)?;
             }
         }
         Ok(())
@@ -221,7 +221,7 @@ impl Fsck {
     /// Checks the inode that was found at `slot`. A file is counted only if that is its counting name.
     fn check_inode<V: View, T: FnMut(PathFinding)>(
         &mut self,
-        check: &mut FsckStep<'_, V, T>,
+        step: &mut FsckStep<'_, V, T>,
         slot: &EntryRef,
         path: Vec<u8>,
         row: InodeRow,
@@ -229,31 +229,31 @@ impl Fsck {
         let inode = row.inode;
         if row.body == InodeBody::Directory {
             let Some(directory) =
-                check.read_or_report(&path, inode, |view| view.require::<DirectoryRow>(&key::directory(inode)))?
+                step.read_or_report(&path, inode, |view| view.require::<DirectoryRow>(&key::directory(inode)))?
             else {
                 return Ok(());
             };
             if (directory.parent, &directory.name) != (slot.directory, &slot.name) {
-                check.report_broken(&path, inode, BrokenInvariant::WrongBackLink);
+                step.report_broken(&path, inode, BrokenInvariant::WrongBackLink);
             }
             if let Some(parent) = self.stack.last_mut() {
                 parent.subdirectories += 1;
                 parent.counted.directories += 1;
-                parent.from_children.directories += 1;
-                add_usage(&mut parent.from_children, directory.usage);
+                parent.children_usage.directories += 1;
+                add_usage(&mut parent.children_usage, directory.usage);
             }
             self.progress.directories += 1;
             self.stack.push(DirectoryFrame::new(inode, path, directory));
             return Ok(());
         }
-        let Some(link) = check.read_or_report(&path, inode, |view| view.link(inode))? else { return Ok(()) };
+        let Some(link) = step.read_or_report(&path, inode, |view| view.link(inode))? else { return Ok(()) };
         let Some(link) = link else {
-            check.report_broken(&path, inode, BrokenInvariant::MissingBackLink);
+            step.report_broken(&path, inode, BrokenInvariant::MissingBackLink);
             return Ok(());
         };
         if (link.parent, &link.name) != (slot.directory, &slot.name) {
             if row.names.is_none() {
-                check.report_broken(&path, inode, BrokenInvariant::WrongBackLink);
+                step.report_broken(&path, inode, BrokenInvariant::WrongBackLink);
             }
             return Ok(());
         }
@@ -265,11 +265,11 @@ impl Fsck {
         }
         if let Some(parent) = self.stack.last_mut() {
             add_usage(&mut parent.counted, file_usage);
-            add_usage(&mut parent.from_children, file_usage);
+            add_usage(&mut parent.children_usage, file_usage);
         }
         if let InodeBody::File(file) = &row.body {
             self.progress.bytes += file.length.get();
-            self.progress.blocks += check.check_file(&path, inode, file)?;
+            self.progress.blocks += step.check_file(&path, inode, file)?;
         }
         Ok(())
     }
@@ -282,25 +282,25 @@ impl DirectoryFrame {
             path,
             row,
             counted: Usage::default(),
-            from_children: Usage::default(),
+            children_usage: Usage::default(),
             subdirectories: 0,
             after: Vec::new(),
             entries: VecDeque::new(),
-            read_to_end: false,
+            is_exhausted: false,
         }
     }
 
-    fn next<V: View, T: FnMut(PathFinding)>(
+    fn next_entry<V: View, T: FnMut(PathFinding)>(
         &mut self,
-        check: &mut FsckStep<'_, V, T>,
+        step: &mut FsckStep<'_, V, T>,
     ) -> Result<Option<Row>, ViewError> {
-        if self.entries.is_empty() && !self.read_to_end {
+        if self.entries.is_empty() && !self.is_exhausted {
             let mut range = key::all_entries(self.inode);
             if !self.after.is_empty() {
                 range = range.after(std::mem::take(&mut self.after));
             }
-            let page: Page = check.view.page(&range, ENTRY_PAGE)?;
-            self.read_to_end = page.len() < ENTRY_PAGE;
+            let page: Page = step.view.page(&range, ENTRY_PAGE)?;
+            self.is_exhausted = page.len() < ENTRY_PAGE;
             self.after = page.last().map(|(key, _)| key.clone()).unwrap_or_default();
             self.entries = page.into();
         }
@@ -308,15 +308,15 @@ impl DirectoryFrame {
     }
 
     /// Compares the counted usage and subdirectories with the values stored in the directory.
-    fn finish<V: View, T: FnMut(PathFinding)>(self, check: &mut FsckStep<'_, V, T>) {
+    fn finish<V: View, T: FnMut(PathFinding)>(self, step: &mut FsckStep<'_, V, T>) {
         let stored = self.row.usage;
         let counted = self.counted;
-        if stored != counted && stored != self.from_children {
-            check.report_broken(&self.path, self.inode, BrokenInvariant::Sums { stored, counted });
+        if stored != counted && stored != self.children_usage {
+            step.report_broken(&self.path, self.inode, BrokenInvariant::Sums { stored, counted });
         }
         if let Some(stored) = self.row.subdirectories.filter(|stored| *stored != self.subdirectories) {
             let counted = self.subdirectories;
-            check.report_broken(&self.path, self.inode, BrokenInvariant::Subdirectories { stored, counted });
+            step.report_broken(&self.path, self.inode, BrokenInvariant::Subdirectories { stored, counted });
         }
     }
 }
@@ -338,8 +338,8 @@ struct FsckStep<'a, V, T> {
 }
 
 impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
-    fn report_broken(&mut self, path: &[u8], inode: InodeId, broken: BrokenInvariant) {
-        (self.report)(PathFinding { path: path.to_vec(), inode, kind: FindingKind::Broken(broken) });
+    fn report_broken(&mut self, path: &[u8], inode: InodeId, invariant: BrokenInvariant) {
+        (self.report)(PathFinding { path: path.to_vec(), inode, kind: FindingKind::Broken(invariant) });
     }
 
     /// Returns the result of `read`. If a row is damaged, reports it and returns `None`.
@@ -352,15 +352,15 @@ impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
         match read(self.view) {
             Ok(row) => Ok(Some(row)),
             Err(ViewError::Store(reason)) => Err(ViewError::Store(reason)),
-            Err(damaged) => {
-                self.report_broken(path, inode, BrokenInvariant::Unreadable(damaged));
+            Err(error) => {
+                self.report_broken(path, inode, BrokenInvariant::Unreadable(error));
                 Ok(None)
             }
         }
     }
 
     /// Returns the inode row of an entry, and whether the entry is a reference to a shared row.
-    fn entry_of(&self, key: &[u8], value: &[u8]) -> Result<(InodeRow, bool), ViewError> {
+    fn decode_entry(&self, key: &[u8], value: &[u8]) -> Result<(InodeRow, bool), ViewError> {
         match codec::decode(key, value)? {
             EntryRow::Inode(row) => Ok((row, false)),
             EntryRow::Reference(inode) => Ok((self.view.require_shared(inode)?, true)),
@@ -371,13 +371,13 @@ impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
     fn check_file(&mut self, path: &[u8], inode: InodeId, file: &FileBody) -> Result<u64, ViewError> {
         let mut range = key::extents(inode);
         let mut end = 0;
-        let mut counted = 0;
+        let mut extent_count = 0;
         let mut blocks = 0;
         loop {
             let page = self.view.page(&range, EXTENT_PAGE)?;
             self.budget = self.budget.saturating_sub(page.len());
             for (key, value) in &page {
-                counted += 1;
+                extent_count += 1;
                 let offset = key::offset_of(key)?;
                 let extent = self.read_or_report(path, inode, |_| codec::decode::<ExtentRow>(key, value))?;
                 let Some(extent) = extent else { continue };
@@ -399,12 +399,12 @@ impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
             }
         }
         match &file.data {
-            FileData::Blocks { extents, .. } if *extents != counted => {
-                self.report_broken(path, inode, BrokenInvariant::Extents { stored: *extents, counted });
+            FileData::Blocks { extents, .. } if *extents != extent_count => {
+                self.report_broken(path, inode, BrokenInvariant::Extents { stored: *extents, counted: extent_count });
             }
             // An inline file that is being appended to has a block that repeats its content.
-            FileData::Inline { next_block: None, .. } if counted != 0 => {
-                self.report_broken(path, inode, BrokenInvariant::Extents { stored: 0, counted });
+            FileData::Inline { next_block: None, .. } if extent_count != 0 => {
+                self.report_broken(path, inode, BrokenInvariant::Extents { stored: 0, counted: extent_count });
             }
             FileData::Blocks { .. } | FileData::Inline { .. } => {}
         }

@@ -19,11 +19,11 @@ impl Operation for Abandon {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let open = FileUnderLease::of_session(txn, self.inode)?;
-        if open.has_name() {
+        let leased_file = FileUnderLease::of_session(txn, self.inode)?;
+        if leased_file.has_name() {
             return Err(Error::AlreadyNamed { inode: self.inode }.into());
         }
-        open.abandon(txn)?;
+        leased_file.abandon(txn)?;
         Ok(Reply::Done)
     }
 }

@@ -23,13 +23,13 @@ impl Operation for AbandonBlock {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let block = self.block;
-        let mut open = FileUnderLease::of_session(txn, self.inode)?;
-        let row = open.writing_block(txn, block)?;
+        let mut leased_file = FileUnderLease::of_session(txn, self.inode)?;
+        let row = leased_file.writing_block(txn, block)?;
         if row.length > ByteSize::ZERO {
             return Err(Error::BlockVisible { block, length: row.length }.into());
         }
-        open.drop_block(txn, block, &row)?;
-        open.save(txn)?;
+        leased_file.drop_block(txn, block, &row)?;
+        leased_file.save(txn)?;
         Ok(Reply::Done)
     }
 }

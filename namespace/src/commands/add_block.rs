@@ -26,16 +26,16 @@ impl Operation for AddBlock {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut open = FileUnderLease::of_session(txn, self.inode)?;
+        let mut leased_file = FileUnderLease::of_session(txn, self.inode)?;
         if let Some(previous) = &self.previous {
             if previous.length.get() == 0 {
-                let limit = open.row.require_file()?.block_size;
+                let limit = leased_file.row.require_file()?.block_size;
                 return Err(Error::BlockLength { block: previous.block, length: previous.length, limit }.into());
             }
-            open.finish_block_degraded(txn, previous, self.min_replicas)?;
+            leased_file.finish_block_degraded(txn, previous, self.min_replicas)?;
         }
-        let block = open.begin_block(txn, &self.targets)?;
-        open.save(txn)?;
+        let block = leased_file.begin_block(txn, &self.targets)?;
+        leased_file.save(txn)?;
         Ok(Reply::Block { block })
     }
 }

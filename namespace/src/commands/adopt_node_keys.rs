@@ -26,13 +26,13 @@ impl Operation for AdoptNodeKeys {
         if self.nodes.len() > MAX_NODE_KEYS {
             return Err(Error::TooManyNodeKeys { limit: MAX_NODE_KEYS as u32 }.into());
         }
-        for NodeKey { name, key: public } in &self.nodes {
+        for NodeKey { name, key: public_key } in &self.nodes {
             identities::check_name(name)?;
             if txn.rows.get(&key::node_key(name))?.is_some() {
                 return Err(Error::NodeHasKey { name: name.clone() }.into());
             }
-            identities::register_key(txn, public, &KeyHolder::Node { name: name.clone() })?;
-            txn.put(key::node_key(name), &NodeKeyRow { key: *public, datanode: None });
+            identities::register_key(txn, public_key, &KeyHolder::Node { name: name.clone() })?;
+            txn.put(key::node_key(name), &NodeKeyRow { key: *public_key, datanode: None });
         }
         Ok(Reply::Done)
     }

@@ -29,18 +29,18 @@ impl Operation for Append {
         let place = &self.place;
         let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
-        let display = || path::show(place);
+        let display_path = || path::show(place);
         let inode = row.inode;
         let InodeBody::File(file) = &row.body else {
             return Err(resolve::not_a_file(place, &row)?.into());
         };
-        txn.caller.check(&row, Right::Write, display)?;
+        txn.caller.check(&row, Right::Write, display_path)?;
         if let FileData::Inline { content, .. } = &file.data
             && content.len() as u64 > file.block_size.get()
         {
             let length = ByteSize::new(content.len() as u64);
             let block_size = file.block_size;
-            return Err(Error::InlineBeyondBlock { place: display(), length, block_size }.into());
+            return Err(Error::InlineBeyondBlock { place: display_path(), length, block_size }.into());
         }
         let lease = if file.writing { txn.rows.lease(inode)? } else { None };
         if let Some(lease) = lease {
@@ -53,11 +53,11 @@ impl Operation for Append {
             }
         }
         let lease = txn.new_lease(file.length)?;
-        let mut open = FileUnderLease::load(txn, inode, lease)?;
-        open.row.require_file_mut()?.writing = true;
-        let attributes = open.row.attributes(None);
+        let mut leased_file = FileUnderLease::load(txn, inode, lease)?;
+        leased_file.row.require_file_mut()?.writing = true;
+        let attributes = leased_file.row.attributes(None);
         txn.mark(key::open_file(session, inode));
-        open.save(txn)?;
+        leased_file.save(txn)?;
         Ok(Reply::Created { attributes, block: None })
     }
 }

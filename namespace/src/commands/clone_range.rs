@@ -56,8 +56,8 @@ impl Operation for CloneRange {
         let end = offset.saturating_add(self.length).min(source.require_file()?.length.get());
         let length = end.saturating_sub(offset);
         let to_end = target.end(to_offset, length)?;
-        let overlap = offset < to_end && to_offset < end;
-        if snapshot_view.is_none() && source.inode == target.row.inode && length > 0 && overlap {
+        let ranges_overlap = offset < to_end && to_offset < end;
+        if snapshot_view.is_none() && source.inode == target.row.inode && length > 0 && ranges_overlap {
             return Err(Error::RangesOverlap { inode: source.inode }.into());
         }
         if length == 0 {
@@ -67,57 +67,58 @@ impl Operation for CloneRange {
         if let FileData::Inline { content, .. } = &source.require_file()?.data {
             drop(snapshot_view);
             let bytes = &content[offset as usize..end as usize];
-            clone_bytes(&mut target, bytes, (to_offset, to_end), terms)?;
+            clone_inline_bytes(&mut target, bytes, (to_offset, to_end), terms)?;
             return target.save(txn, terms, (to_offset, None));
         }
         // Inline content must be replaced in a single step, which needs at most one extent for each of its bytes.
-        let inline = target.inline()?.map_or(0, <[u8]>::len);
+        let inline_length = target.inline()?.map_or(0, <[u8]>::len);
         let limit = if self.large_step.is_some() { MAX_OBJECT_EXTENTS } else { MAX_CLONED };
-        let max_extents = if to_offset == 0 { limit.max(inline) } else { limit };
-        let mut found = match &snapshot_view {
+        let max_extents = if to_offset == 0 { limit.max(inline_length) } else { limit };
+        let mut source_extents = match &snapshot_view {
             Some(view) => extents::within(view, source.inode, (offset, end), max_extents + 1)?,
             None => extents::within(&txn.rows, source.inode, (offset, end), max_extents + 1)?,
         };
         if snapshot_view.is_some() {
-            source::check_committed(&txn.rows, &found)?;
+            source::check_committed(&txn.rows, &source_extents)?;
         }
         drop(snapshot_view);
         // The target offset at which this step ends.
-        let step_end = match found.get(max_extents) {
-            Some((next, _)) => to_offset + (next - offset),
+        let step_end = match source_extents.get(max_extents) {
+            Some((next_offset, _)) => to_offset + (next_offset - offset),
             None => to_end,
         };
-        found.truncate(max_extents);
+        source_extents.truncate(max_extents);
         target.check_can_hold_extents(if to_offset == 0 { step_end } else { 0 })?;
         let mut splice = target.splice(txn, terms)?;
-        let reached = splice.clear(txn, to_offset, step_end)?;
+        let cleared_end = splice.clear(txn, to_offset, step_end)?;
         let requirements = target.file()?.requirements();
-        for (position, extent) in found {
+        for (position, extent) in source_extents {
             let position = to_offset + (position - offset);
-            if position + extent.length.get() > reached {
+            if position + extent.length.get() > cleared_end {
                 // The rest is for the next step, which finds the same extent again.
-                return finish(txn, target, &splice, terms, (to_offset, position.min(reached), to_end));
+                return finish_step(txn, target, &splice, terms, (to_offset, position.min(cleared_end), to_end));
             }
             extents::add_reference(txn, extent.block, extent.length, requirements)?;
             splice.insert(txn, position, extent);
         }
-        finish(txn, target, &splice, terms, (to_offset, reached, to_end))
+        finish_step(txn, target, &splice, terms, (to_offset, cleared_end, to_end))
     }
 }
 
-fn finish<V: View>(
+/// Stores the extents of one step. The reply has the offset at which to resume, if the range is incomplete.
+fn finish_step<V: View>(
     txn: &mut Transaction<'_, V>,
     mut target: ContentEditor,
     splice: &extents::Splice,
     terms: &ContentTerms,
-    (offset, reached, end): (u64, u64, u64),
+    (offset, step_end, end): (u64, u64, u64),
 ) -> Outcome<Reply> {
-    let length = target.file()?.length.get().max(reached);
+    let length = target.file()?.length.get().max(step_end);
     target.store_extents(splice, length)?;
-    target.save(txn, terms, (offset, (reached < end).then_some(reached)))
+    target.save(txn, terms, (offset, (step_end < end).then_some(step_end)))
 }
 
-fn clone_bytes(
+fn clone_inline_bytes(
     target: &mut ContentEditor,
     bytes: &[u8],
     (start, end): (u64, u64),

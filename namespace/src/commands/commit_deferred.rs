@@ -78,7 +78,7 @@ pub enum DeferredCommand {
 /// A delegation, and the inodes that were found to lie in it. Deferred changes move nothing out of it.
 struct DelegationCoverage {
     row: DelegationRow,
-    inside: BTreeSet<InodeId>,
+    covered_inodes: BTreeSet<InodeId>,
 }
 
 /// The work that the changes of one command share, so that a change does not cost time in proportion to its depth.
@@ -103,12 +103,12 @@ impl Operation for CommitDeferred {
         let session = txn.require_session()?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         holder.skip_to(self.next_inode);
-        let mut used = BTreeMap::new();
+        let mut coverage_by_directory = BTreeMap::new();
         let mut applied = 0;
         let mut refusal = None;
         let mut walks = SharedWalks::default();
         for change in &self.changes {
-            match change.apply(txn, &mut holder, &mut used, &mut walks) {
+            match change.apply(txn, &mut holder, &mut coverage_by_directory, &mut walks) {
                 Ok(()) => applied += 1,
                 Err(QueryError::Refused(error)) => {
                     refusal = Some(error);
@@ -122,7 +122,7 @@ impl Operation for CommitDeferred {
             delegations::remove(txn, &mut holder, *directory)?;
         }
         let mut recalled = Vec::new();
-        for directory in used.into_keys().filter(|directory| holder.directories.contains(directory)) {
+        for directory in coverage_by_directory.into_keys().filter(|directory| holder.directories.contains(directory)) {
             if delegations::is_quota_tight(&txn.rows, directory)? {
                 recalled.push(directory);
             }
@@ -136,18 +136,18 @@ impl DeferredChange {
         &self,
         txn: &mut Transaction<'_, V>,
         holder: &mut HolderRow,
-        used: &mut BTreeMap<InodeId, DelegationCoverage>,
+        coverage_by_directory: &mut BTreeMap<InodeId, DelegationCoverage>,
         walks: &mut SharedWalks,
     ) -> Outcome<()> {
         let directory = self.directory;
         if !holder.directories.contains(&directory) {
             return Err(Error::DelegationLost { directory }.into());
         }
-        let coverage = match used.entry(directory) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => new.insert(DelegationCoverage {
+        let coverage = match coverage_by_directory.entry(directory) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(DelegationCoverage {
                 row: txn.rows.require(&key::delegation(directory))?,
-                inside: [directory].into(),
+                covered_inodes: [directory].into(),
             }),
         };
         for place in self.command.places() {
@@ -179,8 +179,8 @@ impl DeferredChange {
         } else if matches!(self.command, DeferredCommand::SetAttr(_)) {
             walks.ancestry.forget_rights();
         }
-        for (removed, _) in step.rows.writes_of(b'd').filter(|(_, value)| value.is_none()) {
-            walks.ancestry.forget_directory(key::owner_of(removed)?);
+        for (removed_key, _) in step.rows.writes_of(b'd').filter(|(_, value)| value.is_none()) {
+            walks.ancestry.forget_directory(key::owner_of(removed_key)?);
         }
         let step = step.into_step();
         txn.absorb(step);
@@ -192,7 +192,7 @@ impl DelegationCoverage {
     fn contains(&mut self, view: &impl View, inode: InodeId) -> Outcome<bool> {
         let mut visited = Vec::new();
         let mut current = inode;
-        while !self.inside.contains(&current) {
+        while !self.covered_inodes.contains(&current) {
             visited.push(current);
             let parent = match view.link(current)? {
                 Some(link) => Some(link.parent),
@@ -201,7 +201,7 @@ impl DelegationCoverage {
             let Some(parent) = parent else { return Ok(false) };
             current = parent;
         }
-        self.inside.extend(visited);
+        self.covered_inodes.extend(visited);
         Ok(true)
     }
 }

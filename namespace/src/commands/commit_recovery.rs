@@ -22,7 +22,7 @@ impl Operation for CommitRecovery {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let BlockDone { block, generation: given, length, .. } = self.recovered;
-        let (mut open, row) = FileUnderLease::of_recovery(txn, block)?;
+        let (mut leased_file, row) = FileUnderLease::of_recovery(txn, block)?;
         if row.recovery != Some(given) {
             return Err(Error::StaleGeneration { block, given, current: row.newest_generation() }.into());
         }
@@ -30,15 +30,15 @@ impl Operation for CommitRecovery {
             return Err(Error::BlockVisible { block, length: row.length }.into());
         }
         // A gateway commits the first flush of a block, and acknowledges later ones ahead of their commit.
-        let may_be_acknowledged = open.lease.is_relayed.is_some() && row.length > ByteSize::ZERO;
-        if length == ByteSize::ZERO || open.is_covered_inline(length)? {
-            open.drop_block(txn, block, &row)?;
+        let may_be_acknowledged = leased_file.lease.is_relayed.is_some() && row.length > ByteSize::ZERO;
+        if length == ByteSize::ZERO || leased_file.is_covered_inline(length)? {
+            leased_file.drop_block(txn, block, &row)?;
         } else {
-            open.finish_recovered(txn, &self.recovered, row)?;
+            leased_file.finish_recovered(txn, &self.recovered, row)?;
         }
-        match open.lease.writer {
-            Some(_) => drop(open.release(txn)?),
-            None => open.close(txn)?,
+        match leased_file.lease.writer {
+            Some(_) => drop(leased_file.release(txn)?),
+            None => leased_file.close(txn)?,
         }
         if may_be_acknowledged {
             txn.waive_quotas();

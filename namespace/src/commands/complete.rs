@@ -28,38 +28,38 @@ pub struct Complete {
 
 impl Operation for Complete {
     fn audit(&self) -> AuditedOperation {
-        let audited = AuditedOperation::change("Complete");
+        let operation = AuditedOperation::change("Complete");
         match &self.publish {
-            Some(destination) => audited.on(destination),
-            None => audited.on(self.inode),
+            Some(destination) => operation.on(destination),
+            None => operation.on(self.inode),
         }
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
-        let mut open = FileUnderLease::of_session(txn, inode)?;
-        open.finish_content(txn, self.last.as_ref(), self.min_replicas)?;
-        if let Some(writer) = open.lease.writer.filter(|writer| *writer != open.lease.session) {
-            open.row.require_file_mut()?.writing = true;
-            open.move_lease(txn, writer);
+        let mut leased_file = FileUnderLease::of_session(txn, inode)?;
+        leased_file.finish_content(txn, self.last.as_ref(), self.min_replicas)?;
+        if let Some(writer) = leased_file.lease.writer.filter(|writer| *writer != leased_file.lease.session) {
+            leased_file.row.require_file_mut()?.writing = true;
+            leased_file.move_lease(txn, writer);
         }
         if let Some(mtime) = self.mtime {
-            open.row.require_file_mut()?.mtime = mtime;
+            leased_file.row.require_file_mut()?.mtime = mtime;
         }
-        match (open.has_name(), &self.publish) {
+        match (leased_file.has_name(), &self.publish) {
             (true, None) => {
-                let attributes = open.row.attributes(None);
-                open.save(txn)?;
+                let attributes = leased_file.row.attributes(None);
+                leased_file.save(txn)?;
                 Ok(Reply::Attributes { attributes })
             }
             (true, Some(_)) => Err(Error::AlreadyNamed { inode }.into()),
             (false, None) => Err(Error::NameNeeded { inode }.into()),
             (false, Some(destination)) => {
                 txn.remove(key::shared(inode));
-                txn.remove_lease(inode, open.lease.session);
-                open.row.names = None;
-                tree::place_file(txn, destination, &mut open.row)?;
-                Ok(Reply::Attributes { attributes: open.row.attributes(None) })
+                txn.remove_lease(inode, leased_file.lease.session);
+                leased_file.row.names = None;
+                tree::place_file(txn, destination, &mut leased_file.row)?;
+                Ok(Reply::Attributes { attributes: leased_file.row.attributes(None) })
             }
         }
     }

@@ -40,24 +40,24 @@ impl Operation for CompleteUpload {
         let name = &completion.upload;
         let bucket = bucket::open(&txn.rows, txn.caller, &name.bucket)?;
         let key = ObjectKey::parse(&name.bucket, &name.key)?;
-        let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?.map(|(_, row)| row);
+        let current_object = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?.map(|(_, row)| row);
         let upload_key = key::upload(bucket.inode, &name.key, name.id);
         let Some(upload_row) = txn.rows.row::<UploadRow>(&upload_key)? else {
             let version = match changes::versioning_of(txn, &bucket)? {
                 Some(_) => KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?.latest(&txn.rows)?,
                 None => None,
             };
-            return repeated_completion_reply(completion, found, version.map(|latest| latest.version), &key);
+            return repeated_completion_reply(completion, current_object, version.map(|latest| latest.version), &key);
         };
-        bucket::check(completion.condition.as_ref(), found.as_ref(), &key)?;
+        bucket::check(completion.condition.as_ref(), current_object.as_ref(), &key)?;
         let requested_class = completion.class.or(upload_row.class);
         let layout = FileLayout { class: requested_class.or(completion.layout.class), ..completion.layout };
-        let (length, extents) = assemble(txn, name.id, &completion.parts, layout.requirements())?;
+        let (length, extents) = assemble_parts(txn, name.id, &completion.parts, layout.requirements())?;
         if let Some(class) = layout.class {
-            classify(txn, name.id, class, requested_class.is_some())?;
+            assign_class(txn, name.id, class, requested_class.is_some())?;
         }
         upload::end(txn, upload_key, name.id)?;
-        let new = NewFileSpec {
+        let spec = NewFileSpec {
             ownership: completion.ownership,
             layout,
             mtime: txn.now,
@@ -65,7 +65,7 @@ impl Operation for CompleteUpload {
             length: ByteSize::new(length),
             data: FileData::Blocks { next_block: 0, extents },
         };
-        let mut row = tree::new_file(txn, new)?;
+        let mut row = tree::new_file(txn, spec)?;
         // The extents were assembled under the id of the upload.
         row.inode = name.id;
         let Completion { etag, properties, attributes, part_list, .. } = completion;
@@ -80,11 +80,11 @@ impl Operation for CompleteUpload {
 /// `upload`).
 fn repeated_completion_reply(
     completion: &Completion,
-    found: Option<InodeRow>,
+    current_object: Option<InodeRow>,
     version: Option<ObjectVersion>,
     key: &ObjectKey,
 ) -> Outcome<Reply> {
-    match found {
+    match current_object {
         Some(row) if row.inode == completion.upload.id && bucket::etag(&row)? == completion.etag => {
             Ok(Reply::Object { attributes: row.attributes(None), etag: completion.etag.clone(), version })
         }
@@ -93,7 +93,7 @@ fn repeated_completion_reply(
 }
 
 /// Moves the extents of the parts to the object, in order. Returns its length and its number of extents.
-fn assemble<V: View>(
+fn assemble_parts<V: View>(
     txn: &mut Transaction<'_, V>,
     object: InodeId,
     parts: &[PartName],
@@ -125,16 +125,22 @@ fn assemble<V: View>(
     Ok((length, extents))
 }
 
-/// Gives the blocks of an object its class. Blocks that are shared with other files change only if the request has named the class.
-fn classify<V: View>(txn: &mut Transaction<'_, V>, object: InodeId, class: ClassId, is_named: bool) -> Outcome<()> {
-    let mut referenced: BTreeMap<BlockId, u64> = BTreeMap::new();
+/// Assigns the class of an object to its blocks. Blocks that are shared with other files change only if the request
+/// specified the class explicitly.
+fn assign_class<V: View>(
+    txn: &mut Transaction<'_, V>,
+    object: InodeId,
+    class: ClassId,
+    is_explicit: bool,
+) -> Outcome<()> {
+    let mut bytes_by_block: BTreeMap<BlockId, u64> = BTreeMap::new();
     for extent in classes::extents_from(&txn.rows, object, 0, MAX_OBJECT_EXTENTS)?.0 {
-        *referenced.entry(extent.block).or_default() += extent.length.get();
+        *bytes_by_block.entry(extent.block).or_default() += extent.length.get();
     }
-    for (block, bytes) in referenced {
+    for (block, bytes) in bytes_by_block {
         let row: BlockRow = txn.rows.require(&key::block(block))?;
         let is_shared = row.preserved.is_some() || row.live.get() > bytes;
-        if row.class != Some(class) && (is_named || !is_shared) {
+        if row.class != Some(class) && (is_explicit || !is_shared) {
             txn.put_block(block, &BlockRow { class: Some(class), ..row });
         }
     }

@@ -43,7 +43,7 @@ impl Operation for Concat {
                 return Err(Error::BadSources { inode, limit: MAX_CONCATENATED as u32 }.into());
             }
             append_content(txn, &mut target, &source, &self.terms, &mut budget)?;
-            remove(txn, place, &source)?;
+            remove_source(txn, place, &source)?;
         }
         target.save(txn, &self.terms, (old_length, None))
     }
@@ -109,7 +109,7 @@ fn insert_extent<V: View>(
 }
 
 /// Removes the source without freeing its extents, which now belong to the target.
-fn remove<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef, source: &ContentEditor) -> Outcome<()> {
+fn remove_source<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef, source: &ContentEditor) -> Outcome<()> {
     let inode = source.row.inode;
     if rows::is_open(&txn.rows, inode)? {
         return Err(Error::SourceShared { inode }.into());
@@ -125,12 +125,12 @@ fn remove<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef, source: &Conte
         }
         InodeLocation::Shared => return Err(Error::SourceShared { inode }.into()),
     };
-    let mut empty: InodeRow = source.row.clone();
-    if let InodeBody::File(file) = &mut empty.body
+    let mut empty_row: InodeRow = source.row.clone();
+    if let InodeBody::File(file) = &mut empty_row.body
         && let FileData::Blocks { extents, .. } = &mut file.data
     {
         *extents = 0;
     }
     tree::check_remove(txn, place, slot, &source.row)?;
-    tree::detach(txn, place, slot, &empty, false)
+    tree::detach(txn, place, slot, &empty_row, false)
 }

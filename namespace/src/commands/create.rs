@@ -41,7 +41,7 @@ impl Operation for Create {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let destination = &self.destination;
         let session = txn.require_session()?;
-        let new = NewFileSpec {
+        let spec = NewFileSpec {
             ownership: self.ownership,
             layout: self.layout,
             mtime: txn.now,
@@ -49,17 +49,17 @@ impl Operation for Create {
             length: ByteSize::ZERO,
             data: FileData::Blocks { next_block: 0, extents: 0 },
         };
-        let mut row = tree::new_file(txn, new)?;
+        let mut row = tree::new_file(txn, spec)?;
         row.names = destination.is_none().then_some(0);
         let inode = row.inode;
-        let mut open = FileUnderLease::create(row, txn.new_lease(ByteSize::ZERO)?)?;
+        let mut leased_file = FileUnderLease::create(row, txn.new_lease(ByteSize::ZERO)?)?;
         if let Some(destination) = destination {
-            open.home = InodeLocation::Entry(tree::place_file(txn, destination, &mut open.row)?);
+            leased_file.home = InodeLocation::Entry(tree::place_file(txn, destination, &mut leased_file.row)?);
         }
-        let block = if self.targets.is_empty() { None } else { Some(open.begin_block(txn, &self.targets)?) };
-        let attributes = open.row.attributes(None);
+        let block = if self.targets.is_empty() { None } else { Some(leased_file.begin_block(txn, &self.targets)?) };
+        let attributes = leased_file.row.attributes(None);
         txn.mark(key::open_file(session, inode));
-        open.save(txn)?;
+        leased_file.save(txn)?;
         Ok(Reply::Created { attributes, block })
     }
 }

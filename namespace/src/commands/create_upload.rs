@@ -37,9 +37,9 @@ impl Operation for CreateUpload {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let name = &self.key;
-        let record = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
+        let bucket_row = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
         let key = ObjectKey::parse(&self.bucket, name)?;
-        upload::check_put(&txn.rows, txn.caller, &record, &key)?;
+        upload::check_put(&txn.rows, txn.caller, &bucket_row, &key)?;
         if self.properties.len() > MAX_XATTR_VALUE {
             let place = key.show();
             let name = "properties".to_owned();
@@ -51,7 +51,7 @@ impl Operation for CreateUpload {
         let initiated = txn.now;
         let (uid, gid) = txn.caller.ids();
         let row = UploadRow { initiated, uid, gid, properties: self.properties.clone(), class: self.class };
-        txn.put(key::upload(record.inode, name, id), &row);
+        txn.put(key::upload(bucket_row.inode, name, id), &row);
         Ok(Reply::Upload { id, initiated })
     }
 }

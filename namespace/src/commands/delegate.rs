@@ -32,13 +32,13 @@ impl Operation for Delegate {
         let Self { directory, layout, inline_max } = *self;
         let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, &PathRef { base: directory, path: Vec::new() })?;
-        self.check(txn, &row)?;
+        self.check_delegable(txn, &row)?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         delegations::remove(txn, &mut holder, directory)?;
         if holder.directories.len() >= MAX_DELEGATIONS {
-            return Err(self.refusal("the session has too many delegations"));
+            return Err(self.not_delegable("the session has too many delegations"));
         }
-        let path = self.path(&txn.rows)?;
+        let path = self.path_to_root(&txn.rows)?;
         let policy = directory_policy::nearest(&txn.rows, directory)?.policy();
         let layout = FileLayout {
             replication: policy.replication.unwrap_or(layout.replication),
@@ -59,7 +59,7 @@ impl Operation for Delegate {
 }
 
 impl Delegate {
-    fn check<V: View>(&self, txn: &Transaction<'_, V>, row: &InodeRow) -> Outcome<()> {
+    fn check_delegable<V: View>(&self, txn: &Transaction<'_, V>, row: &InodeRow) -> Outcome<()> {
         let reason = if row.body != InodeBody::Directory {
             "it is not a directory"
         } else if row.inode == InodeId::ROOT {
@@ -76,15 +76,15 @@ impl Delegate {
         } else {
             return Ok(());
         };
-        Err(self.refusal(reason))
+        Err(self.not_delegable(reason))
     }
 
-    fn path(&self, view: &impl View) -> Outcome<Vec<PathRef>> {
+    fn path_to_root(&self, view: &impl View) -> Outcome<Vec<PathRef>> {
         let mut path = Vec::new();
         let mut current = self.directory;
         while current != InodeId::ROOT {
             if path.len() == MAX_DELEGATION_DEPTH {
-                return Err(self.refusal("it lies too deep"));
+                return Err(self.not_delegable("it lies too deep"));
             }
             let DirectoryRow { parent, name, .. } = view.require(&key::directory(current))?;
             path.push(PathRef { base: parent, path: name });
@@ -93,7 +93,7 @@ impl Delegate {
         Ok(path)
     }
 
-    fn refusal(&self, reason: &str) -> QueryError {
+    fn not_delegable(&self, reason: &str) -> QueryError {
         Error::NotDelegable { directory: self.directory, reason: reason.to_owned() }.into()
     }
 }
@@ -103,8 +103,8 @@ fn has_protected_entries<V: View>(txn: &Transaction<'_, V>, directory: InodeId) 
     if txn.system.versioned_buckets.is_some() && protection::versioned_directory(&txn.rows, directory)?.is_some() {
         return Ok(true);
     }
-    let guarded = txn.rows.directory(directory)?.map_or(0, |row| row.protection().guarded);
-    let own: Option<SnapshotSettings> =
-        if guarded > 0 { txn.rows.row(&key::snapshot_settings(directory))? } else { None };
-    Ok(guarded > u64::from(own.is_some_and(|own| own.count > 0)))
+    let protected_count = txn.rows.directory(directory)?.map_or(0, |row| row.protection().guarded);
+    let snapshot_settings: Option<SnapshotSettings> =
+        if protected_count > 0 { txn.rows.row(&key::snapshot_settings(directory))? } else { None };
+    Ok(protected_count > u64::from(snapshot_settings.is_some_and(|snapshot_settings| snapshot_settings.count > 0)))
 }

@@ -29,8 +29,8 @@ impl Operation for DeleteBucket {
         let place = PathRef { base: bucket.inode, path: Vec::new() };
         let (slot, row) = resolve::find(&txn.rows, txn.caller, &place)?;
         tree::check_remove(txn, &place, &slot, &row)?;
-        let any = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 1 };
-        let page = key_listing::list(&txn.rows, AccessContext::SYSTEM, name, &any)?;
+        let first_key_query = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 1 };
+        let page = key_listing::list(&txn.rows, AccessContext::SYSTEM, name, &first_key_query)?;
         let has_versions = !txn.rows.page(&key::versions_with(bucket.inode, b""), 1)?.is_empty();
         if !page.items.is_empty() || page.resume.is_some() || has_versions {
             return Err(Error::NotEmpty { place: format!("bucket {name}") }.into());

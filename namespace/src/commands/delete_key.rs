@@ -31,18 +31,18 @@ impl Operation for DeleteKey {
     }
 }
 
-/// Deletes the object at a key. The superuser can restore it for the duration `keep`.
+/// Deletes the object at a key. The superuser can restore it for the duration `retention`.
 pub(super) fn delete<V: View>(
     txn: &mut Transaction<'_, V>,
     name: &str,
     key: &[u8],
     condition: Option<&ObjectCondition>,
-    keep: Duration,
+    retention: Duration,
 ) -> Outcome<Reply> {
     let bucket = bucket::open(&txn.rows, txn.caller, name)?;
     let key = ObjectKey::parse(name, key)?;
-    let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
-    bucket::check(condition, found.as_ref().map(|(_, row)| row), &key)?;
-    let marker = changes::delete_current(txn, &bucket, &key, found, keep)?;
+    let current_object = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
+    bucket::check(condition, current_object.as_ref().map(|(_, row)| row), &key)?;
+    let marker = changes::delete_current(txn, &bucket, &key, current_object, retention)?;
     Ok(marker.map_or(Reply::Done, |version| Reply::Version { version }))
 }

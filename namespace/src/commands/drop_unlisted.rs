@@ -28,9 +28,9 @@ impl Operation for DropUnlisted {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let due = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
+        let delete_at = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
         for replica in &self.replicas {
-            drop_orphan(txn, self.location, *replica, due)?;
+            drop_orphan(txn, self.location, *replica, delete_at)?;
         }
         Ok(Reply::Done)
     }
@@ -40,13 +40,13 @@ fn drop_orphan<V: View>(
     txn: &mut Transaction<'_, V>,
     location: BlockLocation,
     OrphanReplica { block, generation }: OrphanReplica,
-    due: Timestamp,
+    delete_at: Timestamp,
 ) -> Result<(), ViewError> {
     let Some(mut row) = txn.rows.block(block)? else {
         // Ids are never reused (invariant 8), so a missing block of an allocated inode number was permanently deleted.
         // An unallocated number means that the replica belongs to a state that this one does not know.
         if block.inode() < txn.system.next_inode {
-            txn.schedule_removal(location, &DeletedReplica { due, block, generation }, None);
+            txn.schedule_removal(location, &DeletedReplica { due: delete_at, block, generation }, None);
         }
         return Ok(());
     };

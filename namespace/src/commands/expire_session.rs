@@ -32,13 +32,13 @@ impl Operation for ExpireSession {
         let limit = limit.clamp(1, MAX_STEP) as usize;
         let open_files = txn.rows.page(&key::open_files(session), limit + 1)?;
         for (key, _) in open_files.iter().take(limit) {
-            release(txn, session, key::inode_of_session(key)?)?;
+            release_lease(txn, session, key::inode_of_session(key)?)?;
         }
         let mut budget = limit - open_files.len().min(limit);
-        let unlocked = locks::release_session(txn, session, &mut budget)?;
-        let closed = handles::close_session(txn, session, &mut budget)?;
-        let freed = pending::free_session(txn, session, &mut budget)?;
-        if open_files.len() > limit || !unlocked || !closed || !freed {
+        let all_locks_released = locks::release_session(txn, session, &mut budget)?;
+        let all_handles_closed = handles::close_session(txn, session, &mut budget)?;
+        let all_blocks_freed = pending::free_session(txn, session, &mut budget)?;
+        if open_files.len() > limit || !all_locks_released || !all_handles_closed || !all_blocks_freed {
             sessions::begin_ending(txn, session, row);
             return Ok(Reply::Step { more: true });
         }
@@ -53,8 +53,8 @@ impl Operation for ExpireSession {
 /// Ends the sessions of a revoked key. Sessions beyond the limits of one command can no longer be renewed, so the
 /// leader expires them later.
 pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &PublicKey) -> Outcome<()> {
-    for (mark, _) in txn.rows.page(&key::sessions_of_key(key), REVOKED_SESSIONS)? {
-        let (_, session) = key::session_of_mark(&mark)?;
+    for (index_key, _) in txn.rows.page(&key::sessions_of_key(key), REVOKED_SESSIONS)? {
+        let (_, session) = key::session_of_mark(&index_key)?;
         // The result of this command still has to be stored in its own session, which is left to expire.
         if txn.session == Some(session) {
             continue;
@@ -66,14 +66,14 @@ pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &Publi
 
 /// Releases one lease of the session. A file with an open block goes to recovery, an unused unnamed file is discarded,
 /// and the file of a gateway returns to its named writer.
-fn release<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
+fn release_lease<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
     let lease: LeaseRow = txn.rows.require(&key::lease(inode))?;
-    let open = FileUnderLease::load(txn, inode, lease)?;
-    if open.lease.owner() != session {
-        return open.release(txn).map(drop);
+    let leased_file = FileUnderLease::load(txn, inode, lease)?;
+    if leased_file.lease.owner() != session {
+        return leased_file.release(txn).map(drop);
     }
-    if !open.has_name() && !rows::is_open(&txn.rows, inode)? {
-        return open.abandon(txn);
+    if !leased_file.has_name() && !rows::is_open(&txn.rows, inode)? {
+        return leased_file.abandon(txn);
     }
-    open.take_over(txn).map(|_| ())
+    leased_file.take_over(txn).map(|_| ())
 }

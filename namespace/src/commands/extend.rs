@@ -21,10 +21,10 @@ impl Operation for Extend {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut open = FileUnderLease::of_session(txn, self.inode)?;
-        open.extend(txn, &self.written)?;
+        let mut leased_file = FileUnderLease::of_session(txn, self.inode)?;
+        leased_file.extend(txn, &self.written)?;
         if !txn.rows.is_empty() {
-            open.save(txn)?;
+            leased_file.save(txn)?;
         }
         Ok(Reply::Done)
     }

@@ -30,7 +30,7 @@ impl Operation for GcStep {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let due = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
+        let delete_at = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
         let mut budget = self.limit.clamp(1, MAX_STEP) as usize;
         // Garbage that this step adds is freed by this step or the next. The reply reports whether any remains.
         let mut range = key::all_garbage();
@@ -45,7 +45,7 @@ impl Operation for GcStep {
                 let inode = InodeId::new(key::number_of(&key)?);
                 let garbage: GarbageRow = codec::decode(&key, &value)?;
                 if let Some(directory) = garbage.snapshot_of {
-                    release::step(txn, (directory, SnapshotId::new(inode.get())), garbage, due, &mut budget)?;
+                    release::step(txn, (directory, SnapshotId::new(inode.get())), garbage, delete_at, &mut budget)?;
                     continue;
                 }
                 match garbage.kind {
@@ -56,8 +56,8 @@ impl Operation for GcStep {
                     | InodeKind::Socket
                     | InodeKind::CharDevice
                     | InodeKind::BlockDevice => {
-                        let due = if garbage.never_named { txn.now } else { due };
-                        free_file(txn, inode, due, &mut budget)?;
+                        let delete_at = if garbage.never_named { txn.now } else { delete_at };
+                        free_file(txn, inode, delete_at, &mut budget)?;
                     }
                 }
             }
@@ -75,14 +75,14 @@ fn free_directory<V: View>(
     budget: &mut usize,
 ) -> Result<(), ViewError> {
     let limit = *budget;
-    let all = key::entries(directory);
-    let remaining = match &garbage.freed {
-        Some(name) => all.after(key::entry(directory, name)),
-        None => all,
+    let full_range = key::entries(directory);
+    let remaining_range = match &garbage.freed {
+        Some(name) => full_range.after(key::entry(directory, name)),
+        None => full_range,
     };
-    let entries = txn.rows.page(&remaining, limit)?;
-    let last_page = entries.len() < limit;
-    let first_page = garbage.freed.is_none();
+    let entries = txn.rows.page(&remaining_range, limit)?;
+    let is_last_page = entries.len() < limit;
+    let is_first_page = garbage.freed.is_none();
     if let Some((key, _)) = entries.last() {
         garbage.freed = Some(key::name_of(key)?.to_vec());
     }
@@ -102,7 +102,7 @@ fn free_directory<V: View>(
         txn.remove(key);
         *budget -= 1;
     }
-    match (last_page, first_page) {
+    match (is_last_page, is_first_page) {
         (true, true) => {
             let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
             directory_settings::forget(txn, directory, &row);
@@ -122,19 +122,19 @@ fn free_directory<V: View>(
 fn free_file<V: View>(
     txn: &mut Transaction<'_, V>,
     inode: InodeId,
-    due: Timestamp,
+    delete_at: Timestamp,
     budget: &mut usize,
 ) -> Result<(), ViewError> {
     let limit = *budget;
     let page = txn.rows.page(&key::extents(inode), limit)?;
-    let last_page = page.len() < limit;
+    let is_last_page = page.len() < limit;
     for (key, value) in page {
         let extent: ExtentRow = codec::decode(&key, &value)?;
         txn.remove(key);
-        extents::release(txn, extent.block, extent.length, due)?;
+        extents::release(txn, extent.block, extent.length, delete_at)?;
         *budget -= 1;
     }
-    if last_page {
+    if is_last_page {
         txn.remove(key::garbage(inode));
         *budget -= 1;
     }

@@ -28,12 +28,12 @@ impl Operation for InviteNode {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let Self { name, key: public, valid_nanos, replace } = self;
+        let Self { name, key: public_key, valid_nanos, replace } = self;
         txn.caller.check_superuser(|| format!("node {name}"))?;
         identities::check_name(name)?;
         // The leader retries if it has not received the result.
-        let invited: Option<InvitationRow> = txn.rows.row(&key::invitation(name))?;
-        if invited.is_some_and(|invited| invited.key == *public) {
+        let invitation: Option<InvitationRow> = txn.rows.row(&key::invitation(name))?;
+        if invitation.is_some_and(|invitation| invitation.key == *public_key) {
             return Ok(Reply::Done);
         }
         let has_key = txn.rows.row::<NodeKeyRow>(&key::node_key(name))?.is_some();
@@ -46,9 +46,12 @@ impl Operation for InviteNode {
         if txn.rows.get(&key::invitation(name))?.is_none() {
             identities::check_limit(&txn.rows, &key::invitations())?;
         }
-        identities::register_key(txn, public, &KeyHolder::Invitation { name: name.clone() })?;
+        identities::register_key(txn, public_key, &KeyHolder::Invitation { name: name.clone() })?;
         let expires = txn.now.saturating_add(std::time::Duration::from_nanos(*valid_nanos));
-        txn.put(key::invitation(name), &InvitationRow { key: *public, expires, replaces: *replace, used_for: None });
+        txn.put(
+            key::invitation(name),
+            &InvitationRow { key: *public_key, expires, replaces: *replace, used_for: None },
+        );
         Ok(Reply::Done)
     }
 }

@@ -33,10 +33,10 @@ impl Operation for Job {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         match &self.order {
             JobOrder::Start { plan, owner, reason, token } => {
-                start(txn, &NewJob { plan: *plan, owner, reason, token: *token }).map(|job| Reply::Job { job })
+                start_job(txn, &NewJob { plan: *plan, owner, reason, token: *token }).map(|job| Reply::Job { job })
             }
             JobOrder::Pause { job, pause } => set_paused(txn, *job, *pause),
-            JobOrder::Cancel { job, by } => cancel(txn, *job, by),
+            JobOrder::Cancel { job, by } => cancel_job(txn, *job, by),
             JobOrder::Advance { job, done, total } => {
                 let row = jobs::require(txn, *job)?;
                 if (row.done, row.total) != (*done, *total) {
@@ -53,21 +53,21 @@ impl Operation for Job {
     }
 }
 
-fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<JobId> {
-    if new.token != 0
-        && let Some((job, _)) = jobs::all(&txn.rows)?.into_iter().find(|(_, row)| row.token == new.token)
+fn start_job<V: View>(txn: &mut Transaction<'_, V>, new_job: &NewJob<'_>) -> Outcome<JobId> {
+    if new_job.token != 0
+        && let Some((job, _)) = jobs::all(&txn.rows)?.into_iter().find(|(_, row)| row.token == new_job.token)
     {
         return Ok(job);
     }
-    let conflicts = jobs::conflicting(txn, &new.plan)?;
-    match new.plan {
+    let conflicts = jobs::conflicting(txn, &new_job.plan)?;
+    match new_job.plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             if !(1..=1000).contains(&threshold_permille) || bandwidth < MIN_BANDWIDTH {
                 return Err(Error::BadBalance { threshold_permille, bandwidth }.into());
             }
-            check_no_conflict(new, &conflicts)?;
+            check_no_conflict(new_job, &conflicts)?;
         }
-        JobPlan::ScrubStripes => check_no_conflict(new, &conflicts)?,
+        JobPlan::ScrubStripes => check_no_conflict(new_job, &conflicts)?,
         JobPlan::Scrub { .. } => {
             // A datanode runs only the most recently ordered pass.
             for (job, row) in &conflicts {
@@ -75,15 +75,17 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
             }
         }
         JobPlan::Decommission { .. } | JobPlan::Maintenance { .. } => {
-            return Err(Error::JobOfService { kind: new.plan.kind().to_owned() }.into());
+            return Err(Error::JobOfService { kind: new_job.plan.kind().to_owned() }.into());
         }
     }
     jobs::check_limit(txn)?;
-    jobs::add(txn, new)
+    jobs::add(txn, new_job)
 }
 
-fn check_no_conflict(new: &NewJob<'_>, conflicts: &[JobEntry]) -> Result<(), Error> {
-    conflicts.first().map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new.plan.kind().to_owned() }))
+fn check_no_conflict(new_job: &NewJob<'_>, conflicts: &[JobEntry]) -> Result<(), Error> {
+    conflicts
+        .first()
+        .map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new_job.plan.kind().to_owned() }))
 }
 
 fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) -> Outcome<Reply> {
@@ -98,7 +100,7 @@ fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) ->
     Ok(Reply::Done)
 }
 
-fn cancel<V: View>(txn: &mut Transaction<'_, V>, job: JobId, operator: &str) -> Outcome<Reply> {
+fn cancel_job<V: View>(txn: &mut Transaction<'_, V>, job: JobId, operator: &str) -> Outcome<Reply> {
     let row = jobs::require(txn, job)?;
     match row.plan {
         JobPlan::Scrub { .. } if txn.level() < CANCELS_SCRUBS => {

@@ -44,9 +44,9 @@ impl Operation for JoinExtents {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
         let mut content = ContentEditor::load_for_change(txn, &PathRef { base: inode, path: Vec::new() })?;
-        self.check(txn.level() >= margin::SINCE)?;
-        let unchanged = unchanged_ranges(txn, inode, &self.pieces)?;
-        let bytes: u64 = unchanged.iter().map(|(_, length, _)| length).sum();
+        self.check_pieces(txn.level() >= margin::SINCE)?;
+        let valid_ranges = unchanged_ranges(txn, inode, &self.pieces)?;
+        let bytes: u64 = valid_ranges.iter().map(|(_, length, _)| length).sum();
         // If less than half of the block is still valid, it would waste more space than it compacts.
         if bytes.saturating_mul(2) < self.block.length.get() {
             return Err(Error::ExtentsReplaced { inode }.into());
@@ -57,18 +57,18 @@ impl Operation for JoinExtents {
         let length = file.length.get();
         // Uses the earlier time, because the mtime can be set to the future and an attribute change advances the ctime.
         let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
-        let terms = pending::CommitRequirements {
+        let commit_requirements = pending::CommitRequirements {
             requirements,
             class: file.class,
             min_replicas: self.min_replicas,
             max_length,
         };
-        pending::commit(txn, &self.block, &terms)?;
+        pending::commit(txn, &self.block, &commit_requirements)?;
         self.inherit_from_sources(txn)?;
         let grace = if is_in_backup { RETAINED } else { Duration::from_nanos(self.grace_nanos) };
         let mut splice = content.splice_after(txn, grace)?;
-        for (offset, length, block_offset) in unchanged {
-            replace(txn, &content, &mut splice, offset, extent(&self.block, length, block_offset))?;
+        for (offset, length, block_offset) in valid_ranges {
+            replace_range(txn, &content, &mut splice, offset, new_extent(&self.block, length, block_offset))?;
             extents::add_reference(txn, self.block.block, ByteSize::new(length), requirements)?;
         }
         content.store_extents(&splice, length)?;
@@ -96,7 +96,7 @@ impl JoinExtents {
     }
 
     /// Checks that the pieces are in the order of the file, and together as long as the block.
-    fn check(&self, allows_gaps: bool) -> Outcome<()> {
+    fn check_pieces(&self, allows_gaps: bool) -> Outcome<()> {
         let invalid = || Error::BadJoin { inode: self.inode, limit: MAX_JOINED as u32 };
         let mut end = self.pieces.first().filter(|_| self.pieces.len() <= MAX_JOINED).ok_or_else(invalid)?.offset;
         let mut bytes = 0;
@@ -121,7 +121,7 @@ fn unchanged_ranges<V: View>(
     inode: InodeId,
     pieces: &[JoinedExtent],
 ) -> Outcome<Vec<(u64, u64, u64)>> {
-    let mut unchanged: Vec<(u64, u64, u64)> = Vec::new();
+    let mut valid_ranges: Vec<(u64, u64, u64)> = Vec::new();
     let mut block_offset = 0;
     for piece in pieces {
         let end = piece.offset + piece.length.get();
@@ -130,21 +130,23 @@ fn unchanged_ranges<V: View>(
             if extent.block != piece.block || extent.block_offset.get() != piece.block_offset.get() + offset_in_piece {
                 continue;
             }
-            match unchanged.last_mut() {
-                Some((before, length, _)) if *before + *length == offset => *length += extent.length.get(),
-                _ => unchanged.push((offset, extent.length.get(), block_offset + offset_in_piece)),
+            match valid_ranges.last_mut() {
+                Some((previous_offset, length, _)) if *previous_offset + *length == offset => {
+                    *length += extent.length.get()
+                }
+                _ => valid_ranges.push((offset, extent.length.get(), block_offset + offset_in_piece)),
             }
         }
         block_offset += piece.length.get();
     }
-    Ok(unchanged)
+    Ok(valid_ranges)
 }
 
-fn extent(block: &BlockDone, length: u64, block_offset: u64) -> ExtentRow {
+fn new_extent(block: &BlockDone, length: u64, block_offset: u64) -> ExtentRow {
     ExtentRow { block: block.block, length: ByteSize::new(length), block_offset: BlockOffset::new(block_offset) }
 }
 
-fn replace<V: View>(
+fn replace_range<V: View>(
     txn: &mut Transaction<'_, V>,
     content: &ContentEditor,
     splice: &mut Splice,

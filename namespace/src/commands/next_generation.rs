@@ -28,15 +28,15 @@ impl Operation for NextGeneration {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { inode, block, generation, ref survivors } = *self;
-        let open = FileUnderLease::of_session(txn, inode)?;
-        let mut row = open.current_block(txn, block, generation)?;
-        let (kept, lost) = Transaction::<V>::split(&row, block, survivors)?;
-        if kept.is_empty() {
+        let leased_file = FileUnderLease::of_session(txn, inode)?;
+        let mut row = leased_file.current_block(txn, block, generation)?;
+        let (surviving_replicas, stale_replicas) = Transaction::<V>::split(&row, block, survivors)?;
+        if surviving_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
-        row.replicas = kept;
+        row.replicas = surviving_replicas;
         row.generation = generation.next();
-        txn.discard_replicas(block, &mut row, generation, lost);
+        txn.discard_replicas(block, &mut row, generation, stale_replicas);
         txn.put_block(block, &row);
         Ok(Reply::Generation { generation: row.generation })
     }

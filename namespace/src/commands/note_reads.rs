@@ -25,20 +25,20 @@ impl Operation for NoteReads {
             return Err(Error::TooManyNoted { limit: MAX_NOTED as u32 }.into());
         }
         for NotedRead { inode, at } in &self.reads {
-            let (home, mut row) = match resolve::find_inode(&txn.rows, txn.caller, &place(*inode)) {
+            let (location, mut row) = match resolve::find_inode(&txn.rows, txn.caller, &inode_path(*inode)) {
                 Err(QueryError::Refused(_)) => continue,
-                found => found?,
+                result => result?,
             };
             let at = (*at).min(txn.now);
             if row.atime < at && txn.caller.check(&row, Right::Read, String::new).is_ok() {
                 row.atime = at;
-                home.put(txn, &row);
+                location.put(txn, &row);
             }
         }
         Ok(Reply::Done)
     }
 }
 
-fn place(inode: InodeId) -> PathRef {
+fn inode_path(inode: InodeId) -> PathRef {
     PathRef { base: inode, path: Vec::new() }
 }

@@ -34,25 +34,25 @@ impl Operation for OpenHandle {
     }
 
     fn audit(&self) -> AuditedOperation {
-        let changes = self.rights.write || self.is_writer.is_some() || self.create.is_some();
-        let audited = if changes { AuditedOperation::change } else { AuditedOperation::read };
-        audited("OpenHandle").on(&self.place)
+        let is_change = self.rights.write || self.is_writer.is_some() || self.create.is_some();
+        let new_operation = if is_change { AuditedOperation::change } else { AuditedOperation::read };
+        new_operation("OpenHandle").on(&self.place)
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let place = &self.place;
         let session = txn.require_session()?;
         let is_writer = self.is_writer.is_some();
-        let found = match resolve::find_inode(&txn.rows, txn.caller, place) {
+        let existing_row = match resolve::find_inode(&txn.rows, txn.caller, place) {
             Err(QueryError::Refused(Error::NotFound { .. })) if self.create.is_some() => None,
-            found => Some(found?.1),
+            result => Some(result?.1),
         };
-        let row = match (found, self.create) {
+        let row = match (existing_row, self.create) {
             (Some(_), Some(NewOpenFile { exclusive: true, .. })) => {
                 return Err(Error::Exists { place: path::show(place) }.into());
             }
             (Some(row), _) => {
-                let display = || path::show(place);
+                let display_path = || path::show(place);
                 let file = match &row.body {
                     InodeBody::File(file) => file,
                     InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => {
@@ -61,13 +61,13 @@ impl Operation for OpenHandle {
                 };
                 // A file that has not been named yet is private to its writer.
                 if row.links() == 0 && file.writing {
-                    return Err(Error::NotFound { place: display() }.into());
+                    return Err(Error::NotFound { place: display_path() }.into());
                 }
                 let bit_if = |is_set: bool, right: Right| if is_set { right.bit() } else { 0 };
                 // An owner may write through a handle whatever the mode is.
                 let needs_write = self.rights.write || (is_writer && !txn.caller.owns(&row));
                 let mask = bit_if(self.rights.read, Right::Read) | bit_if(needs_write, Right::Write);
-                txn.caller.check_all(&row, mask, display)?;
+                txn.caller.check_all(&row, mask, display_path)?;
                 if self.rights.write || is_writer {
                     protection::check_writable(&row, place)?;
                 }
@@ -75,9 +75,9 @@ impl Operation for OpenHandle {
             }
             (None, Some(NewOpenFile { ownership, layout, .. })) => {
                 let data = FileData::Inline { content: Vec::new(), next_block: None };
-                let new =
+                let spec =
                     NewFileSpec { ownership, layout, mtime: txn.now, writing: false, length: ByteSize::ZERO, data };
-                let mut row = tree::new_file(txn, new)?;
+                let mut row = tree::new_file(txn, spec)?;
                 let destination = FileDestination { place: place.clone(), overwrite: false, parents: false };
                 tree::place_file(txn, &destination, &mut row)?;
                 row

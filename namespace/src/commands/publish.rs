@@ -44,8 +44,8 @@ impl Operation for Publish {
             &self.publication;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
         let key = ObjectKey::parse(name, key)?;
-        let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
-        bucket::check(condition.as_ref(), found.as_ref().map(|(_, row)| row), &key)?;
+        let current_object = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
+        bucket::check(condition.as_ref(), current_object.as_ref().map(|(_, row)| row), &key)?;
         let mut row = match content {
             PublishedContent::Inline { ownership, layout, content } => {
                 let length = ByteSize::new(content.len() as u64);
@@ -59,12 +59,12 @@ impl Operation for Publish {
                 tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?
             }
             PublishedContent::Written { inode, last, min_replicas } => {
-                let mut open = FileUnderLease::of_session(txn, *inode)?;
-                open.finish_content(txn, last.as_ref(), *min_replicas)?;
-                take_unnamed(txn, open)?
+                let mut leased_file = FileUnderLease::of_session(txn, *inode)?;
+                leased_file.finish_content(txn, last.as_ref(), *min_replicas)?;
+                take_unnamed_file(txn, leased_file)?
             }
             PublishedContent::Copied { ownership, layout, source, class } => {
-                copy(txn, source, *ownership, (*layout, *class), &key)?
+                copy_object(txn, source, *ownership, (*layout, *class), &key)?
             }
             PublishedContent::Directory { .. } if lock.is_some() => {
                 return Err(Error::IsDirectory { place: key.show() }.into());
@@ -92,7 +92,7 @@ fn object_reply(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply
 
 /// Creates an unlinked file that shares the content of an object. The shared blocks keep their class unless one is
 /// requested.
-fn copy<V: View>(
+fn copy_object<V: View>(
     txn: &mut Transaction<'_, V>,
     source: &SourceObjectRef,
     ownership: OwnerAndMode,
@@ -100,8 +100,8 @@ fn copy<V: View>(
     key: &ObjectKey,
 ) -> Outcome<InodeRow> {
     let layout = FileLayout { class: requested_class.or(layout.class), ..layout };
-    let from = source::of_object(txn, source, (0, u64::MAX))?;
-    let file = from.row.require_file()?;
+    let source_object = source::of_object(txn, source, (0, u64::MAX))?;
+    let file = source_object.row.require_file()?;
     let data = match &file.data {
         FileData::Inline { content, .. } => FileData::Inline { content: content.clone(), next_block: None },
         FileData::Blocks { .. } => FileData::Blocks { next_block: 0, extents: 0 },
@@ -110,25 +110,25 @@ fn copy<V: View>(
     let length = file.length;
     let mut row = tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?;
     if requested_class.is_some() {
-        classes::change_blocks(txn, from.extents.iter().map(|(_, extent)| extent.block), requested_class)?;
+        classes::change_blocks(txn, source_object.extents.iter().map(|(_, extent)| extent.block), requested_class)?;
     }
     let inode = row.inode;
     if let FileData::Blocks { extents, .. } = &mut row.require_file_mut()?.data {
-        *extents = upload::share(txn, from.extents, 0, inode, layout.requirements())?;
+        *extents = upload::share(txn, source_object.extents, 0, inode, layout.requirements())?;
     }
-    upload::put_part_list(txn, &mut row, &from.part_list, key)?;
+    upload::put_part_list(txn, &mut row, &source_object.part_list, key)?;
     Ok(row)
 }
 
 /// Removes the lease and shared row of an unnamed file, and returns its inode for linking.
-fn take_unnamed<V: View>(txn: &mut Transaction<'_, V>, open: FileUnderLease) -> Outcome<InodeRow> {
-    let inode: InodeId = open.inode();
-    if open.has_name() {
+fn take_unnamed_file<V: View>(txn: &mut Transaction<'_, V>, leased_file: FileUnderLease) -> Outcome<InodeRow> {
+    let inode: InodeId = leased_file.inode();
+    if leased_file.has_name() {
         return Err(Error::AlreadyNamed { inode }.into());
     }
     txn.remove(key::shared(inode));
-    txn.remove_lease(inode, open.lease.session);
-    Ok(InodeRow { names: None, ..open.row })
+    txn.remove_lease(inode, leased_file.lease.session);
+    Ok(InodeRow { names: None, ..leased_file.row })
 }
 
 /// Creates the directory for a key that ends with a slash, or makes an existing one explicit.

@@ -25,23 +25,23 @@ impl Operation for Punch {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, offset, length, ref terms } = *self;
-        let mut content = ContentEditor::load_for_change(txn, place)?;
-        let old_length = content.file()?.length.get();
+        let mut editor = ContentEditor::load_for_change(txn, place)?;
+        let old_length = editor.file()?.length.get();
         let end = offset.saturating_add(length).min(old_length);
         let start = offset.min(end);
-        if content.inline()?.is_some_and(|bytes| bytes.len() as u64 == old_length) {
+        if editor.inline()?.is_some_and(|bytes| bytes.len() as u64 == old_length) {
             // The content does not grow, so it stays inline regardless of the limit. An empty file keeps its
             // representation.
-            let mut bytes = content.inline()?.unwrap_or_default().to_vec();
+            let mut bytes = editor.inline()?.unwrap_or_default().to_vec();
             bytes[start as usize..end as usize].fill(0);
             if !bytes.is_empty() {
-                content.store_inline(bytes)?;
+                editor.store_inline(bytes)?;
             }
-            return content.save(txn, terms, (offset, None));
+            return editor.save(txn, terms, (offset, None));
         }
-        let mut splice = content.splice(txn, terms)?;
-        let reached = splice.clear(txn, start, end)?;
-        content.store_extents(&splice, old_length)?;
-        content.save(txn, terms, (offset, (reached < end).then_some(reached)))
+        let mut splice = editor.splice(txn, terms)?;
+        let cleared_end = splice.clear(txn, start, end)?;
+        editor.store_extents(&splice, old_length)?;
+        editor.save(txn, terms, (offset, (cleared_end < end).then_some(cleared_end)))
     }
 }

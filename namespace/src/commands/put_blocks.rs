@@ -40,9 +40,9 @@ impl Operation for PutBlocks {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref destination, ownership, layout, ref blocks, min_replicas, mtime } = *self;
-        let length = blocks.iter().try_fold(0_u64, |sum, written| sum.checked_add(written.length.get()));
+        let length = blocks.iter().try_fold(0_u64, |sum, written_block| sum.checked_add(written_block.length.get()));
         let length = length.unwrap_or(u64::MAX);
-        let new = NewFileSpec {
+        let spec = NewFileSpec {
             ownership,
             layout,
             mtime: mtime.unwrap_or(txn.now),
@@ -50,7 +50,7 @@ impl Operation for PutBlocks {
             length: ByteSize::new(length.min(MAX_FILE.get())),
             data: FileData::Blocks { next_block: 0, extents: blocks.len() as u64 },
         };
-        let mut row = tree::new_file(txn, new)?;
+        let mut row = tree::new_file(txn, spec)?;
         let inode = row.inode;
         if length > MAX_FILE.get() {
             return Err(Error::FileTooLarge { inode, limit: MAX_FILE }.into());
@@ -58,19 +58,20 @@ impl Operation for PutBlocks {
         if blocks.is_empty() || blocks.len() > MAX_EDITS {
             return Err(Error::BadEdits { inode, limit: MAX_EDITS as u32 }.into());
         }
-        let terms = pending::CommitRequirements {
+        let commit_requirements = pending::CommitRequirements {
             requirements: layout.requirements(),
             class: layout.class,
             min_replicas,
             max_length: layout.block_size,
         };
         let mut offset = 0;
-        for written in blocks {
-            pending::commit(txn, written, &terms)?;
-            extents::add_reference(txn, written.block, written.length, layout.requirements())?;
-            let extent = ExtentRow { block: written.block, length: written.length, block_offset: BlockOffset::ZERO };
+        for written_block in blocks {
+            pending::commit(txn, written_block, &commit_requirements)?;
+            extents::add_reference(txn, written_block.block, written_block.length, layout.requirements())?;
+            let extent =
+                ExtentRow { block: written_block.block, length: written_block.length, block_offset: BlockOffset::ZERO };
             txn.put(key::extent(inode, offset), &extent);
-            offset += written.length.get();
+            offset += written_block.length.get();
         }
         tree::place_file(txn, destination, &mut row)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })

@@ -39,7 +39,7 @@ impl Operation for PutInline {
         if length > MAX_INLINE {
             return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
         }
-        let new = NewFileSpec {
+        let spec = NewFileSpec {
             ownership: self.ownership,
             layout: self.layout,
             mtime: self.mtime.unwrap_or(txn.now),
@@ -47,7 +47,7 @@ impl Operation for PutInline {
             length,
             data: FileData::Inline { content: self.content.clone(), next_block: None },
         };
-        let mut row = tree::new_file(txn, new)?;
+        let mut row = tree::new_file(txn, spec)?;
         tree::place_file(txn, &self.destination, &mut row)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })
     }

@@ -55,8 +55,8 @@ impl Operation for PutPart {
             }
         };
         let part_key = key::part(name.id, number);
-        if let Some(replaced) = txn.rows.row::<PartRow>(&part_key)? {
-            upload::free(txn, &replaced);
+        if let Some(old_part) = txn.rows.row::<PartRow>(&part_key)? {
+            upload::free(txn, &old_part);
         }
         let PartExtents { inode, length, extents, requirements } = part_extents;
         let BlockRequirements { replicas: replication, spread } = requirements;
@@ -81,18 +81,18 @@ struct PartExtents {
 fn from_written_file<V: View>(
     txn: &mut Transaction<'_, V>,
     inode: InodeId,
-    last: Option<&BlockDone>,
+    last_block: Option<&BlockDone>,
     min_replicas: u8,
 ) -> Outcome<PartExtents> {
-    let mut open = FileUnderLease::of_session(txn, inode)?;
-    open.finish_content(txn, last, min_replicas)?;
-    if open.has_name() {
+    let mut leased_file = FileUnderLease::of_session(txn, inode)?;
+    leased_file.finish_content(txn, last_block, min_replicas)?;
+    if leased_file.has_name() {
         return Err(Error::AlreadyNamed { inode }.into());
     }
     txn.remove(key::shared(inode));
-    txn.remove_lease(inode, open.lease.session);
-    xattr::drop_all(txn, &open.row);
-    let file = open.row.require_file()?;
+    txn.remove_lease(inode, leased_file.lease.session);
+    xattr::drop_all(txn, &leased_file.row);
+    let file = leased_file.row.require_file()?;
     match &file.data {
         FileData::Blocks { extents, .. } => {
             Ok(PartExtents { inode, length: file.length, extents: *extents, requirements: file.requirements() })

@@ -29,9 +29,9 @@ impl Operation for RecoverLease {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
-        let display = || path::show(place);
+        let display_path = || path::show(place);
         let InodeBody::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };
-        txn.caller.check(&row, Right::Write, display)?;
+        txn.caller.check(&row, Right::Write, display_path)?;
         let lease = if file.writing { txn.rows.lease(row.inode)? } else { None };
         let Some(lease) = lease else { return Ok(Reply::Lease { recovering: false }) };
         let fences_writer = self.force && lease.writer.is_some();
@@ -41,9 +41,9 @@ impl Operation for RecoverLease {
         if !self.force {
             writer::check_soft_limit(txn, place, &lease, self.holder)?;
         } else if !fences_writer {
-            txn.caller.check_owner(&row, display)?;
+            txn.caller.check_owner(&row, display_path)?;
         }
-        let open = FileUnderLease::load(txn, row.inode, lease)?;
-        Ok(Reply::Lease { recovering: open.take_over(txn)? })
+        let leased_file = FileUnderLease::load(txn, row.inode, lease)?;
+        Ok(Reply::Lease { recovering: leased_file.take_over(txn)? })
     }
 }

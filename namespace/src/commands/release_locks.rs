@@ -23,16 +23,16 @@ impl Operation for ReleaseLocks {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { inode, owner } = *self;
         let owner = LockOwner { session: txn.require_session()?, owner };
-        let mut released = 0;
+        let mut released_count = 0;
         for family in [LockFamily::Ranges, LockFamily::Whole] {
             let row: Option<LocksRow> = txn.rows.row(&key::lock(inode, family, owner))?;
             if let Some(row) = row {
-                released += row.held.len();
+                released_count += row.held.len();
                 locks::put(txn, inode, family, owner, &LocksRow::default())?;
             }
         }
-        if released > 0 {
-            locks::count(txn, owner, -(released as i64))?;
+        if released_count > 0 {
+            locks::count(txn, owner, -(released_count as i64))?;
             txn.effect(Effect::LocksReleased(inode));
         }
         Ok(Reply::Done)

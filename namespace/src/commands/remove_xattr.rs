@@ -21,9 +21,9 @@ impl Operation for RemoveXattr {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
+        let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
         xattr::remove(txn, &mut row, &self.name, || path::show(&self.place))?;
-        xattr::save(txn, &home, row)?;
+        xattr::save(txn, &location, row)?;
         Ok(Reply::Done)
     }
 }

@@ -24,10 +24,10 @@ pub struct RestoreTrash {
 
 impl Operation for RestoreTrash {
     fn audit(&self) -> AuditedOperation {
-        let audited = AuditedOperation::change("RestoreTrash").on(self.item.to_string());
+        let operation = AuditedOperation::change("RestoreTrash").on(self.item.to_string());
         match &self.to {
-            Some(to) => audited.and(to),
-            None => audited,
+            Some(to) => operation.and(to),
+            None => operation,
         }
     }
 

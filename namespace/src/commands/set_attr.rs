@@ -30,9 +30,9 @@ impl Operation for SetAttr {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { place, change } = self;
-        let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
+        let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
         txn.caller.check_attributes(&row, change, || path::show(place))?;
-        let (atime, mtime) = times(change, txn.now);
+        let (atime, mtime) = requested_times(change, txn.now);
         // The owner changes first, so that a mode in the same command can set setuid and setgid again.
         if (change.uid.is_some() || change.gid.is_some()) && row.body != InodeBody::Directory {
             row.mode = access::without_privileges(row.mode);
@@ -69,18 +69,18 @@ impl Operation for SetAttr {
                     *ctime = txn.now;
                 }
                 if let Some(replication) = change.replication {
-                    change_replication(txn, place, &home, &mut row, replication)?;
+                    change_replication(txn, place, &location, &mut row, replication)?;
                 }
                 row.attributes(None)
             }
         };
-        home.put(txn, &row);
+        location.put(txn, &row);
         Ok(Reply::Attributes { attributes })
     }
 }
 
 /// Returns the new atime and mtime, each `None` if it does not change.
-fn times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, Option<Timestamp>) {
+fn requested_times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, Option<Timestamp>) {
     let now_if_requested = |kind| (change.touch || change.present == Some(kind)).then_some(now);
     (change.atime.or(now_if_requested(TimeKind::Access)), change.mtime.or(now_if_requested(TimeKind::Modification)))
 }
@@ -88,7 +88,7 @@ fn times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, Option<Time
 fn change_replication<V: View>(
     txn: &mut Transaction<'_, V>,
     place: &PathRef,
-    home: &InodeLocation,
+    location: &InodeLocation,
     row: &mut InodeRow,
     replication: u8,
 ) -> Outcome<()> {
@@ -98,23 +98,23 @@ fn change_replication<V: View>(
         return Ok(());
     }
     tree::check_replication(replication)?;
-    let before = UsageChange::file(file);
+    let old_usage = UsageChange::file(file);
     file.replication = replication;
-    let delta = UsageChange::between(before, UsageChange::file(file));
+    let delta = UsageChange::between(old_usage, UsageChange::file(file));
     let is_in_snapshot = holders::is_held(txn, inode)?;
-    for (block, referenced) in referenced_bytes(txn, inode, || path::show(place))? {
+    for (block, bytes_in_file) in referenced_bytes(txn, inode, || path::show(place))? {
         let mut row: BlockRow = txn.rows.require(&key::block(block))?;
         // Another file or a snapshot that uses the block keeps its replicas.
-        let shared = is_in_snapshot
+        let is_shared = is_in_snapshot
             || row.preserved.is_some()
-            || (row.state == BlockState::Committed && row.live.get() > referenced);
-        row.wanted = if shared { row.wanted.max(replication) } else { replication };
+            || (row.state == BlockState::Committed && row.live.get() > bytes_in_file);
+        row.wanted = if is_shared { row.wanted.max(replication) } else { replication };
         txn.put_block(block, &row);
         if row.missing() > 0 {
             txn.effect(Effect::ReplicationShort(block));
         }
     }
-    if let Some(directory) = home.counted_in(&txn.rows, inode)? {
+    if let Some(directory) = location.counted_in(&txn.rows, inode)? {
         accounting::account_change(txn, directory, delta)?;
     }
     Ok(())
@@ -130,10 +130,10 @@ fn referenced_bytes<V: View>(
     if extents.len() > MAX_BLOCKS_CHANGED as usize {
         return Err(Error::TooManyBlocks { place: place(), limit: MAX_BLOCKS_CHANGED }.into());
     }
-    let mut referenced = BTreeMap::new();
+    let mut bytes_by_block = BTreeMap::new();
     for (key, value) in extents {
         let extent: ExtentRow = codec::decode(&key, &value)?;
-        *referenced.entry(extent.block).or_default() += extent.length.get();
+        *bytes_by_block.entry(extent.block).or_default() += extent.length.get();
     }
-    Ok(referenced)
+    Ok(bytes_by_block)
 }

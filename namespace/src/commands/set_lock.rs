@@ -47,17 +47,17 @@ impl Operation for SetLock {
         }
         let mut table = LockTable::load(&txn.rows, inode, request.family)?;
         if let Some(kind) = request.kind
-            && let Some(held) = table.conflicts(owner, range, kind).next()
+            && let Some(conflicting_lock) = table.conflicts(owner, range, kind).next()
         {
-            return Err(Error::LockConflict { inode, held }.into());
+            return Err(Error::LockConflict { inode, held: conflicting_lock }.into());
         }
         let count_ranges = |table: &LockTable| table.row_of(owner).map_or(0, |row| row.held.len());
         let old_count = count_ranges(&table);
-        let before = table.len();
-        let weakened = table.set(owner, &request);
+        let old_total = table.len();
+        let has_released_locks = table.set(owner, &request);
         let new_count = count_ranges(&table);
         if new_count > old_count {
-            if table.len() > MAX_LOCKS_OF_INODE as usize && table.len() > before {
+            if table.len() > MAX_LOCKS_OF_INODE as usize && table.len() > old_total {
                 return Err(Error::TooManyLocks { inode, limit: MAX_LOCKS_OF_INODE }.into());
             }
             let row: SessionRow = txn.rows.require(&key::session(session))?;
@@ -68,7 +68,7 @@ impl Operation for SetLock {
         let row = table.row_of(owner).cloned().unwrap_or_default();
         locks::put(txn, inode, request.family, owner, &row)?;
         locks::count(txn, owner, new_count as i64 - old_count as i64)?;
-        if weakened {
+        if has_released_locks {
             txn.effect(Effect::LocksReleased(inode));
         }
         Ok(Reply::Done)

@@ -33,12 +33,12 @@ impl Operation for SetPolicy {
                 let invalid = |reason| Error::BadPolicy { policy: policy.name().to_owned(), reason };
                 policy.check(value).map_err(invalid)?;
                 let by = self.by.as_ref().map(|by| by[..by.floor_char_boundary(MAX_JOB_TEXT)].to_owned());
-                let new = PolicyValue { policy, value, since: Some(txn.now), by };
+                let new_value = PolicyValue { policy, value, since: Some(txn.now), by };
                 match index {
                     // An unchanged value keeps its original time and author.
                     Ok(index) if values[index].value == value => {}
-                    Ok(index) => values[index] = new,
-                    Err(index) => values.insert(index, new),
+                    Ok(index) => values[index] = new_value,
+                    Err(index) => values.insert(index, new_value),
                 }
             }
             (None, Ok(index)) => drop(values.remove(index)),

@@ -31,7 +31,7 @@ impl Operation for SetService {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { node, service, only_if, .. } = *self;
-        let by = self.by.as_deref();
+        let operator = self.by.as_deref();
         let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
         let current = row.service();
         let is_unchanged =
@@ -39,22 +39,22 @@ impl Operation for SetService {
         if is_unchanged || only_if.is_some_and(|expected| expected != current) {
             return Ok(Reply::Done);
         }
-        let remains = |other: &NodeRow| other.id != node && other.service() == ServiceState::InService;
-        if service == ServiceState::Decommissioning && !rows::nodes(&txn.rows)?.iter().any(remains) {
+        let stays_in_service = |other: &NodeRow| other.id != node && other.service() == ServiceState::InService;
+        if service == ServiceState::Decommissioning && !rows::nodes(&txn.rows)?.iter().any(stays_in_service) {
             return Err(Error::LastInService { node }.into());
         }
         txn.put(
             key::node(node),
             &NodeRow { service: (service != ServiceState::InService).then_some(service), ..row.clone() },
         );
-        end_job(txn, node, service, by)?;
+        end_job(txn, node, service, operator)?;
         let (plan, description) = match service {
             ServiceState::Decommissioning => (JobPlan::Decommission { node }, "is to leave"),
             ServiceState::Maintenance { until } => (JobPlan::Maintenance { node, until }, "may be away for a while"),
             ServiceState::InService | ServiceState::Decommissioned => return Ok(Reply::Done),
         };
         // Log entries that predate jobs have no operator, and must not create a job.
-        if let Some(owner) = by {
+        if let Some(owner) = operator {
             let reason = format!("datanode {} ({}) {description}", node.get(), row.host);
             jobs::add(txn, &NewJob { plan, owner, reason: &reason, token: 0 })?;
         }

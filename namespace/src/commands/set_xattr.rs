@@ -27,9 +27,9 @@ impl Operation for SetXattr {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
+        let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
         xattr::set(txn, &mut row, &self.name, &self.value, self.mode, || path::show(&self.place))?;
-        xattr::save(txn, &home, row)?;
+        xattr::save(txn, &location, row)?;
         Ok(Reply::Done)
     }
 }

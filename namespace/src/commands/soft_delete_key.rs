@@ -27,7 +27,7 @@ impl Operation for SoftDeleteKey {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let keep = Duration::from_nanos(self.keep_nanos);
-        delete_key::delete(txn, &self.bucket, &self.key, self.condition.as_ref(), keep)
+        let retention = Duration::from_nanos(self.keep_nanos);
+        delete_key::delete(txn, &self.bucket, &self.key, self.condition.as_ref(), retention)
     }
 }

@@ -24,19 +24,19 @@ impl Operation for Truncate {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, length, ref terms } = *self;
-        let mut content = ContentEditor::load_for_change(txn, place)?;
-        content.end(0, length)?;
-        let old_length = content.file()?.length.get();
-        if content.inline()?.is_some() && length <= terms.inline_max().get() {
-            let bytes = content.resized_inline(length, terms)?;
-            content.store_inline(bytes)?;
-            return content.save(txn, terms, (length, None));
+        let mut editor = ContentEditor::load_for_change(txn, place)?;
+        editor.end(0, length)?;
+        let old_length = editor.file()?.length.get();
+        if editor.inline()?.is_some() && length <= terms.inline_max().get() {
+            let bytes = editor.resized_inline(length, terms)?;
+            editor.store_inline(bytes)?;
+            return editor.save(txn, terms, (length, None));
         }
-        content.check_can_hold_extents(0)?;
-        let mut splice = content.splice(txn, terms)?;
-        let reached = splice.clear(txn, length, old_length)?;
-        let next = (reached < old_length).then_some(reached);
-        content.store_extents(&splice, if next.is_some() { old_length } else { length })?;
-        content.save(txn, terms, (length, next))
+        editor.check_can_hold_extents(0)?;
+        let mut splice = editor.splice(txn, terms)?;
+        let cleared_end = splice.clear(txn, length, old_length)?;
+        let resume_offset = (cleared_end < old_length).then_some(cleared_end);
+        editor.store_extents(&splice, if resume_offset.is_some() { old_length } else { length })?;
+        editor.save(txn, terms, (length, resume_offset))
     }
 }

@@ -53,13 +53,13 @@ impl Operation for User {
             }
             UserOrder::Remove { with_keys } => {
                 users::require(&txn.rows, name)?;
-                let marks = txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?;
-                if !marks.is_empty() && !with_keys {
-                    let keys = u32::try_from(marks.len()).expect("bounded by MAX_USER_KEYS");
+                let index_rows = txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?;
+                if !index_rows.is_empty() && !with_keys {
+                    let keys = u32::try_from(index_rows.len()).expect("bounded by MAX_USER_KEYS");
                     return Err(Error::UserHasKeys { name: name.to_owned(), keys }.into());
                 }
-                for (mark, _) in marks {
-                    RemoveAccessKey { id: key::access_key_id_of(&mark)? }.apply(txn)?;
+                for (index_key, _) in index_rows {
+                    RemoveAccessKey { id: key::access_key_id_of(&index_key)? }.apply(txn)?;
                 }
                 txn.remove(key::user(name));
             }

@@ -44,7 +44,7 @@ impl Operation for WriteExtents {
             content.check_inline(inline)?;
         }
         let base = if self.append { length } else { 0 };
-        let ranges = self.ranges(&content, base)?;
+        let ranges = self.edit_ranges(&content, base)?;
         let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
             return Err(invalid_edits(&content).into());
         };
@@ -61,7 +61,7 @@ impl Operation for WriteExtents {
 
 impl WriteExtents {
     /// Returns the file ranges of the edits. Fails unless they are non-empty, sorted, disjoint and of the same kind.
-    fn ranges(&self, content: &ContentEditor, base: u64) -> Outcome<Vec<(u64, u64)>> {
+    fn edit_ranges(&self, content: &ContentEditor, base: u64) -> Outcome<Vec<(u64, u64)>> {
         let mut ranges: Vec<(u64, u64)> = Vec::with_capacity(self.edits.len().min(MAX_EDITS));
         if self.edits.len() > MAX_EDITS || self.blocks.len() > MAX_EDITS {
             return Err(invalid_edits(content).into());
@@ -73,8 +73,8 @@ impl WriteExtents {
             };
             let start = content.end(base, offset)?;
             let end = content.end(start, length)?;
-            let follows = ranges.last().is_none_or(|(_, before)| *before <= start);
-            if length == 0 || !follows || is_block == self.blocks.is_empty() {
+            let is_in_order = ranges.last().is_none_or(|(_, previous_end)| *previous_end <= start);
+            if length == 0 || !is_in_order || is_block == self.blocks.is_empty() {
                 return Err(invalid_edits(content).into());
             }
             ranges.push((start, end));
@@ -105,21 +105,24 @@ impl WriteExtents {
         let class = file.class;
         let min_replicas = self.min_replicas;
         let max_length = file.block_size;
-        content.check_can_hold_extents(covered(ranges))?;
-        for written in &self.blocks {
+        content.check_can_hold_extents(covered_prefix_length(ranges))?;
+        for written_block in &self.blocks {
             pending::commit(
                 txn,
-                written,
+                written_block,
                 &pending::CommitRequirements { requirements, class, min_replicas, max_length },
             )?;
         }
-        let mut unused: Vec<_> = self.blocks.iter().map(|written| written.block).collect();
+        let mut unused_blocks: Vec<_> = self.blocks.iter().map(|written_block| written_block.block).collect();
         let mut splice = content.splice(txn, &self.terms)?;
         for (edit, (start, end)) in self.edits.iter().zip(ranges) {
             let Edit::Block { block, block_offset, length, .. } = edit else { continue };
-            let written =
-                self.blocks.iter().find(|written| written.block == *block).ok_or_else(|| invalid_edits(content))?;
-            if !is_within(*block_offset, *length, written.length) {
+            let written_block = self
+                .blocks
+                .iter()
+                .find(|written_block| written_block.block == *block)
+                .ok_or_else(|| invalid_edits(content))?;
+            if !is_within(*block_offset, *length, written_block.length) {
                 return Err(invalid_edits(content).into());
             }
             if splice.clear(txn, *start, *end)? < *end {
@@ -127,9 +130,9 @@ impl WriteExtents {
             }
             extents::add_reference(txn, *block, *length, requirements)?;
             splice.insert(txn, *start, ExtentRow { block: *block, length: *length, block_offset: *block_offset });
-            unused.retain(|other| other != block);
+            unused_blocks.retain(|other| other != block);
         }
-        if !unused.is_empty() {
+        if !unused_blocks.is_empty() {
             return Err(invalid_edits(content).into());
         }
         content.store_extents(&splice, length)
@@ -137,12 +140,12 @@ impl WriteExtents {
 }
 
 /// Returns the length of the prefix of the file that the ranges cover without a gap.
-fn covered(ranges: &[(u64, u64)]) -> u64 {
-    ranges.iter().fold(0, |covered, (start, end)| if *start <= covered { *end } else { covered })
+fn covered_prefix_length(ranges: &[(u64, u64)]) -> u64 {
+    ranges.iter().fold(0, |length, (start, end)| if *start <= length { *end } else { length })
 }
 
-fn is_within(offset: BlockOffset, length: ByteSize, block: ByteSize) -> bool {
-    offset.get().checked_add(length.get()).is_some_and(|end| end <= block.get())
+fn is_within(offset: BlockOffset, length: ByteSize, block_length: ByteSize) -> bool {
+    offset.get().checked_add(length.get()).is_some_and(|end| end <= block_length.get())
 }
 
 fn invalid_edits(content: &ContentEditor) -> Error {

@@ -19,15 +19,15 @@ pub(crate) fn encode<T: Encode<()>>(row: &T) -> Vec<u8> {
 }
 
 pub(crate) fn decode<T: for<'b> Decode<'b, ()>>(key: &[u8], bytes: &[u8]) -> Result<T, ViewError> {
-    let damaged = |reason: String| ViewError::Row { key: key::show(key), reason };
-    let (version, body) = bytes.split_first().ok_or_else(|| damaged("the value is empty".to_owned()))?;
+    let corruption_error = |reason: String| ViewError::Row { key: key::show(key), reason };
+    let (version, body) = bytes.split_first().ok_or_else(|| corruption_error("the value is empty".to_owned()))?;
     if *version != VERSION {
-        return Err(damaged(format!("it has format {version}; this version reads up to {VERSION}")));
+        return Err(corruption_error(format!("it has format {version}; this version reads up to {VERSION}")));
     }
     let mut decoder = minicbor::Decoder::new(body);
-    let row = decoder.decode().map_err(|error| damaged(error.to_string()))?;
+    let row = decoder.decode().map_err(|error| corruption_error(error.to_string()))?;
     match body.len() - decoder.position() {
         0 => Ok(row),
-        extra => Err(damaged(format!("{extra} trailing bytes"))),
+        extra => Err(corruption_error(format!("{extra} trailing bytes"))),
     }
 }

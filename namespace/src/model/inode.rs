@@ -401,8 +401,8 @@ impl InodeRow {
             attributes.mtime = directory.mtime;
             attributes.ctime = directory.ctime;
             // Counts the name, `.`, and the `..` of each subdirectory. As in other file systems, 1 means unknown.
-            let known = directory.subdirectories.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-            attributes.links = known.map_or(1, |count| count.saturating_add(2));
+            let subdirectory_count = directory.subdirectories.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+            attributes.links = subdirectory_count.map_or(1, |count| count.saturating_add(2));
         }
         match &self.body {
             InodeBody::Directory => {}

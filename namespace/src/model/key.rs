@@ -469,9 +469,9 @@ pub(crate) fn keys_of_user(user: &str) -> KeyRange {
 }
 
 /// Returns the id of the access key in a key built by [`user_key_index`].
-pub(crate) fn access_key_id_of(mark: &[u8]) -> Result<String, ViewError> {
-    let zero = mark.iter().position(|byte| *byte == 0).unwrap_or(mark.len());
-    text_of(&mark[zero..])
+pub(crate) fn access_key_id_of(index_key: &[u8]) -> Result<String, ViewError> {
+    let separator = index_key.iter().position(|byte| *byte == 0).unwrap_or(index_key.len());
+    text_of(&index_key[separator..])
 }
 
 /// Returns the key of an upload. Object keys contain no zero byte, so uploads sort by object key and then by id.
@@ -512,13 +512,13 @@ pub(crate) fn parts(upload: InodeId) -> KeyRange {
 /// Returns the public key in the key of an identity row.
 pub(crate) fn public_key_of(key: &[u8]) -> Result<PublicKey, ViewError> {
     let mut reader = KeyReader::new(key);
-    let public = PublicKey::from_bytes(reader.take()?);
-    reader.end(public)
+    let public_key = PublicKey::from_bytes(reader.take()?);
+    reader.end(public_key)
 }
 
 /// Returns the public key and the session in a key built by [`session_of_key`].
-pub(crate) fn session_of_mark(mark: &[u8]) -> Result<(PublicKey, SessionId), ViewError> {
-    let mut reader = KeyReader::new(mark);
+pub(crate) fn session_of_mark(index_key: &[u8]) -> Result<(PublicKey, SessionId), ViewError> {
+    let mut reader = KeyReader::new(index_key);
     let parts = (PublicKey::from_bytes(reader.take()?), SessionId::new(reader.u64()?));
     reader.end(parts)
 }

@@ -147,30 +147,30 @@ pub(crate) struct LocksRow {
 impl LocksRow {
     /// Locks a range, or unlocks it if `kind` is `None`. Returns whether any lock was released or downgraded.
     pub(crate) fn set(&mut self, range: LockRange, kind: Option<LockKind>) -> bool {
-        let mut held = Vec::with_capacity(self.held.len() + 2);
-        let mut weakened = false;
+        let mut ranges = Vec::with_capacity(self.held.len() + 2);
+        let mut has_released_locks = false;
         for existing in self.held.drain(..) {
-            weakened |= existing.range.overlaps(range) && kind.is_none_or(|kind| kind < existing.kind);
-            if let Some(before) = range.first.checked_sub(1)
-                && existing.range.first <= before
+            has_released_locks |= existing.range.overlaps(range) && kind.is_none_or(|kind| kind < existing.kind);
+            if let Some(head_end) = range.first.checked_sub(1)
+                && existing.range.first <= head_end
             {
-                held.push(HeldRange {
-                    range: LockRange { last: existing.range.last.min(before), ..existing.range },
+                ranges.push(HeldRange {
+                    range: LockRange { last: existing.range.last.min(head_end), ..existing.range },
                     ..existing
                 });
             }
-            if let Some(after) = range.last.checked_add(1)
-                && existing.range.last >= after
+            if let Some(tail_start) = range.last.checked_add(1)
+                && existing.range.last >= tail_start
             {
-                held.push(HeldRange {
-                    range: LockRange { first: existing.range.first.max(after), ..existing.range },
+                ranges.push(HeldRange {
+                    range: LockRange { first: existing.range.first.max(tail_start), ..existing.range },
                     ..existing
                 });
             }
         }
-        held.extend(kind.map(|kind| HeldRange { range, kind }));
-        held.sort_unstable_by_key(|held| held.range.first);
-        for next in held {
+        ranges.extend(kind.map(|kind| HeldRange { range, kind }));
+        ranges.sort_unstable_by_key(|lock| lock.range.first);
+        for next in ranges {
             match self.held.last_mut() {
                 Some(last) if last.kind == next.kind && last.range.last.checked_add(1) == Some(next.range.first) => {
                     last.range.last = next.range.last;
@@ -178,11 +178,11 @@ impl LocksRow {
                 _ => self.held.push(next),
             }
         }
-        weakened
+        has_released_locks
     }
 
     pub(crate) fn conflict(&self, range: LockRange, kind: LockKind) -> Option<HeldRange> {
-        let exclusive = |held: &HeldRange| held.kind == LockKind::Write || kind == LockKind::Write;
-        self.held.iter().copied().find(|held| held.range.overlaps(range) && exclusive(held))
+        let is_exclusive = |lock: &HeldRange| lock.kind == LockKind::Write || kind == LockKind::Write;
+        self.held.iter().copied().find(|lock| lock.range.overlaps(range) && is_exclusive(lock))
     }
 }

@@ -72,24 +72,25 @@ impl<V: View> View for Overlay<'_, V> {
             return Ok(Page::new());
         }
         let range = (Bound::Included(from), Bound::Excluded(to));
-        let mut pending = self.writes.range::<[u8], _>(range).peekable();
-        if pending.peek().is_none() {
+        let mut pending_writes = self.writes.range::<[u8], _>(range).peekable();
+        if pending_writes.peek().is_none() {
             return self.base.scan(from, to, limit);
         }
         let mut page = Page::new();
         let mut from = from.to_vec();
         // A page of the base can shrink under removals, so the base is read until the page is full or the range ends.
         loop {
-            let stored = self.base.scan(&from, to, limit)?;
-            let last_page = stored.len() < limit;
-            let resume = stored.last().map(|(key, _)| successor(key));
-            for (key, value) in stored {
-                while let Some((changed, change)) = pending.next_if(|(changed, _)| changed.as_slice() < key.as_slice())
+            let base_page = self.base.scan(&from, to, limit)?;
+            let is_last_page = base_page.len() < limit;
+            let resume_key = base_page.last().map(|(key, _)| successor(key));
+            for (key, value) in base_page {
+                while let Some((written_key, written_value)) =
+                    pending_writes.next_if(|(written_key, _)| written_key.as_slice() < key.as_slice())
                 {
-                    page.extend(change.as_ref().map(|value| (changed.clone(), value.clone())));
+                    page.extend(written_value.as_ref().map(|value| (written_key.clone(), value.clone())));
                 }
-                match pending.next_if(|(changed, _)| **changed == key) {
-                    Some((_, change)) => page.extend(change.as_ref().map(|value| (key, value.clone()))),
+                match pending_writes.next_if(|(written_key, _)| **written_key == key) {
+                    Some((_, written_value)) => page.extend(written_value.as_ref().map(|value| (key, value.clone()))),
                     None => page.push((key, value)),
                 }
                 if page.len() >= limit {
@@ -97,14 +98,15 @@ impl<V: View> View for Overlay<'_, V> {
                     return Ok(page);
                 }
             }
-            match resume {
-                Some(next) if !last_page => from = next,
+            match resume_key {
+                Some(next) if !is_last_page => from = next,
                 _ => break,
             }
         }
         let remaining = limit - page.len();
-        let rest = pending.filter_map(|(key, change)| change.as_ref().map(|value| (key.clone(), value.clone())));
-        page.extend(rest.take(remaining));
+        let trailing_rows = pending_writes
+            .filter_map(|(key, written_value)| written_value.as_ref().map(|value| (key.clone(), value.clone())));
+        page.extend(trailing_rows.take(remaining));
         Ok(page)
     }
 
@@ -112,14 +114,14 @@ impl<V: View> View for Overlay<'_, V> {
         let mut to = to.to_vec();
         while from < to.as_slice() {
             let range = (Bound::Included(from), Bound::Excluded(to.as_slice()));
-            let Some((key, change)) = self.writes.range::<[u8], _>(range).next_back() else {
+            let Some((key, written_value)) = self.writes.range::<[u8], _>(range).next_back() else {
                 return self.base.last(from, &to);
             };
             // The base is searched only after the last write, because the store steps over each recently deleted row in a range.
             if let Some(row) = self.base.last(&successor(key), &to)? {
                 return Ok(Some(row));
             }
-            match change {
+            match written_value {
                 Some(value) => return Ok(Some((key.clone(), value.clone()))),
                 None => to.clone_from(key),
             }
@@ -172,8 +174,8 @@ mod tests {
         }
 
         fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
-            let passed = (0..KEYS).map(u16::to_be_bytes).filter(|key| (from..to).contains(&&key[..])).count();
-            self.0.set(self.0.get() + passed);
+            let tombstone_count = (0..KEYS).map(u16::to_be_bytes).filter(|key| (from..to).contains(&&key[..])).count();
+            self.0.set(self.0.get() + tombstone_count);
             Ok(None)
         }
     }
@@ -203,15 +205,15 @@ mod tests {
             base.store(stored);
             let mut overlay = Overlay::new(&base);
             overlay.absorb(pending.clone());
-            let mut applied = base.clone();
-            applied.store(pending);
-            prop_assert_eq!(overlay.scan(&from, &to, limit), applied.scan(&from, &to, limit));
-            prop_assert_eq!(overlay.get(&from), applied.get(&from));
-            prop_assert_eq!(overlay.last(&from, &to), applied.last(&from, &to));
-            let flushed = overlay.into_writes();
+            let mut expected = base.clone();
+            expected.store(pending);
+            prop_assert_eq!(overlay.scan(&from, &to, limit), expected.scan(&from, &to, limit));
+            prop_assert_eq!(overlay.get(&from), expected.get(&from));
+            prop_assert_eq!(overlay.last(&from, &to), expected.last(&from, &to));
+            let overlay_writes = overlay.into_writes();
             let mut stored = base.clone();
-            stored.store(flushed);
-            prop_assert_eq!(stored, applied);
+            stored.store(overlay_writes);
+            prop_assert_eq!(stored, expected);
         }
     }
 }

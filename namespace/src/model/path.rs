@@ -24,10 +24,10 @@ impl EntryRef {
 
 /// Formats a path for error messages.
 pub(crate) fn show(place: &PathRef) -> String {
-    show_part(place.base, &place.path)
+    format_path(place.base, &place.path)
 }
 
-fn show_part(base: InodeId, path: &[u8]) -> String {
+fn format_path(base: InodeId, path: &[u8]) -> String {
     let path = String::from_utf8_lossy(path);
     let path = path.trim_matches('/');
     match base {
@@ -44,7 +44,7 @@ pub(crate) fn show_names(base: InodeId, path: &Path, count: usize) -> String {
         prefix.push(b'/');
         prefix.extend_from_slice(name.as_bytes());
     }
-    show_part(base, &prefix)
+    format_path(base, &prefix)
 }
 
 pub(crate) fn show_xattr_name(name: &[u8]) -> String {

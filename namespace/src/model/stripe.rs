@@ -1,4 +1,7 @@
-//! Stripes: committed blocks in columns, and the parity that protects them (`docs/formats/stripe.md`).
+//! Erasure-coded stripes (`docs/formats/stripe.md`).
+//!
+//! A stripe arranges committed blocks, its *members*, in data columns, and protects them with parity columns. Each
+//! column is assigned to one volume, its *home*.
 
 use minicbor::{Decode, Encode};
 use types::checksum::{CHUNK, chunks_in};
@@ -10,43 +13,44 @@ use crate::model::key;
 use crate::model::rows::Rows;
 use crate::model::view::{View, ViewError};
 
-/// The number of the Reed-Solomon code with a Cauchy matrix.
+/// The id of the coding matrix for Reed-Solomon with a Cauchy matrix, as stored in [`StripeRow::matrix`].
 pub const CAUCHY_MATRIX: u8 = 1;
-/// The most blocks in the data columns of a stripe.
+/// The maximum total number of blocks in the data columns of a stripe.
 pub const MAX_MEMBERS: usize = 512;
-/// The longest column, and thus the longest block that can be coded.
+/// The maximum length of a column. A longer block cannot be erasure-coded.
 pub const MAX_COLUMN: ByteSize = ByteSize::new(2 << 30);
 
+/// The stored form of a stripe, which refers to its blocks by id.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct StripeRow {
     #[n(0)]
     pub matrix: u8,
     #[n(1)]
     pub column_length: ByteSize,
-    /// The volume of each data column, and then of each parity column.
+    /// The volume assigned to each column. Data columns come first, followed by parity columns.
     #[n(2)]
     pub homes: Vec<BlockLocation>,
     /// The blocks of each data column.
     #[n(3)]
     pub members: Vec<Vec<BlockId>>,
-    /// For each parity block, the CRC-32 of the checksums of its chunks.
+    /// One checksum for each parity block: the CRC-32 over its chunk checksums.
     #[n(4)]
     pub checksums: Vec<u32>,
 }
 
 impl StripeRow {
-    /// Returns the code, unless the row is malformed.
+    /// Returns the erasure code that the column counts imply, or `None` if the row is malformed.
     pub fn code(&self) -> Option<ErasureCode> {
         ErasureCode::new(self.members.len(), self.checksums.len()).filter(|code| code.width() == self.homes.len())
     }
 }
 
-/// Returns the bytes that a block of this length occupies in a column.
+/// Returns the number of bytes that a block occupies in a column: its length, rounded up to whole checksum chunks.
 pub const fn padded(length: ByteSize) -> u64 {
     chunks_in(length.get()) * CHUNK as u64
 }
 
-/// Returns the length of a parity block: the parity, and the checksums of all data columns.
+/// Returns the length of a parity block, which stores one column of parity and the chunk checksums of all data columns.
 pub const fn parity_length(code: ErasureCode, column_length: ByteSize) -> ByteSize {
     ByteSize::new(column_length.get() + 4 * code.data() as u64 * chunks_in(column_length.get()))
 }
@@ -59,7 +63,7 @@ pub enum ProtectedData {
 }
 
 impl ProtectedData {
-    /// Returns the block, or all members and parity blocks.
+    /// Returns the replicated block, or all data and parity blocks of the stripe.
     pub fn blocks(&self) -> impl Iterator<Item = (BlockId, &BlockRow)> {
         let (single, stripe) = match self {
             Self::Block(block, row) => (Some((*block, row)), None),
@@ -68,7 +72,7 @@ impl ProtectedData {
         single.into_iter().chain(stripe.into_iter().flat_map(Stripe::blocks).map(|(block, row)| (*block, row)))
     }
 
-    /// Returns the volume of each good and damaged replica.
+    /// Returns the volume of every replica, including corrupt ones.
     pub fn volumes(&self) -> impl Iterator<Item = StorageId> {
         self.blocks().flat_map(|(_, row)| row.volumes())
     }
@@ -81,11 +85,12 @@ pub struct Stripe {
     pub matrix: u8,
     pub code: ErasureCode,
     pub column_length: ByteSize,
-    /// The data columns, and then the parity columns, which have one block each.
+    /// The data columns, followed by the parity columns. A parity column has exactly one block.
     pub columns: Vec<Column>,
     pub checksums: Vec<u32>,
 }
 
+/// One column of a stripe: its blocks, and the volume that should store them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Column {
     pub home: BlockLocation,
@@ -99,18 +104,20 @@ impl Column {
 }
 
 impl Stripe {
+    /// Loads a stripe and its blocks, or returns `None` if it does not exist. Fails if a row is malformed or a block is
+    /// missing.
     pub fn load(view: &impl View, id: StripeId) -> Result<Option<Self>, ViewError> {
         let key = key::stripe(id);
         let Some(row) = view.row::<StripeRow>(&key)? else { return Ok(None) };
         let malformed = || ViewError::Row { key: key::show(&key), reason: "its columns form no code".to_owned() };
         let code = row.code().ok_or_else(malformed)?;
         let StripeRow { matrix, column_length, homes, members, checksums } = row;
-        let parity = (0..code.parity()).map(|index| vec![id.parity_block(index)]);
-        let column = |(home, blocks): (BlockLocation, Vec<BlockId>)| {
+        let parity_blocks = (0..code.parity()).map(|index| vec![id.parity_block(index)]);
+        let load_column = |(home, blocks): (BlockLocation, Vec<BlockId>)| {
             let blocks = blocks.into_iter().map(|block| Ok((block, view.require(&key::block(block))?)));
             Ok(Column { home, blocks: blocks.collect::<Result<_, ViewError>>()? })
         };
-        let columns = homes.into_iter().zip(members.into_iter().chain(parity)).map(column);
+        let columns = homes.into_iter().zip(members.into_iter().chain(parity_blocks)).map(load_column);
         let columns = columns.collect::<Result<_, ViewError>>()?;
         Ok(Some(Self { id, matrix, code, column_length, columns, checksums }))
     }
@@ -122,7 +129,7 @@ impl Stripe {
         StripeRow { matrix, column_length, homes: self.homes(), members, checksums: self.checksums.clone() }
     }
 
-    /// Loads the stripe of a block, if it is in one.
+    /// Loads the stripe that contains a block, or returns `None` if the block is not erasure-coded.
     pub fn of_block(view: &impl View, row: &BlockRow) -> Result<Option<Self>, ViewError> {
         row.stripe.map_or(Ok(None), |id| Self::load(view, id))
     }
@@ -135,7 +142,7 @@ impl Stripe {
         &self.columns[self.code.data()..]
     }
 
-    /// Returns all members and parity blocks.
+    /// Returns all data and parity blocks.
     pub fn blocks(&self) -> impl Iterator<Item = &(BlockId, BlockRow)> {
         self.columns.iter().flat_map(|column| &column.blocks)
     }
@@ -144,28 +151,31 @@ impl Stripe {
         self.data().iter().flat_map(|column| &column.blocks)
     }
 
-    /// Returns the members that a file or a snapshot holds.
+    /// Returns the data blocks that a file or a snapshot still references.
     pub fn live_members(&self) -> impl Iterator<Item = &(BlockId, BlockRow)> {
         self.members().filter(|(_, row)| row.dead_at.is_none())
     }
 
-    /// Returns the lengths of the live and of the dead members.
+    /// Returns the total bytes of the data blocks as `(live, dead)`. Dead blocks are unreferenced, but are needed to
+    /// decode the others.
     pub fn live_and_dead_bytes(&self) -> (u64, u64) {
-        let live: u64 = self.live_members().map(|(_, row)| row.length.get()).sum();
-        (live, self.data().iter().map(Column::bytes).sum::<u64>() - live)
+        let live_bytes: u64 = self.live_members().map(|(_, row)| row.length.get()).sum();
+        (live_bytes, self.data().iter().map(Column::bytes).sum::<u64>() - live_bytes)
     }
 
     pub fn homes(&self) -> Vec<BlockLocation> {
         self.columns.iter().map(|column| column.home).collect()
     }
 
-    /// Returns the replicas of the parity, also damaged ones. Their datanodes decode the members.
+    /// Returns the locations of all parity replicas, including corrupt ones. Their datanodes reconstruct unavailable
+    /// data blocks.
     pub fn decoders(&self) -> impl Iterator<Item = &BlockLocation> {
         let rows = self.parity().iter().flat_map(|column| &column.blocks);
         rows.flat_map(|(_, row)| row.replicas.iter().chain(&row.bad))
     }
 
-    /// Returns the parity blocks that are at their homes and have no description of the stripe beside them.
+    /// Returns the parity blocks that still need a stripe description stored next to them, with their locations. Blocks
+    /// without a replica on their assigned volume are skipped.
     pub fn undescribed(&self) -> impl Iterator<Item = (BlockId, BlockLocation)> {
         self.parity().iter().filter_map(|Column { home, blocks }| {
             let (block, row) = &blocks[0];
@@ -174,7 +184,7 @@ impl Stripe {
     }
 }
 
-/// Returns the same as [`Stripe::decoders`] without reading the members.
+/// Returns the same locations as [`Stripe::decoders`], but reads only the rows of the parity blocks.
 pub fn decoders(view: &impl View, stripe: StripeId) -> Result<Vec<BlockLocation>, ViewError> {
     let mut decoders = Vec::new();
     for index in 0..ErasureCode::MAX_PARITY {

@@ -38,8 +38,8 @@ impl TokenKeysRow {
     /// Adds a key, and drops the keys whose successor was created before `unused_since`.
     pub(crate) fn add(&mut self, secret: Secret, created: Timestamp, unused_since: Timestamp) {
         self.keys.push(TokenKey { id: self.newest().saturating_add(1), secret, created });
-        let unused = self.keys.windows(2).take_while(|pair| pair[1].created < unused_since).count();
-        self.keys.drain(..unused.max(self.keys.len().saturating_sub(MAX_KEYS)));
+        let unused_count = self.keys.windows(2).take_while(|pair| pair[1].created < unused_since).count();
+        self.keys.drain(..unused_count.max(self.keys.len().saturating_sub(MAX_KEYS)));
     }
 }
 

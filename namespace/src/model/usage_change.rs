@@ -19,7 +19,7 @@ pub(crate) struct UsageChange {
 impl UsageChange {
     pub(crate) fn file(file: &FileBody) -> Self {
         let raw = raw_bytes(file.length, file.replication);
-        Self { files: 1, directories: 0, bytes: signed(file.length.get()), raw_bytes: signed(raw), guarded: 0 }
+        Self { files: 1, directories: 0, bytes: to_signed(file.length.get()), raw_bytes: to_signed(raw), guarded: 0 }
     }
 
     /// Returns the usage of one inode, or zero for a directory.
@@ -35,11 +35,11 @@ impl UsageChange {
     pub(crate) fn directory(row: &DirectoryRow) -> Self {
         let usage = row.usage;
         Self {
-            files: signed(usage.files),
-            directories: signed(usage.directories) + 1,
-            bytes: signed(usage.bytes),
-            raw_bytes: signed(usage.raw_bytes),
-            guarded: signed(row.protection().guarded),
+            files: to_signed(usage.files),
+            directories: to_signed(usage.directories) + 1,
+            bytes: to_signed(usage.bytes),
+            raw_bytes: to_signed(usage.raw_bytes),
+            guarded: to_signed(row.protection().guarded),
         }
     }
 
@@ -73,7 +73,7 @@ impl UsageChange {
     }
 }
 
-fn signed(count: u64) -> i64 {
+fn to_signed(count: u64) -> i64 {
     i64::try_from(count).expect("limits keep every sum below 2^63")
 }
 

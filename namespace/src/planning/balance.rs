@@ -31,7 +31,7 @@ use crate::planning::stripes;
 const HEADROOM_PERCENT: u64 = 10;
 /// The maximum number of targets tried for one replica, emptiest first. It exceeds the number of volumes in a rack,
 /// because placement rules may exclude a whole rack.
-const MAX_TRIED: usize = 1024;
+const MAX_TARGETS_TRIED: usize = 1024;
 
 /// A move of one replica, or of a stripe column that is identified by its first block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,8 +107,8 @@ pub struct BalancePlanner {
 }
 
 /// Returns whether a volume can be a source or target of moves. Suspect and draining volumes cannot.
-pub(super) fn participates(member: &VolumeFacts, facts: &ClusterFacts) -> bool {
-    facts.is_available(member) && member.candidate.capacity > ByteSize::ZERO
+pub(super) fn participates(volume_facts: &VolumeFacts, facts: &ClusterFacts) -> bool {
+    facts.is_available(volume_facts) && volume_facts.candidate.capacity > ByteSize::ZERO
 }
 
 /// Returns the bytes that moves may add to a disk (invariant 5).
@@ -118,15 +118,22 @@ pub(super) const fn room(volume: &Candidate) -> u64 {
 
 /// Returns the participating volumes. A plan is stale once this set changes.
 pub fn participants(facts: &ClusterFacts) -> BTreeSet<StorageId> {
-    facts.members.iter().filter(|(_, member)| participates(member, facts)).map(|(storage, _)| *storage).collect()
+    facts
+        .members
+        .iter()
+        .filter(|(_, volume_facts)| participates(volume_facts, facts))
+        .map(|(storage, _)| *storage)
+        .collect()
 }
 
 /// Returns the datanodes in service that do not participate yet: those that are suspect or flapping, or have not
 /// reported to this leader. While there are any, it is unknown whether the cluster is balanced.
 pub fn awaited(facts: &ClusterFacts) -> BTreeSet<NodeId> {
-    let members =
-        facts.members.values().filter(|member| member.liveness != Liveness::Dead && !participates(member, facts));
-    let volumes = members.map(|member| member.candidate.location);
+    let members = facts
+        .members
+        .values()
+        .filter(|volume_facts| volume_facts.liveness != Liveness::Dead && !participates(volume_facts, facts));
+    let volumes = members.map(|volume_facts| volume_facts.candidate.location);
     volumes.filter(|volume| facts.availability(*volume) == Availability::InService).map(|volume| volume.node).collect()
 }
 
@@ -208,7 +215,7 @@ impl BalancePlanner {
     /// Returns the volumes that may receive from a source, the emptiest first. One of the two must be outside the threshold.
     fn targets_for<'a>(&'a self, source: &'a BalancedVolume) -> impl Iterator<Item = &'a BalancedVolume> {
         let targets = self.targets[&source.medium].iter().rev().map(|(_, storage)| &self.volumes[storage]);
-        targets.take_while(|target| self.is_outside(source) || self.is_outside(target)).take(MAX_TRIED)
+        targets.take_while(|target| self.is_outside(source) || self.is_outside(target)).take(MAX_TARGETS_TRIED)
     }
 
     /// Returns the move for a block, if any, and accounts for it in the plan.
@@ -217,7 +224,7 @@ impl BalancePlanner {
             return None;
         }
         let is_allowed = |source, target| respects_placement(row, source, target, facts);
-        let (source, target) = self.choose(&row.replicas, row.length.get(), is_allowed)?;
+        let (source, target) = self.choose_move(&row.replicas, row.length.get(), is_allowed)?;
         Some(BalanceMove { block, generation: row.generation, length: row.length, source, target })
     }
 
@@ -228,7 +235,7 @@ impl BalancePlanner {
             .sort_by_key(|column| Reverse(self.volumes.get(&column.home.storage).map_or(0, BalancedVolume::surplus)));
         columns.into_iter().find_map(|column| {
             let is_allowed = |_, target| stripes::may_move(stripe, column, target, facts);
-            let (source, target) = self.choose(&[column.home], column.bytes(), is_allowed)?;
+            let (source, target) = self.choose_move(&[column.home], column.bytes(), is_allowed)?;
             let (block, row) = &column.blocks[0];
             Some(BalanceMove {
                 block: *block,
@@ -240,8 +247,9 @@ impl BalancePlanner {
         })
     }
 
-    /// Chooses the source and the target for `length` bytes, and counts the move.
-    fn choose(
+    /// Chooses the source and target for `length` bytes, and accounts for the move. Returns `None` if no pair is
+    /// allowed.
+    fn choose_move(
         &mut self,
         sources: &[BlockLocation],
         length: u64,
@@ -257,19 +265,19 @@ impl BalancePlanner {
             })
             .max_by_key(|(source, target)| (source.distance(), target.distance()))
             .map(|(source, target)| (source.location, target.location))?;
-        self.change(source.storage, |volume| volume.used -= length);
-        self.change(target.storage, |volume| {
+        self.update_volume(source.storage, |volume| volume.used -= length);
+        self.update_volume(target.storage, |volume| {
             volume.used += length;
             volume.room -= length;
         });
         Some((source, target))
     }
 
-    fn change(&mut self, storage: StorageId, change: impl FnOnce(&mut BalancedVolume)) {
+    fn update_volume(&mut self, storage: StorageId, update: impl FnOnce(&mut BalancedVolume)) {
         let volume = self.volumes.get_mut(&storage).expect("the volume is known");
         let targets = self.targets.entry(volume.medium).or_default();
         targets.remove(&(volume.distance(), storage));
-        change(volume);
+        update(volume);
         targets.extend(volume.rank_as_target());
     }
 }
@@ -293,49 +301,51 @@ pub(super) fn respects_placement(
     target: BlockLocation,
     facts: &ClusterFacts,
 ) -> bool {
-    let member = |location: &BlockLocation| facts.members.get(&location.storage);
-    let Some(new) = member(&target) else { return false };
+    let volume = |location: &BlockLocation| facts.members.get(&location.storage);
+    let Some(target_volume) = volume(&target) else { return false };
     if row.is_listed_on(target.storage) {
         return false;
     }
-    let others = || row.replicas.iter().filter(|location| **location != source).filter_map(member);
-    let before: BTreeSet<_> = row.replicas.iter().filter_map(member).map(|member| &member.candidate.rack).collect();
-    let after: BTreeSet<_> = others().chain([new]).map(|member| &member.candidate.rack).collect();
-    others().all(|other| other.candidate.host != new.candidate.host)
-        && after.len() >= before.len()
+    let other_volumes = || row.replicas.iter().filter(|location| **location != source).filter_map(volume);
+    let racks_before: BTreeSet<_> =
+        row.replicas.iter().filter_map(volume).map(|volume| &volume.candidate.rack).collect();
+    let racks_after: BTreeSet<_> =
+        other_volumes().chain([target_volume]).map(|volume| &volume.candidate.rack).collect();
+    other_volumes().all(|other| other.candidate.host != target_volume.candidate.host)
+        && racks_after.len() >= racks_before.len()
         && may_remove_source(row, source.storage, target, facts)
 }
 
 /// Returns whether a planned move is still valid for the current row of its block.
-pub fn is_sound(step: &BalanceMove, row: &BlockRow, facts: &ClusterFacts) -> bool {
+pub fn is_sound(planned_move: &BalanceMove, row: &BlockRow, facts: &ClusterFacts) -> bool {
     let is_participant = |location: &BlockLocation| {
         facts.members.get(&location.storage).is_some_and(|member| participates(member, facts))
     };
-    (row.generation, row.length) == (step.generation, step.length)
+    (row.generation, row.length) == (planned_move.generation, planned_move.length)
         && is_movable(row, facts)
-        && row.replicas.contains(&step.source)
-        && is_participant(&step.source)
-        && is_participant(&step.target)
-        && respects_placement(row, step.source, step.target, facts)
+        && row.replicas.contains(&planned_move.source)
+        && is_participant(&planned_move.source)
+        && is_participant(&planned_move.target)
+        && respects_placement(row, planned_move.source, planned_move.target, facts)
 }
 
 /// Returns whether the planned move of a column is still valid for its stripe.
-pub fn is_sound_column(step: &BalanceMove, stripe: &Stripe, facts: &ClusterFacts) -> bool {
-    let column = stripe.columns.iter().find(|column| column.home == step.source);
+pub fn is_sound_column(planned_move: &BalanceMove, stripe: &Stripe, facts: &ClusterFacts) -> bool {
+    let column = stripe.columns.iter().find(|column| column.home == planned_move.source);
     stripes::is_settled(stripe, facts)
-        && column.is_some_and(|column| stripes::may_move(stripe, column, step.target, facts))
+        && column.is_some_and(|column| stripes::may_move(stripe, column, planned_move.target, facts))
 }
 
 /// Returns whether the source can be deleted once the target has its copy: enough other replicas are live and in
 /// service (invariant 1).
 pub fn may_remove_source(row: &BlockRow, source: StorageId, target: BlockLocation, facts: &ClusterFacts) -> bool {
-    let mut after = row.clone();
-    after.replicas.retain(|location| location.storage != source && location.storage != target.storage);
-    after.replicas.push(target);
-    let health = repair::health(&after, facts);
+    let mut row_after = row.clone();
+    row_after.replicas.retain(|location| location.storage != source && location.storage != target.storage);
+    row_after.replicas.push(target);
+    let health = repair::health(&row_after, facts);
     health.live >= health.wanted
         && !health.short()
-        && availability::keeps_margin(&after, availability::margin(row, facts), facts)
+        && availability::keeps_margin(&row_after, availability::margin(row, facts), facts)
 }
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ impl ExtentRun {
         ByteSize::new(bytes(&self.pieces))
     }
 
-    /// Returns whether most of the run is what overwrites have left of longer extents (invariant 4).
+    /// Returns whether more than three fifths of the run are fragments of longer, partly overwritten extents (invariant
+    /// 4).
     pub fn is_mostly_remnants(&self) -> bool {
         // The remnants of one extent have the same distance between their offsets in the file and in the block.
         let mut extents: BTreeMap<(BlockId, u64), (usize, u64)> = BTreeMap::new();
@@ -47,22 +48,22 @@ impl ExtentRun {
             *count += 1;
             *bytes += piece.length.get();
         }
-        let remnants: u64 = extents.values().filter(|(count, _)| *count > 1).map(|(_, bytes)| bytes).sum();
-        remnants * 5 > self.bytes().get() * 3
+        let remnant_bytes: u64 = extents.values().filter(|(count, _)| *count > 1).map(|(_, bytes)| bytes).sum();
+        remnant_bytes * 5 > self.bytes().get() * 3
     }
 
     /// Truncates the run to the pieces that fit in `block_size`. Returns `None` if they are no longer worth joining.
     #[must_use]
     pub fn truncated_to(mut self, block_size: ByteSize) -> Option<Self> {
         let mut remaining = block_size.get();
-        let fits = self.pieces.iter().take_while(|piece| match remaining.checked_sub(piece.length.get()) {
+        let fitting_pieces = self.pieces.iter().take_while(|piece| match remaining.checked_sub(piece.length.get()) {
             Some(rest) => {
                 remaining = rest;
                 true
             }
             None => false,
         });
-        let count = fits.count();
+        let count = fitting_pieces.count();
         self.pieces.truncate(count);
         is_worth_joining(&self.pieces).then_some(self)
     }
@@ -78,12 +79,12 @@ pub struct CompactionPlanner {
 impl CompactionPlanner {
     /// Adds the next extent, and returns the runs that end before it.
     pub fn next(&mut self, inode: InodeId, extent: JoinedExtent) -> Vec<ExtentRun> {
-        let follows = self.inode == Some(inode)
+        let continues_run = self.inode == Some(inode)
             && self.pieces.last().is_none_or(|last| last.offset + last.length.get() == extent.offset)
             && self.pieces.len() < MAX_JOINED
             && bytes(&self.pieces) + extent.length.get() <= MAX_RUN_BYTES.get();
         let is_short = extent.length > ByteSize::ZERO && extent.length < SHORT_EXTENT;
-        let runs = if follows && is_short { Vec::new() } else { self.end() };
+        let runs = if continues_run && is_short { Vec::new() } else { self.end() };
         if is_short {
             self.inode = Some(inode);
             self.pieces.push(extent);
@@ -96,27 +97,27 @@ impl CompactionPlanner {
         let pieces = std::mem::take(&mut self.pieces);
         let Some(inode) = self.inode.take() else { return Vec::new() };
         let mut runs = Vec::new();
-        divide(&pieces, &mut |pieces| runs.push(ExtentRun { inode, pieces: pieces.to_vec() }));
+        split_into_runs(&pieces, &mut |pieces| runs.push(ExtentRun { inode, pieces: pieces.to_vec() }));
         runs
     }
 }
 
 /// Splits `pieces` around any piece that is too long for its run (invariant 2), and reports the runs worth joining.
-fn divide(pieces: &[JoinedExtent], found: &mut impl FnMut(&[JoinedExtent])) {
-    let mut rest = vec![pieces];
-    while let Some(pieces) = rest.pop() {
+fn split_into_runs(pieces: &[JoinedExtent], on_run: &mut impl FnMut(&[JoinedExtent])) {
+    let mut stack = vec![pieces];
+    while let Some(pieces) = stack.pop() {
         if is_worth_joining(pieces) {
-            found(pieces);
+            on_run(pieces);
         } else if pieces.len() >= MIN_RUN_EXTENTS {
-            let (longest, _) = longest(pieces);
-            rest.push(&pieces[longest + 1..]);
-            rest.push(&pieces[..longest]);
+            let (longest_index, _) = longest_piece(pieces);
+            stack.push(&pieces[longest_index + 1..]);
+            stack.push(&pieces[..longest_index]);
         }
     }
 }
 
 fn is_worth_joining(pieces: &[JoinedExtent]) -> bool {
-    pieces.len() >= MIN_RUN_EXTENTS && longest(pieces).1.saturating_mul(2) <= bytes(pieces)
+    pieces.len() >= MIN_RUN_EXTENTS && longest_piece(pieces).1.saturating_mul(2) <= bytes(pieces)
 }
 
 fn bytes(pieces: &[JoinedExtent]) -> u64 {
@@ -124,7 +125,7 @@ fn bytes(pieces: &[JoinedExtent]) -> u64 {
 }
 
 /// Returns the index and length of the longest piece.
-fn longest(pieces: &[JoinedExtent]) -> (usize, u64) {
+fn longest_piece(pieces: &[JoinedExtent]) -> (usize, u64) {
     let lengths = pieces.iter().map(|piece| piece.length.get()).enumerate();
     lengths.max_by_key(|(_, length)| *length).unwrap_or_default()
 }
@@ -234,15 +235,15 @@ mod tests {
                     }
                     for (offset, count) in runs.into_iter().rev() {
                         let first = starts.binary_search(&offset).expect("a run starts at an extent");
-                        let joined: Vec<_> = extents.drain(first..first + count).collect();
-                        let length = joined.iter().map(|(length, _)| length).sum();
-                        let rewrites = joined.iter().map(|(_, rewrites)| rewrites + 1).max().expect("a run is not empty");
+                        let run_extents: Vec<_> = extents.drain(first..first + count).collect();
+                        let length = run_extents.iter().map(|(length, _)| length).sum();
+                        let rewrites = run_extents.iter().map(|(_, rewrites)| rewrites + 1).max().expect("a run is not empty");
                         extents.insert(first, (length, rewrites));
                     }
                 }
             }
-            let limit = SHORT_EXTENT.get().ilog2() + 1;
-            prop_assert!(extents.iter().all(|(_, rewrites)| *rewrites <= limit), "{extents:?}");
+            let max_rewrites = SHORT_EXTENT.get().ilog2() + 1;
+            prop_assert!(extents.iter().all(|(_, rewrites)| *rewrites <= max_rewrites), "{extents:?}");
         }
     }
 }

@@ -96,19 +96,21 @@ impl ClusterFacts {
     }
 
     /// Returns whether a volume is alive and in service, and thus a target of the first choice.
-    pub(super) fn is_available(&self, member: &VolumeFacts) -> bool {
-        member.liveness == Liveness::Alive && self.availability(member.candidate.location) == Availability::InService
+    pub(super) fn is_available(&self, volume: &VolumeFacts) -> bool {
+        volume.liveness == Liveness::Alive && self.availability(volume.candidate.location) == Availability::InService
     }
 
     pub(super) fn available(&self) -> impl Iterator<Item = &Candidate> {
-        self.members.values().filter(|member| self.is_available(member)).map(|member| &member.candidate)
+        self.members.values().filter(|volume| self.is_available(volume)).map(|volume| &volume.candidate)
     }
 
     /// Returns the replicas that can be copied, best first.
     pub fn sources<'a>(&self, replicas: impl IntoIterator<Item = &'a BlockLocation>) -> Vec<BlockLocation> {
-        let mut live: Vec<&VolumeFacts> = replicas.into_iter().filter_map(|location| self.live(location)).collect();
-        live.sort_by_key(|member| (member.liveness, member.candidate.writers, member.candidate.location.storage));
-        live.iter().map(|member| member.candidate.location).collect()
+        let mut live_volumes: Vec<&VolumeFacts> =
+            replicas.into_iter().filter_map(|location| self.live(location)).collect();
+        live_volumes
+            .sort_by_key(|volume| (volume.liveness, volume.candidate.writers, volume.candidate.location.storage));
+        live_volumes.iter().map(|volume| volume.candidate.location).collect()
     }
 
     /// Returns the storage that its class requests for a block.
@@ -123,7 +125,8 @@ impl ClusterFacts {
         Margin::requirements(row, &self.classes.goal(row, self.now), self.rule(row))
     }
 
-    /// Returns the number of good replicas that a block should have. One that has left its stripe has enough to match its code.
+    /// Returns the number of good replicas that a block should have. A formerly erasure-coded block needs enough to
+    /// tolerate as many failures as its code did.
     pub fn copies(&self, row: &BlockRow) -> usize {
         match row.was_coded {
             Some(_) if row.stripe.is_none() => row.copies().max(self.wanted_margin(row).hosts as usize + 1),
@@ -148,26 +151,26 @@ impl ClusterFacts {
         row: &'a BlockRow,
         medium: Option<Medium>,
     ) -> impl Iterator<Item = &'a BlockLocation> {
-        let is_elsewhere = move |location: &&BlockLocation| {
-            self.members.get(&location.storage).is_some_and(|member| !member.candidate.has_medium(medium))
+        let is_on_other_medium = move |location: &&BlockLocation| {
+            self.members.get(&location.storage).is_some_and(|volume| !volume.candidate.has_medium(medium))
         };
-        row.replicas.iter().filter(is_elsewhere)
+        row.replicas.iter().filter(is_on_other_medium)
     }
 
     /// Returns the volume of a replica, unless it is dead or unknown.
     pub fn live(&self, location: &BlockLocation) -> Option<&VolumeFacts> {
-        self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
+        self.members.get(&location.storage).filter(|volume| volume.liveness != Liveness::Dead)
     }
 
     /// Returns the volume of a replica that counts toward replication: one that is live and in service, or in
     /// maintenance.
     pub(super) fn counted(&self, location: &BlockLocation) -> Option<&VolumeFacts> {
-        let counts = |member: &&VolumeFacts| match self.availability(*location) {
-            Availability::InService => member.liveness != Liveness::Dead,
+        let is_counted = |volume: &&VolumeFacts| match self.availability(*location) {
+            Availability::InService => volume.liveness != Liveness::Dead,
             Availability::Draining => false,
             Availability::Maintenance => true,
         };
-        self.members.get(&location.storage).filter(counts)
+        self.members.get(&location.storage).filter(is_counted)
     }
 
     /// Returns the spread rule that applies to a block.

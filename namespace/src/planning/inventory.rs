@@ -80,20 +80,20 @@ pub enum InventoryVerdict {
 /// Returns the differences between a page and `expected`, the state of one volume for the blocks of one digest range.
 pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &InventorySlice) -> Vec<Difference> {
     let mut differences = Vec::new();
-    let mut on_disk: BTreeMap<BlockId, &Stored> = BTreeMap::new();
-    for stored in &page.stored {
-        on_disk.insert(stored.block, stored);
-        let fits = match expected.get(&stored.block) {
+    let mut replicas_on_disk: BTreeMap<BlockId, &Stored> = BTreeMap::new();
+    for replica in &page.stored {
+        replicas_on_disk.insert(replica.block, replica);
+        let is_match = match expected.get(&replica.block) {
             // A damaged replica may have any length.
-            Some(ExpectedState::Kept { generation, bad: true, .. }) => *generation == stored.generation,
+            Some(ExpectedState::Kept { generation, bad: true, .. }) => *generation == replica.generation,
             Some(ExpectedState::Kept { generation, length, bad: false }) => {
-                (*generation, *length) == (stored.generation, stored.length)
+                (*generation, *length) == (replica.generation, replica.length)
             }
-            Some(ExpectedState::Leaving { generation }) => stored.generation <= *generation,
+            Some(ExpectedState::Leaving { generation }) => replica.generation <= *generation,
             None => false,
         };
-        if !fits {
-            differences.push(Difference::Unexpected(*stored));
+        if !is_match {
+            differences.push(Difference::Unexpected(*replica));
         }
     }
     let from = page.after.map_or(Bound::Unbounded, Bound::Excluded);
@@ -104,21 +104,21 @@ pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &InventorySlic
     }
     for (block, expected) in expected.range((from, to)) {
         let is_kept = matches!(expected, ExpectedState::Kept { bad: false, .. });
-        if is_kept && !on_disk.contains_key(block) {
+        if is_kept && !replicas_on_disk.contains_key(block) {
             differences.push(Difference::Missing(*block));
         }
     }
     differences
 }
 
-/// Decides what to do about a difference. `known` must have been read after the volume was listed.
+/// Decides what to do about a difference. `expected` must have been read after the volume was listed.
 pub fn judge(
-    known: ExpectedReplica<'_>,
+    expected: ExpectedReplica<'_>,
     storage: StorageId,
     difference: &Difference,
     facts: &ClusterFacts,
 ) -> InventoryVerdict {
-    match (known, difference) {
+    match (expected, difference) {
         (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Missing(_)) => {
             judge_missing(row, storage)
         }
@@ -126,7 +126,7 @@ pub fn judge(
         (ExpectedReplica::Restored(row), Difference::Unexpected(stored)) => {
             match judge_unexpected(row, storage, stored, facts) {
                 // Repair reads the listed replicas before it removes one.
-                InventoryVerdict::Drop if fits(row, stored) => InventoryVerdict::Adopt,
+                InventoryVerdict::Drop if matches_row(row, stored) => InventoryVerdict::Adopt,
                 verdict => verdict,
             }
         }
@@ -142,16 +142,16 @@ pub fn judge(
     }
 }
 
-fn is_in(list: &[crate::model::block::BlockLocation], storage: StorageId) -> bool {
+fn contains_storage(list: &[crate::model::block::BlockLocation], storage: StorageId) -> bool {
     list.iter().any(|location| location.storage == storage)
 }
 
-fn fits(row: &BlockRow, stored: &Stored) -> bool {
+fn matches_row(row: &BlockRow, stored: &Stored) -> bool {
     (stored.generation, stored.length) == (row.generation, row.length)
 }
 
 fn judge_missing(row: &BlockRow, storage: StorageId) -> InventoryVerdict {
-    if row.state == BlockState::Committed && is_in(&row.replicas, storage) {
+    if row.state == BlockState::Committed && contains_storage(&row.replicas, storage) {
         InventoryVerdict::Check { generation: row.generation, length: row.length }
     } else {
         InventoryVerdict::Wait
@@ -160,22 +160,22 @@ fn judge_missing(row: &BlockRow, storage: StorageId) -> InventoryVerdict {
 
 fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: &ClusterFacts) -> InventoryVerdict {
     // Open blocks and leaving replicas are not touched (invariant 1).
-    if row.state != BlockState::Committed || is_in(&row.leaving, storage) {
+    if row.state != BlockState::Committed || contains_storage(&row.leaving, storage) {
         return InventoryVerdict::Wait;
     }
-    if is_in(&row.bad, storage) {
+    if contains_storage(&row.bad, storage) {
         return InventoryVerdict::Leave;
     }
-    let fits = fits(row, stored);
-    if is_in(&row.replicas, storage) {
-        return if fits { InventoryVerdict::Leave } else { judge_missing(row, storage) };
+    let is_match = matches_row(row, stored);
+    if contains_storage(&row.replicas, storage) {
+        return if is_match { InventoryVerdict::Leave } else { judge_missing(row, storage) };
     }
     // Until the block is fully replicated, any replica may still be needed (invariant 2).
     if repair::health(row, facts).short() || availability::dependable(row, facts).count() < facts.copies(row) {
-        return if fits { InventoryVerdict::Adopt } else { InventoryVerdict::Wait };
+        return if is_match { InventoryVerdict::Adopt } else { InventoryVerdict::Wait };
     }
     // A coded block has one listed replica, which repair reads before it removes this one.
-    if row.stripe.is_some() && fits {
+    if row.stripe.is_some() && is_match {
         return InventoryVerdict::Adopt;
     }
     // A generation newer than the row's comes from a state that this one does not know.

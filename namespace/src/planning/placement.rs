@@ -59,27 +59,27 @@ pub fn extend(
     existing: &[Neighbour<'_>],
     count: usize,
     writer_host: Option<&str>,
-    policy: SpreadRule,
+    rule: SpreadRule,
     seed: u64,
 ) -> Vec<BlockLocation> {
     let mut neighbours = existing.to_vec();
-    let mut chosen = Vec::with_capacity(count.min(candidates.len()));
+    let mut targets = Vec::with_capacity(count.min(candidates.len()));
     for remaining in (1..=count).rev() {
-        let is_unused = |candidate: &&Candidate| neighbours.iter().all(|other| other.host != candidate.host);
-        let unused = || candidates.iter().filter(is_unused);
-        let dominant = dominant_host(unused(), remaining);
-        let best = unused().min_by_key(|candidate| Score {
+        let is_on_unused_host = |candidate: &&Candidate| neighbours.iter().all(|other| other.host != candidate.host);
+        let eligible_candidates = || candidates.iter().filter(is_on_unused_host);
+        let dominant = dominant_host(eligible_candidates(), remaining);
+        let best = eligible_candidates().min_by_key(|candidate| Score {
             is_remote: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
-            rack: rack_penalty(Some(&candidate.rack), &neighbours, policy),
+            rack: rack_penalty(Some(&candidate.rack), &neighbours, rule),
             off_dominant_host: dominant != Some(&candidate.host),
             draw: draw(candidate, seed),
             id: (candidate.location.node, candidate.location.storage),
         });
         let Some(best) = best else { break };
         neighbours.push(Neighbour { host: &best.host, rack: &best.rack });
-        chosen.push(best.location);
+        targets.push(best.location);
     }
-    chosen
+    targets
 }
 
 /// The rank of a candidate. Lower is better, and earlier fields outweigh later ones.
@@ -93,17 +93,18 @@ struct Score {
     id: (NodeId, StorageId),
 }
 
-/// Returns the host whose free space can only be used up if it gets one of the `replicas` of every block, if there is a choice.
+/// Returns the host with so much free space that it needs a replica of every block to fill up with the others. Returns
+/// `None` if there is none, or if every host gets a replica anyway.
 fn dominant_host<'a>(candidates: impl Iterator<Item = &'a Candidate>, replicas: usize) -> Option<&'a str> {
     if replicas < 2 {
         return None;
     }
-    let mut hosts: BTreeMap<&str, u128> = BTreeMap::new();
+    let mut free_by_host: BTreeMap<&str, u128> = BTreeMap::new();
     for candidate in candidates {
-        *hosts.entry(&candidate.host).or_default() += u128::from(candidate.free.get());
+        *free_by_host.entry(&candidate.host).or_default() += u128::from(candidate.free.get());
     }
-    let (host, free) = hosts.iter().max_by_key(|(_, free)| **free)?;
-    (hosts.len() > replicas && free * replicas as u128 >= hosts.values().sum()).then_some(*host)
+    let (host, free) = free_by_host.iter().max_by_key(|(_, free)| **free)?;
+    (free_by_host.len() > replicas && free * replicas as u128 >= free_by_host.values().sum()).then_some(*host)
 }
 
 /// Weighted rendezvous hashing: a candidate has the lowest draw with a probability that is proportional to its weight.
@@ -115,11 +116,11 @@ pub(super) fn draw(candidate: &Candidate, seed: u64) -> u64 {
 }
 
 /// Returns the penalty of a rack, given the existing replicas; 0 is best. `None` stands for a rack without any of them.
-pub(super) fn rack_penalty(rack: Option<&str>, neighbours: &[Neighbour<'_>], policy: SpreadRule) -> usize {
-    let in_rack = neighbours.iter().filter(|other| Some(other.rack) == rack).count();
-    match (policy, neighbours) {
+pub(super) fn rack_penalty(rack: Option<&str>, neighbours: &[Neighbour<'_>], rule: SpreadRule) -> usize {
+    let replicas_in_rack = neighbours.iter().filter(|other| Some(other.rack) == rack).count();
+    match (rule, neighbours) {
         (SpreadRule::TwoRacks, [first, second]) if first.rack != second.rack => usize::from(rack != Some(second.rack)),
-        _ => in_rack,
+        _ => replicas_in_rack,
     }
 }
 

@@ -44,20 +44,20 @@ pub struct RecoveryDecision {
 /// survivors.
 pub fn ending(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<RecoveryDecision> {
     let RecoveryBounds { visible, block_size, only_visible } = bounds;
-    let fit = |offer: &&ReplicaOffer| (visible..=block_size).contains(&offer.length);
-    let lengths = |intact: bool| offers.iter().filter(fit).filter(move |offer| offer.intact == intact);
+    let is_in_bounds = |offer: &&ReplicaOffer| (visible..=block_size).contains(&offer.length);
+    let valid_offers = |intact: bool| offers.iter().filter(is_in_bounds).filter(move |offer| offer.intact == intact);
     // Replicas that may have lost bytes must not shorten the intact ones.
-    let shortest = lengths(true).map(|offer| offer.length).min();
-    let longest_interrupted = || lengths(false).map(|offer| offer.length).max();
-    let found = shortest.or_else(longest_interrupted);
-    let length = match found {
+    let shortest_intact = valid_offers(true).map(|offer| offer.length).min();
+    let longest_interrupted = || valid_offers(false).map(|offer| offer.length).max();
+    let candidate_length = shortest_intact.or_else(longest_interrupted);
+    let length = match candidate_length {
         Some(_) if only_visible => visible,
         Some(length) => length,
         None if visible == ByteSize::ZERO => ByteSize::ZERO,
         None => return None,
     };
     let mut survivors: Vec<StorageId> =
-        offers.iter().filter(fit).filter(|offer| offer.length >= length).map(|offer| offer.storage).collect();
+        offers.iter().filter(is_in_bounds).filter(|offer| offer.length >= length).map(|offer| offer.storage).collect();
     survivors.sort_unstable();
     if length == ByteSize::ZERO {
         survivors.clear();
@@ -97,7 +97,7 @@ mod tests {
         RecoveryBounds { visible: ByteSize::new(visible), block_size: ByteSize::new(100), only_visible: false }
     }
 
-    fn chosen(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<(u64, Vec<u8>)> {
+    fn decide(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<(u64, Vec<u8>)> {
         let RecoveryDecision { length, survivors } = ending(offers, bounds)?;
         Some((length.get(), survivors.iter().map(|storage| storage.as_bytes()[0]).collect()))
     }
@@ -105,28 +105,28 @@ mod tests {
     #[test]
     fn common_prefix_of_intact_replicas_is_kept() {
         let offers = [offer(3, 9, true), offer(1, 7, true), offer(2, 8, false), offer(4, 6, false)];
-        assert_eq!(chosen(&offers, bounds(5)), Some((7, vec![1, 2, 3])));
-        assert_eq!(chosen(&offers[2..], bounds(5)), Some((8, vec![2])), "the longest interrupted replica wins");
-        assert_eq!(chosen(&offers, bounds(8)), Some((9, vec![3])), "replicas below the visible length are ignored");
+        assert_eq!(decide(&offers, bounds(5)), Some((7, vec![1, 2, 3])));
+        assert_eq!(decide(&offers[2..], bounds(5)), Some((8, vec![2])), "the longest interrupted replica wins");
+        assert_eq!(decide(&offers, bounds(8)), Some((9, vec![3])), "replicas below the visible length are ignored");
     }
 
     #[test]
     fn length_is_never_below_visible_length() {
-        assert_eq!(chosen(&[offer(1, 4, true)], bounds(5)), None);
-        assert_eq!(chosen(&[], bounds(5)), None);
-        assert_eq!(chosen(&[], bounds(0)), Some((0, vec![])));
-        assert_eq!(chosen(&[offer(1, 0, true)], bounds(0)), Some((0, vec![])));
+        assert_eq!(decide(&[offer(1, 4, true)], bounds(5)), None);
+        assert_eq!(decide(&[], bounds(5)), None);
+        assert_eq!(decide(&[], bounds(0)), Some((0, vec![])));
+        assert_eq!(decide(&[offer(1, 0, true)], bounds(0)), Some((0, vec![])));
     }
 
     #[test]
     fn offer_beyond_block_size_is_ignored() {
-        assert_eq!(chosen(&[offer(1, 101, true), offer(2, 6, true)], bounds(5)), Some((6, vec![2])));
+        assert_eq!(decide(&[offer(1, 101, true), offer(2, 6, true)], bounds(5)), Some((6, vec![2])));
     }
 
     #[test]
     fn full_quota_keeps_only_visible_bytes() {
         let bounds = RecoveryBounds { only_visible: true, ..bounds(5) };
-        assert_eq!(chosen(&[offer(1, 7, true), offer(2, 5, false)], bounds), Some((5, vec![1, 2])));
+        assert_eq!(decide(&[offer(1, 7, true), offer(2, 5, false)], bounds), Some((5, vec![1, 2])));
     }
 
     #[test]
@@ -165,12 +165,12 @@ mod tests {
             let offers: Vec<ReplicaOffer> =
                 (0_u8..).zip(offers).map(|(storage, (length, intact))| offer(storage, length, intact)).collect();
             let bounds = RecoveryBounds { only_visible, ..bounds(visible) };
-            let found = ending(&offers, bounds);
+            let decision = ending(&offers, bounds);
             let reversed: Vec<ReplicaOffer> = offers.iter().rev().copied().collect();
-            prop_assert_eq!(&ending(&reversed, bounds), &found, "invariant 3");
-            let enough = |offer: &&ReplicaOffer| offer.length >= bounds.visible && offer.length <= bounds.block_size;
-            let Some(RecoveryDecision { length, survivors }) = found else {
-                prop_assert!(visible > 0 && !offers.iter().any(|offer| enough(&offer)));
+            prop_assert_eq!(&ending(&reversed, bounds), &decision, "invariant 3");
+            let is_in_bounds = |offer: &&ReplicaOffer| offer.length >= bounds.visible && offer.length <= bounds.block_size;
+            let Some(RecoveryDecision { length, survivors }) = decision else {
+                prop_assert!(visible > 0 && !offers.iter().any(|offer| is_in_bounds(&offer)));
                 return Ok(());
             };
             prop_assert!(length >= bounds.visible, "invariant 1");
@@ -179,9 +179,9 @@ mod tests {
                 prop_assert!(offers.iter().any(|offer| offer.storage == *survivor && offer.length >= length));
             }
             // Only bytes that every intact replica holds can have been acknowledged.
-            let acknowledged = offers.iter().filter(|offer| offer.intact).map(|offer| offer.length).min();
-            if let Some(acknowledged) = acknowledged.filter(|length| (bounds.visible..=bounds.block_size).contains(length)) {
-                prop_assert!(only_visible || length >= acknowledged, "invariant 2");
+            let acknowledged_length = offers.iter().filter(|offer| offer.intact).map(|offer| offer.length).min();
+            if let Some(acknowledged_length) = acknowledged_length.filter(|length| (bounds.visible..=bounds.block_size).contains(length)) {
+                prop_assert!(only_visible || length >= acknowledged_length, "invariant 2");
             }
         }
     }

@@ -85,7 +85,7 @@ impl Health {
 
 pub fn health(row: &BlockRow, facts: &ClusterFacts) -> Health {
     let live = row.replicas.iter().filter(|location| facts.live(location).is_some()).count();
-    let counted = hosts(row.replicas.iter().filter_map(|location| facts.counted(location)));
+    let counted = count_hosts(row.replicas.iter().filter_map(|location| facts.counted(location)));
     let wanted = facts.copies(row);
     let unreachable = row.replicas.len() - live;
     Health { wanted, live, counted, unreachable, bad: row.bad.len() }
@@ -97,7 +97,9 @@ pub fn is_crowded(row: &BlockRow, facts: &ClusterFacts) -> bool {
     let racks: BTreeSet<&str> = counted().map(|member| member.candidate.rack.as_str()).collect();
     let is_default = row.spread.is_none() && facts.rule(row) == SpreadRule::default();
     let has_other_rack = || facts.rack_census(None).staying.keys().any(|rack| !racks.contains(rack.as_str()));
-    hosts(counted()) >= facts.copies(row) && racks.len() < wanted_racks(row, facts) && (!is_default || has_other_rack())
+    count_hosts(counted()) >= facts.copies(row)
+        && racks.len() < wanted_racks(row, facts)
+        && (!is_default || has_other_rack())
 }
 
 fn wanted_racks(row: &BlockRow, facts: &ClusterFacts) -> usize {
@@ -126,46 +128,46 @@ pub(super) fn plan_for(
     if row.state != BlockState::Committed || row.stripe.is_some() || !is_live {
         return None;
     }
-    let wanted = facts.copies(row);
+    let wanted_copies = facts.copies(row);
     let urgency = |is_cleanup| Urgency { is_cleanup, ..Urgency::from_margin(availability::margin(row, facts)) };
     let counted: Vec<&VolumeFacts> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
     let planner = CopyPlanner { row, facts, counted: &counted, purpose, seed: block_seed(block, seed) };
-    if hosts(counted.iter().copied()) < wanted {
-        return Some((urgency(false), planner.anywhere().or_else(|| make_room(row))?));
+    if count_hosts(counted.iter().copied()) < wanted_copies {
+        return Some((urgency(false), planner.copy_to_any_rack().or_else(|| drop_corrupt_replica(row))?));
     }
     // Only live replicas that are not draining can justify a removal (invariant 4).
-    let reliable: Vec<&VolumeFacts> =
+    let reliable_volumes: Vec<&VolumeFacts> =
         counted.iter().copied().filter(|member| member.liveness != Liveness::Dead).collect();
-    if hosts(reliable.iter().copied()) < wanted {
+    if count_hosts(reliable_volumes.iter().copied()) < wanted_copies {
         return None;
     }
     // A replica in maintenance still counts for its rack.
-    if reliable.len() <= wanted
-        && let Some(work) = planner.in_another_rack()
+    if reliable_volumes.len() <= wanted_copies
+        && let Some(step) = planner.copy_to_another_rack()
     {
-        return Some((urgency(false), work));
+        return Some((urgency(false), step));
     }
-    Some((urgency(true), plan_cleanup(row, facts, &reliable, wanted, block_seed(block, seed))?))
+    Some((urgency(true), plan_cleanup(row, facts, &reliable_volumes, wanted_copies, block_seed(block, seed))?))
 }
 
 /// Returns a copy that is put together from the intact chunks of damaged replicas, for a block without a good one. It may fail.
 pub fn salvage(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> Option<RepairStep> {
     let is_possible = row.stripe.is_none() && health(row, facts).missing() && facts.sources(&row.bad).len() >= 2;
     let planner = CopyPlanner { row, facts, counted: &[], purpose: Purpose::Protection, seed: block_seed(block, seed) };
-    if is_possible { planner.anywhere() } else { None }
+    if is_possible { planner.copy_to_any_rack() } else { None }
 }
 
 /// Returns the replicas that must be read and found good before a surplus one is removed.
 ///
 /// Returns `None` if the surplus replica is not live and at least two live replicas remain.
 pub fn to_verify(row: &BlockRow, facts: &ClusterFacts, surplus: BlockLocation) -> Option<Vec<BlockLocation>> {
-    let stays = |location: &&BlockLocation| **location != surplus && facts.live(location).is_some();
-    let staying: Vec<BlockLocation> = row.replicas.iter().filter(stays).copied().collect();
-    (facts.live(&surplus).is_some() || staying.len() < 2).then_some(staying)
+    let is_survivor = |location: &&BlockLocation| **location != surplus && facts.live(location).is_some();
+    let survivors: Vec<BlockLocation> = row.replicas.iter().filter(is_survivor).copied().collect();
+    (facts.live(&surplus).is_some() || survivors.len() < 2).then_some(survivors)
 }
 
 /// Returns the number of distinct hosts. Replicas on one host fail together, so they count once.
-fn hosts<'a>(members: impl Iterator<Item = &'a VolumeFacts>) -> usize {
+fn count_hosts<'a>(members: impl Iterator<Item = &'a VolumeFacts>) -> usize {
     members.map(|member| member.candidate.host.as_str()).collect::<BTreeSet<_>>().len()
 }
 
@@ -179,42 +181,47 @@ struct CopyPlanner<'a> {
 }
 
 impl CopyPlanner<'_> {
-    fn anywhere(&self) -> Option<RepairStep> {
-        let beside = (&self.neighbours()[..], self.facts.rule(self.row));
-        let sampled = self.facts.sample_beside(self.medium(), beside, self.seed, |volume| self.fits(volume));
-        let search = |liveness| self.search(&|member| member.liveness == liveness);
-        let target = sampled.map(|volume| volume.location).or_else(|| search(Liveness::Alive));
-        target.or_else(|| search(Liveness::Held)).map(|target| self.copy_to(target))
+    fn copy_to_any_rack(&self) -> Option<RepairStep> {
+        let constraints = (&self.neighbours()[..], self.facts.rule(self.row));
+        let sample =
+            self.facts.sample_beside(self.medium(), constraints, self.seed, |volume| self.can_hold_copy(volume));
+        let best_target = |liveness| self.best_target(&|member| member.liveness == liveness);
+        let target = sample.map(|volume| volume.location).or_else(|| best_target(Liveness::Alive));
+        target.or_else(|| best_target(Liveness::Held)).map(|target| self.copy_to(target))
     }
 
     /// Returns a copy to another rack, if the replicas that count share too few (invariant 5). The surplus that it causes is removed
     /// before the next one is planned.
-    fn in_another_rack(&self) -> Option<RepairStep> {
-        let used: BTreeSet<&str> = self.counted.iter().map(|member| member.candidate.rack.as_str()).collect();
-        if used.len() >= wanted_racks(self.row, self.facts)
-            || self.facts.sampler(None).is_some_and(|sampler| !sampler.has_rack_outside(&used))
+    fn copy_to_another_rack(&self) -> Option<RepairStep> {
+        let used_racks: BTreeSet<&str> = self.counted.iter().map(|member| member.candidate.rack.as_str()).collect();
+        if used_racks.len() >= wanted_racks(self.row, self.facts)
+            || self.facts.sampler(None).is_some_and(|sampler| !sampler.has_rack_outside(&used_racks))
         {
             return None;
         }
-        let elsewhere =
-            |member: &VolumeFacts| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
-        let scope = SampleScope::OutsideRacks(used.clone());
-        let sampled = self.facts.sample(self.medium(), &scope, self.seed, |volume| self.fits(volume));
-        sampled.map(|volume| volume.location).or_else(|| self.search(&elsewhere)).map(|target| self.copy_to(target))
+        let is_in_unused_rack = |member: &VolumeFacts| {
+            member.liveness == Liveness::Alive && !used_racks.contains(member.candidate.rack.as_str())
+        };
+        let scope = SampleScope::OutsideRacks(used_racks.clone());
+        let sample = self.facts.sample(self.medium(), &scope, self.seed, |volume| self.can_hold_copy(volume));
+        sample
+            .map(|volume| volume.location)
+            .or_else(|| self.best_target(&is_in_unused_rack))
+            .map(|target| self.copy_to(target))
     }
 
     /// Ranks all eligible volumes and returns the best.
-    fn search(&self, is_eligible: &dyn Fn(&VolumeFacts) -> bool) -> Option<BlockLocation> {
+    fn best_target(&self, is_eligible: &dyn Fn(&VolumeFacts) -> bool) -> Option<BlockLocation> {
         let Self { row, facts, purpose, seed, .. } = *self;
         if facts.room_summary(purpose).largest < row.length {
             return None;
         }
-        let may_hold = |member: &&VolumeFacts| is_eligible(member) && self.fits(&member.candidate);
-        let with_room = |member: &VolumeFacts| Candidate {
+        let may_hold = |member: &&VolumeFacts| is_eligible(member) && self.can_hold_copy(&member.candidate);
+        let with_usable_space = |member: &VolumeFacts| Candidate {
             free: facts.usable_space(&member.candidate, purpose),
             ..member.candidate.clone()
         };
-        let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_room).collect();
+        let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_usable_space).collect();
         let medium = self.medium();
         if candidates.iter().any(|candidate| candidate.has_medium(medium)) {
             candidates.retain(|candidate| candidate.has_medium(medium));
@@ -222,7 +229,7 @@ impl CopyPlanner<'_> {
         placement::extend(&candidates, &self.neighbours(), 1, None, facts.rule(row), seed).pop()
     }
 
-    fn fits(&self, volume: &Candidate) -> bool {
+    fn can_hold_copy(&self, volume: &Candidate) -> bool {
         self.facts.usable_space(volume, self.purpose) >= self.row.length && self.facts.admits(volume, self.row)
     }
 
@@ -250,49 +257,49 @@ pub(super) fn block_seed(block: BlockId, seed: u64) -> u64 {
 
 /// Drops a damaged replica, which may occupy the only possible target. The caller has checked that a live good one
 /// exists.
-fn make_room(row: &BlockRow) -> Option<RepairStep> {
+fn drop_corrupt_replica(row: &BlockRow) -> Option<RepairStep> {
     row.bad.first().map(|replica| RepairStep::DropBad { replica: *replica })
 }
 
-/// Chooses a damaged, lost or surplus replica to remove from a block that has enough copies on `live`.
+/// Chooses a damaged, lost or surplus replica to remove from a block that has enough copies on `live_volumes`.
 fn plan_cleanup(
     row: &BlockRow,
     facts: &ClusterFacts,
-    live: &[&VolumeFacts],
-    wanted: usize,
+    live_volumes: &[&VolumeFacts],
+    wanted_copies: usize,
     seed: u64,
 ) -> Option<RepairStep> {
     if let Some(replica) = row.bad.first() {
         return Some(RepairStep::DropBad { replica: *replica });
     }
-    if row.replicas.len() <= wanted || availability::dependable(row, facts).next().is_none() {
+    if row.replicas.len() <= wanted_copies || availability::dependable(row, facts).next().is_none() {
         return None;
     }
     let is_lost = |location: &&BlockLocation| facts.live(location).is_none() && facts.counted(location).is_none();
     if let Some(replica) = row.replicas.iter().find(is_lost) {
         return Some(RepairStep::RemoveExcess { replica: *replica });
     }
-    if live.len() <= wanted {
+    if live_volumes.len() <= wanted_copies {
         return None;
     }
     let medium = facts.goal(row).stage.medium;
-    let before = availability::margin(row, facts);
-    let is_dispensable = |member: &&&VolumeFacts| {
-        let mut after = row.clone();
-        after.replicas.retain(|location| *location != member.candidate.location);
-        availability::keeps_margin(&after, before, facts)
+    let current_margin = availability::margin(row, facts);
+    let is_dispensable = |volume: &&&VolumeFacts| {
+        let mut row_after = row.clone();
+        row_after.replicas.retain(|location| *location != volume.candidate.location);
+        availability::keeps_margin(&row_after, current_margin, facts)
     };
-    let excess = live.iter().filter(is_dispensable).max_by_key(|member| {
-        let others = || live.iter().filter(|other| other.candidate.location != member.candidate.location);
-        let same_host = others().filter(|other| other.candidate.host == member.candidate.host).count();
-        let same_rack = others().filter(|other| other.candidate.rack == member.candidate.rack).count();
+    let surplus_volume = live_volumes.iter().filter(is_dispensable).max_by_key(|volume| {
+        let others = || live_volumes.iter().filter(|other| other.candidate.location != volume.candidate.location);
+        let same_host = others().filter(|other| other.candidate.host == volume.candidate.host).count();
+        let same_rack = others().filter(|other| other.candidate.rack == volume.candidate.rack).count();
         // Ties are broken by lower liveness, a wrong medium, and then less free space. Disks with similar free space
         // are chosen evenly.
-        let free_magnitude = member.candidate.free.get().checked_ilog2();
-        let tiebreak = placement::location_hash(member.candidate.location, seed);
-        (same_host, same_rack, member.liveness, !member.candidate.has_medium(medium), Reverse(free_magnitude), tiebreak)
+        let free_magnitude = volume.candidate.free.get().checked_ilog2();
+        let tiebreak = placement::location_hash(volume.candidate.location, seed);
+        (same_host, same_rack, volume.liveness, !volume.candidate.has_medium(medium), Reverse(free_magnitude), tiebreak)
     });
-    excess.map(|member| RepairStep::RemoveExcess { replica: member.candidate.location })
+    surplus_volume.map(|volume| RepairStep::RemoveExcess { replica: volume.candidate.location })
 }
 
 #[cfg(test)]

@@ -24,24 +24,24 @@ pub fn protected_data(
     limit: usize,
 ) -> Result<(Vec<ProtectedData>, Option<BlockId>), ViewError> {
     let page = blocks(view, after, limit)?;
-    let mut found = Vec::new();
-    let mut rows = 0;
+    let mut items = Vec::new();
+    let mut rows_read = 0;
     for (block, row) in page {
-        rows += 1;
+        rows_read += 1;
         match row.stripe {
-            None => found.push(ProtectedData::Block(block, row)),
+            None => items.push(ProtectedData::Block(block, row)),
             Some(id) if block == id.parity_block(0) => {
                 let stripe = Stripe::load(view, id)?;
-                rows += stripe.iter().flat_map(Stripe::members).count();
-                found.extend(stripe.map(ProtectedData::Stripe));
+                rows_read += stripe.iter().flat_map(Stripe::members).count();
+                items.extend(stripe.map(ProtectedData::Stripe));
             }
             Some(_) => {}
         }
-        if rows >= limit {
-            return Ok((found, Some(block)));
+        if rows_read >= limit {
+            return Ok((items, Some(block)));
         }
     }
-    Ok((found, None))
+    Ok((items, None))
 }
 
 /// Returns at most `limit` extents of all files after the position `after`, sorted by inode and offset.
@@ -72,11 +72,11 @@ fn extents_in(
     if let Some((inode, offset)) = after {
         range = range.after(key::extent(inode, offset));
     }
-    let read = |(key, value): (Vec<u8>, Vec<u8>)| {
+    let decode_extent = |(key, value): (Vec<u8>, Vec<u8>)| {
         let ExtentRow { block, length, block_offset } = codec::decode(&key, &value)?;
         Ok((key::owner_of(&key)?, JoinedExtent { offset: key::offset_of(&key)?, length, block, block_offset }))
     };
-    view.page(&range, limit)?.into_iter().map(read).collect()
+    view.page(&range, limit)?.into_iter().map(decode_extent).collect()
 }
 
 pub fn block(view: &impl View, block: BlockId) -> Result<Option<BlockRow>, ViewError> {
@@ -105,8 +105,8 @@ pub fn removals(
     after: Option<&DeletedReplica>,
     limit: usize,
 ) -> Result<Vec<DeletedReplica>, ViewError> {
-    let found = removals_with_lengths(view, storage, after, limit)?;
-    Ok(found.into_iter().map(|(replica, _)| replica).collect())
+    let removals = removals_with_lengths(view, storage, after, limit)?;
+    Ok(removals.into_iter().map(|(replica, _)| replica).collect())
 }
 
 /// Like [`removals`], but with the length of each replica. The length is zero for orphans, and for removals scheduled

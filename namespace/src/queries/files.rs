@@ -148,9 +148,9 @@ pub fn open_even_if_removed(
     offset: u64,
     length: u64,
 ) -> Result<OpenedFile, QueryError> {
-    let found = open(view, caller, place, offset, length);
+    let result = open(view, caller, place, offset, length);
     // The directories that protected a removed file are not known, so other users cannot be checked.
-    if matches!(found, Err(QueryError::Refused(Error::NotFound { .. })))
+    if matches!(result, Err(QueryError::Refused(Error::NotFound { .. })))
         && place.path.is_empty()
         && caller.is_superuser()
         && let Some((_, row @ InodeRow { body: InodeBody::File(_), .. })) = InodeLocation::find(view, place.base)?
@@ -158,7 +158,7 @@ pub fn open_even_if_removed(
         let attributes = row.attributes(None);
         return open_row(view, (row, attributes), (offset, length));
     }
-    found
+    result
 }
 
 fn open_row(
@@ -243,12 +243,12 @@ pub fn extents(
         FileData::Inline { .. } if offset < length => (vec![(offset, ByteSize::new(length - offset))], 0),
         FileData::Inline { .. } => (Vec::new(), 0),
         FileData::Blocks { extents, .. } => {
-            let (found, _) = locate_extents(view, row.inode, (offset, length), limit + 1)?;
+            let (located_extents, _) = locate_extents(view, row.inode, (offset, length), limit + 1)?;
             let range = |block: LocatedExtentRow| {
                 let start = block.offset.max(offset);
                 (start, ByteSize::new(block.offset + block.length.get() - start))
             };
-            (found.into_iter().map(range).collect(), *extents)
+            (located_extents.into_iter().map(range).collect(), *extents)
         }
     };
     let more = data.len() > limit;
@@ -268,14 +268,14 @@ fn locate_extents(
     if let Some((key, _)) = view.last(&key::extent(inode, 0), &range.from)? {
         range.from = key;
     }
-    let mut found = Vec::new();
+    let mut extents = Vec::new();
     let mut decoders = BTreeMap::new();
     // Two more than the limit: the extent before the range, and the one that shows where the result ends.
-    let rows = limit.saturating_add(2).min(EXTENT_PAGE);
+    let page_size = limit.saturating_add(2).min(EXTENT_PAGE);
     loop {
-        let page = view.page(&range, rows)?;
-        let Some((last, _)) = page.last() else { return Ok((found, end)) };
-        let more = page.len() == rows;
+        let page = view.page(&range, page_size)?;
+        let Some((last, _)) = page.last() else { return Ok((extents, end)) };
+        let has_more = page.len() == page_size;
         range = range.after(last.clone());
         for (key, value) in page {
             let offset = key::offset_of(&key)?;
@@ -285,8 +285,8 @@ fn locate_extents(
             if length == ByteSize::ZERO || offset.saturating_add(length.get()) <= from || offset >= end {
                 continue;
             }
-            if found.len() == limit {
-                return Ok((found, offset));
+            if extents.len() == limit {
+                return Ok((extents, offset));
             }
             let ExtentRow { block, block_offset, .. } = extent;
             let decoders = match row.stripe {
@@ -296,10 +296,10 @@ fn locate_extents(
                 Some(id) => decoders[&id].clone(),
                 None => Vec::new(),
             };
-            found.push(LocatedExtentRow { block, offset, length, block_offset, row, decoders });
+            extents.push(LocatedExtentRow { block, offset, length, block_offset, row, decoders });
         }
-        if !more {
-            return Ok((found, end));
+        if !has_more {
+            return Ok((extents, end));
         }
     }
 }

@@ -32,25 +32,25 @@ pub enum ResolvedIdentity {
 }
 
 /// Looks up a public key, in two to four reads.
-pub fn identity(view: &impl View, public: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
-    Ok(match view.row(&key::identity(public))? {
+pub fn identity(view: &impl View, public_key: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
+    Ok(match view.row(&key::identity(public_key))? {
         None => ResolvedIdentity::Unknown,
         Some(KeyHolder::Node { name }) => match view.row::<NodeKeyRow>(&key::node_key(&name))? {
-            Some(row) if row.key == *public => ResolvedIdentity::Node { name, datanode: row.datanode },
+            Some(row) if row.key == *public_key => ResolvedIdentity::Node { name, datanode: row.datanode },
             Some(_) | None => ResolvedIdentity::Revoked,
         },
         Some(KeyHolder::Invitation { name }) => match view.row::<InvitationRow>(&key::invitation(&name))? {
-            Some(row) if row.key == *public && !identities::is_expired(&row, now) => {
+            Some(row) if row.key == *public_key && !identities::is_expired(&row, now) => {
                 ResolvedIdentity::Invitation { name }
             }
             Some(_) | None => ResolvedIdentity::Expired,
         },
-        Some(KeyHolder::AccessKey { .. }) => user(view, public)?,
+        Some(KeyHolder::AccessKey { .. }) => resolve_user(view, public_key)?,
     })
 }
 
-fn user(view: &impl View, public: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
-    let Some((access_key, row)) = identities::access_key_with(view, public)? else {
+fn resolve_user(view: &impl View, public_key: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
+    let Some((access_key, row)) = identities::access_key_with(view, public_key)? else {
         return Ok(ResolvedIdentity::Revoked);
     };
     let principal = match row.user {

@@ -62,9 +62,9 @@ pub fn open_key(
     length: u64,
     with_parts: bool,
 ) -> Result<OpenedObject, QueryError> {
-    let record = bucket::open(view, caller, bucket)?;
+    let bucket_row = bucket::open(view, caller, bucket)?;
     let key = ObjectKey::parse(bucket, key)?;
-    let Some((_, row)) = bucket::lookup(view, caller, &record, &key)? else {
+    let Some((_, row)) = bucket::lookup(view, caller, &bucket_row, &key)? else {
         return Err(Error::NotFound { place: key.show() }.into());
     };
     open_row(view, caller, &key, &row, (offset, length), with_parts)
@@ -87,28 +87,29 @@ pub fn open_version(
     range: (u64, u64),
     with_parts: bool,
 ) -> Result<OpenedVersion, QueryError> {
-    let record = bucket::open(view, caller, bucket)?;
+    let bucket_row = bucket::open(view, caller, bucket)?;
     let key = ObjectKey::parse(bucket, key)?;
-    let is_versioned = versions::versioning(view, record.inode)?.is_some();
-    let all = match is_versioned {
-        true => KeyVersions::load(view, caller, &record, &key)?,
-        false => KeyVersions::without_history(view, caller, &record, &key)?,
+    let is_versioned = versions::versioning(view, bucket_row.inode)?.is_some();
+    let key_versions = match is_versioned {
+        true => KeyVersions::load(view, caller, &bucket_row, &key)?,
+        false => KeyVersions::without_history(view, caller, &bucket_row, &key)?,
     };
-    let found = match version {
+    let stored_version = match version {
         Some(id) => {
-            let found = all.find(view, id)?.ok_or_else(|| versions::not_found(&key))?;
-            versions::check_access(view, caller, &found, record.inode, &key)?;
-            found
+            let stored_version = key_versions.find(view, id)?.ok_or_else(|| versions::not_found(&key))?;
+            versions::check_access(view, caller, &stored_version, bucket_row.inode, &key)?;
+            stored_version
         }
         None => {
             // If another interface has removed the current file, an older version does not take its place.
-            let latest = if is_versioned || all.current.is_some() { all.latest(view)? } else { None };
+            let latest = if is_versioned || key_versions.current.is_some() { key_versions.latest(view)? } else { None };
             let latest = latest.filter(|latest| latest.history.is_none() || latest.version.is_marker);
             latest.ok_or_else(|| Error::NotFound { place: key.show() })?
         }
     };
-    let object = found.file.map(|(_, row)| open_row(view, caller, &key, &row, range, with_parts)).transpose()?;
-    Ok(OpenedVersion { version: is_versioned.then_some(found.version), object })
+    let object =
+        stored_version.file.map(|(_, row)| open_row(view, caller, &key, &row, range, with_parts)).transpose()?;
+    Ok(OpenedVersion { version: is_versioned.then_some(stored_version.version), object })
 }
 
 fn open_row(
@@ -141,7 +142,7 @@ pub fn bucket(view: &impl View, caller: AccessContext<'_>, name: &str) -> Result
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let mut bucket = describe_bucket(view, name.to_owned(), row)?;
     if caller.owns(&entry) {
-        bucket.lifecycle = BucketRules::load(view, name)?.map(|found| found.rules).unwrap_or_default();
+        bucket.lifecycle = BucketRules::load(view, name)?.map(|lifecycle| lifecycle.rules).unwrap_or_default();
         for setting in BucketSetting::ALL {
             bucket.settings.extend(xattr::stored(view, &entry, setting.attribute())?.map(|value| (setting, value)));
         }

@@ -25,7 +25,7 @@ pub fn lock_holder(
     let owner = LockOwner { session, owner: request.owner };
     let Some(kind) = request.kind else { return Ok(None) };
     let table = LockTable::load(view, inode, request.family)?;
-    Ok(table.conflicts(owner, request.range, kind).min_by_key(|held| held.range.first))
+    Ok(table.conflicts(owner, request.range, kind).min_by_key(|lock| lock.range.first))
 }
 
 /// Returns at most `limit` existing sessions that follow `after`, in id order.
@@ -67,8 +67,8 @@ pub fn session_summary(
     limit: usize,
 ) -> Result<Option<SessionSummary>, ViewError> {
     let Some(row) = view.session(session)? else { return Ok(None) };
-    let marks = view.page(&key::locked_inodes(session), limit)?;
-    let locked = marks.iter().map(|(mark, _)| key::inode_of_session(mark)).collect::<Result<_, _>>()?;
+    let index_rows = view.page(&key::locked_inodes(session), limit)?;
+    let locked = index_rows.iter().map(|(index_key, _)| key::inode_of_session(index_key)).collect::<Result<_, _>>()?;
     Ok(Some(SessionSummary {
         client: row.client,
         opened: row.opened,
@@ -93,7 +93,7 @@ pub struct UnclosedFile {
 
 /// Returns at most `limit` files that await recovery and follow `after`, in inode order.
 pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
-    let mut found = Vec::new();
+    let mut unclosed_files = Vec::new();
     for inode in open_files(view, LeaseRow::RECOVERY, after, limit)? {
         let lease: LeaseRow = view.require(&key::lease(inode))?;
         let Some(number) = lease.block else { continue };
@@ -112,7 +112,7 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
             FileData::Inline { content, .. } => ByteSize::new(content.len() as u64),
         };
         let block = BlockId::new(inode, number);
-        found.push(UnclosedFile {
+        unclosed_files.push(UnclosedFile {
             block,
             row: view.require(&key::block(block))?,
             block_size: file.block_size,
@@ -120,18 +120,18 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
             journal: None,
         });
     }
-    Ok(found)
+    Ok(unclosed_files)
 }
 
 /// Returns at most `limit` files whose write journals wait for recovery.
 pub fn recovering_journals(view: &impl View, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
-    let unclosed = |journal: JournalRow| {
+    let to_unclosed_file = |journal: JournalRow| {
         let block = journal.block;
         let kept_inline = ByteSize::new(journal.checkpoint);
         let row = view.require(&key::block(block))?;
         Ok(UnclosedFile { block, row, block_size: types::journal::MAX_LENGTH, kept_inline, journal: Some(journal) })
     };
-    journals::of_session(view, LeaseRow::RECOVERY, limit)?.into_iter().map(unclosed).collect()
+    journals::of_session(view, LeaseRow::RECOVERY, limit)?.into_iter().map(to_unclosed_file).collect()
 }
 
 /// Returns at most `limit` files that a session is writing and that follow `after`, in inode order.

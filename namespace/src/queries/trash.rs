@@ -44,12 +44,12 @@ pub fn trash(
     let mut page = if range.from < range.to { view.page(&range, limit + 1)? } else { Vec::new() };
     let more = page.len() > limit;
     page.truncate(limit);
-    let trashed = |(key, value): (Vec<u8>, Vec<u8>)| {
+    let decode_item = |(key, value): (Vec<u8>, Vec<u8>)| {
         let (uid, item) = key::trash_of_key(&key)?;
         let (_, entry) = trash::entry_of(view, item)?;
         Ok(TrashItem { uid, item, row: codec::decode(&key, &value)?, attributes: files::attributes(view, &entry)? })
     };
-    Ok((page.into_iter().map(trashed).collect::<Result<_, ViewError>>()?, more))
+    Ok((page.into_iter().map(decode_item).collect::<Result<_, ViewError>>()?, more))
 }
 
 /// Returns whether any trash item has expired at `now`.
@@ -60,7 +60,7 @@ pub fn trash_is_due(view: &impl View, now: Timestamp) -> Result<bool, ViewError>
 /// Returns the total usage of the trash.
 pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
     Ok(match trash::root(view)? {
-        Some(top) => view.require::<DirectoryRow>(&key::directory(top))?.usage,
+        Some(trash_root) => view.require::<DirectoryRow>(&key::directory(trash_root))?.usage,
         None => Usage::default(),
     })
 }
@@ -89,12 +89,12 @@ pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64,
                 let extent: ExtentRow = codec::decode(&key, &value)?;
                 let Some(stripe) = view.block(extent.block)?.and_then(|block| block.stripe) else { continue };
                 let code = match codes.entry(stripe) {
-                    Entry::Occupied(known) => *known.get(),
-                    Entry::Vacant(new) => *new.insert(view.require::<StripeRow>(&key::stripe(stripe))?.code()),
+                    Entry::Occupied(entry) => *entry.get(),
+                    Entry::Vacant(entry) => *entry.insert(view.require::<StripeRow>(&key::stripe(stripe))?.code()),
                 };
                 let length = extent.length.get();
-                let coded = code.map_or(length, |code| length * code.width() as u64 / code.data() as u64);
-                correction += coded as i64 - (length * u64::from(file.replication)) as i64;
+                let coded_bytes = code.map_or(length, |code| length * code.width() as u64 / code.data() as u64);
+                correction += coded_bytes as i64 - (length * u64::from(file.replication)) as i64;
             }
         }
     }

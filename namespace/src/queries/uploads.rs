@@ -81,22 +81,22 @@ pub fn uploads(
     bucket: &str,
     query: &UploadQuery<'_>,
 ) -> Result<UploadPage, QueryError> {
-    let record = bucket::open(view, caller, bucket)?;
-    let (directory, _) = access::directory_entry(view, record.inode)?;
+    let bucket_row = bucket::open(view, caller, bucket)?;
+    let (directory, _) = access::directory_entry(view, bucket_row.inode)?;
     caller.check(&directory, Right::Read, || bucket.to_owned())?;
     let max = query.max.min(MAX_UPLOADS);
     let mut page = UploadPage::default();
     if max == 0 {
         return Ok(page);
     }
-    let mut range = key::uploads(record.inode, query.prefix);
-    if let Some(start) = start(record.inode, query) {
+    let mut range = key::uploads(bucket_row.inode, query.prefix);
+    if let Some(start) = start_key(bucket_row.inode, query) {
         range.from = range.from.max(start);
     }
     let mut bytes = 0;
     'pages: loop {
         let rows = view.page(&range, PAGE)?;
-        let last_page = rows.len() < PAGE;
+        let is_last_page = rows.len() < PAGE;
         for (row_key, value) in rows {
             let (_, name, id) = key::upload_of(&row_key)?;
             range.from = key::successor(&row_key);
@@ -104,7 +104,7 @@ pub fn uploads(
             let item = match common {
                 Some(prefix) => {
                     // Skip the remaining keys with this prefix.
-                    range.from = key::uploads(record.inode, &prefix).to;
+                    range.from = key::uploads(bucket_row.inode, &prefix).to;
                     (prefix.as_slice() > query.after).then_some(UploadItem::Prefix(prefix))
                 }
                 None => Some(UploadItem::Upload(upload_of(name, id, codec::decode(&row_key, &value)?))),
@@ -126,14 +126,14 @@ pub fn uploads(
                 continue 'pages;
             }
         }
-        if last_page {
+        if is_last_page {
             return Ok(page);
         }
     }
 }
 
 /// Returns the first row key after the markers of the query, or `None` if it has no key marker.
-fn start(directory: InodeId, query: &UploadQuery<'_>) -> Option<Vec<u8>> {
+fn start_key(directory: InodeId, query: &UploadQuery<'_>) -> Option<Vec<u8>> {
     match (query.after, query.after_id) {
         (b"", _) => None,
         (after, Some(id)) => Some(key::successor(&key::upload(directory, after, id))),
@@ -170,20 +170,20 @@ pub fn parts(
     let range = key::parts(name.id).after(key::part(name.id, after));
     let mut rows = view.page(&range, limit + 1)?;
     let mut bytes = 0;
-    let fits = |(_, value): &&(Vec<u8>, Vec<u8>)| {
-        let first = bytes == 0;
+    let fits_in_page = |(_, value): &&(Vec<u8>, Vec<u8>)| {
+        let is_first = bytes == 0;
         bytes += value.len();
-        first || bytes <= MAX_BYTES
+        is_first || bytes <= MAX_BYTES
     };
-    let limit = rows.iter().take(limit).take_while(fits).count();
+    let limit = rows.iter().take(limit).take_while(fits_in_page).count();
     let more = rows.len() > limit;
     rows.truncate(limit);
-    let part = |(row_key, value): (Vec<u8>, Vec<u8>)| {
+    let decode_part = |(row_key, value): (Vec<u8>, Vec<u8>)| {
         let (_, number) = key::part_of(&row_key)?;
         let PartRow { inode, length, modified, etag, properties, .. } = codec::decode(&row_key, &value)?;
         Ok(PartSummary { number, inode, length, modified, etag, properties })
     };
-    let parts = rows.into_iter().map(part).collect::<Result<_, ViewError>>()?;
+    let parts = rows.into_iter().map(decode_part).collect::<Result<_, ViewError>>()?;
     Ok(UploadPartPage { upload: upload_of(&name.key, name.id, row), parts, more })
 }
 
@@ -209,19 +209,19 @@ pub fn abandoned_uploads(
         range = range.after(key::upload(*directory, key, *id));
     }
     let rows = view.page(&range, limit)?;
-    let full = rows.len() == limit;
-    let mut found = Vec::new();
-    let mut last = None;
+    let is_full_page = rows.len() == limit;
+    let mut abandoned_uploads = Vec::new();
+    let mut last_upload = None;
     for (row_key, value) in rows {
         let (directory, name, id) = key::upload_of(&row_key)?;
         let upload = AbandonedUpload { directory, key: name.to_vec(), id };
         let row: UploadRow = codec::decode(&row_key, &value)?;
         if row.initiated <= before || !resolve::is_attached(view, directory)? {
-            found.push(upload.clone());
+            abandoned_uploads.push(upload.clone());
         }
-        last = Some(upload);
+        last_upload = Some(upload);
     }
-    Ok((found, last.filter(|_| full)))
+    Ok((abandoned_uploads, last_upload.filter(|_| is_full_page)))
 }
 
 /// Returns the bytes of all parts of incomplete uploads, with all replicas.

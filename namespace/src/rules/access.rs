@@ -56,7 +56,7 @@ impl<'a> AccessContext<'a> {
     }
 
     /// Returns the principal whose permissions must be checked, or `None` for a superuser.
-    fn unprivileged(self) -> Option<&'a Principal> {
+    fn unprivileged_principal(self) -> Option<&'a Principal> {
         let is_super =
             |principal: &Principal| principal.uid == 0 || self.supergroup.is_some_and(|group| principal.is_in(group));
         self.principal.filter(|principal| !is_super(principal))
@@ -75,13 +75,16 @@ impl<'a> AccessContext<'a> {
     /// Fails unless `row` grants all permissions in `mask`. In an access control list, a single entry must grant them
     /// all.
     pub(crate) fn check_all(self, row: &InodeRow, mask: u32, place: impl FnOnce() -> String) -> Result<(), Error> {
-        let Some(principal) = self.unprivileged() else { return Ok(()) };
+        let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         if acl::grants(principal, row, Permissions::of_bits(mask)) {
             return Ok(());
         }
-        let requested = || Right::ALL.into_iter().filter(|right| mask & right.bit() != 0);
-        let lacks = |right: &Right| !acl::grants(principal, row, Permissions::of_bits(right.bit()));
-        let right = requested().find(lacks).or_else(|| requested().next()).expect("a denied mask is not empty");
+        let requested_rights = || Right::ALL.into_iter().filter(|right| mask & right.bit() != 0);
+        let is_denied = |right: &Right| !acl::grants(principal, row, Permissions::of_bits(right.bit()));
+        let right = requested_rights()
+            .find(is_denied)
+            .or_else(|| requested_rights().next())
+            .expect("a denied mask is not empty");
         Err(Error::AccessDenied { place: place(), uid: principal.uid, right })
     }
 
@@ -98,17 +101,17 @@ impl<'a> AccessContext<'a> {
 
     /// Returns whether the caller owns the inode or is a superuser.
     pub(crate) fn owns(self, row: &InodeRow) -> bool {
-        self.unprivileged().is_none_or(|principal| principal.uid == row.uid)
+        self.unprivileged_principal().is_none_or(|principal| principal.uid == row.uid)
     }
 
     /// Fails unless the caller can search `directory` and all its ancestors (invariant 2). The directory must be
     /// attached to the root.
     pub(crate) fn check_ancestors(self, view: &impl View, directory: InodeId) -> Outcome<()> {
-        let Some(principal) = self.unprivileged() else { return Ok(()) };
+        let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         let property = || AncestryProperty::SearchableBy(principal.clone());
         let search = |ancestor| -> Outcome<_> {
             let (row, parent) = directory_entry(view, ancestor)?;
-            self.check(&row, Right::Search, || show(ancestor))?;
+            self.check(&row, Right::Search, || format_directory(ancestor))?;
             Ok(Some(parent))
         };
         if principal.path_check.is_some() {
@@ -131,12 +134,12 @@ impl<'a> AccessContext<'a> {
     }
 
     pub(crate) fn is_superuser(self) -> bool {
-        self.unprivileged().is_none()
+        self.unprivileged_principal().is_none()
     }
 
     /// Fails unless the caller is the owner or a superuser.
     pub(crate) fn check_owner(self, row: &InodeRow, place: impl FnOnce() -> String) -> Result<(), Error> {
-        match self.unprivileged() {
+        match self.unprivileged_principal() {
             Some(principal) if principal.uid != row.uid => Err(Error::NotOwner { place: place(), uid: principal.uid }),
             _ => Ok(()),
         }
@@ -144,7 +147,7 @@ impl<'a> AccessContext<'a> {
 
     /// Fails unless the caller is a superuser.
     pub(crate) fn check_superuser(self, place: impl FnOnce() -> String) -> Result<(), Error> {
-        match self.unprivileged() {
+        match self.unprivileged_principal() {
             Some(principal) => Err(Error::OnlySuperuser { place: place(), uid: principal.uid }),
             None => Ok(()),
         }
@@ -152,7 +155,7 @@ impl<'a> AccessContext<'a> {
 
     /// Fails unless the caller may add entries to `directory`.
     pub(crate) fn check_add(self, view: &impl View, directory: InodeId, place: impl FnOnce() -> String) -> Outcome<()> {
-        if self.unprivileged().is_some() {
+        if self.unprivileged_principal().is_some() {
             let (row, _) = directory_entry(view, directory)?;
             self.check(&row, Right::Write, place)?;
         }
@@ -169,7 +172,7 @@ impl<'a> AccessContext<'a> {
         parent: impl FnOnce() -> String,
         place: impl FnOnce() -> String,
     ) -> Outcome<()> {
-        let Some(principal) = self.unprivileged() else { return Ok(()) };
+        let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         let (parent_row, _) = directory_entry(view, directory)?;
         self.check(&parent_row, Right::Write, parent)?;
         if is_denied_by_sticky_bit(principal, &parent_row, row) {
@@ -178,26 +181,26 @@ impl<'a> AccessContext<'a> {
         Ok(())
     }
 
-    /// Fails unless the caller may remove the whole subtree of `top`. As for `rm -r`, this needs read, write and search
-    /// permission on every non-empty directory. Also fails if more than [`MAX_CHECKED`] entries would have to be
+    /// Fails unless the caller may remove the whole subtree of `root`. As for `rm -r`, this needs read, write and
+    /// search permission on every non-empty directory. Also fails if more than [`MAX_CHECKED`] entries would have to be
     /// checked.
-    pub(crate) fn check_remove_below(self, view: &impl View, top: &InodeRow, place: &str) -> Outcome<()> {
-        let Some(principal) = self.unprivileged() else { return Ok(()) };
-        let mut pending = vec![top.clone()];
-        let mut checked = 0;
-        while let Some(row) = pending.pop() {
+    pub(crate) fn check_remove_below(self, view: &impl View, root: &InodeRow, place: &str) -> Outcome<()> {
+        let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
+        let mut stack = vec![root.clone()];
+        let mut checked_count = 0;
+        while let Some(row) = stack.pop() {
             let usage = view.require::<DirectoryRow>(&key::directory(row.inode))?.usage;
             if usage.entries == 0 {
                 continue;
             }
-            let display = || if row.inode == top.inode { place.to_owned() } else { row.inode.to_string() };
-            self.check_all(&row, Permissions::ALL.bits(), display)?;
+            let display_path = || if row.inode == root.inode { place.to_owned() } else { row.inode.to_string() };
+            self.check_all(&row, Permissions::ALL.bits(), display_path)?;
             if usage.directories == 0 && row.mode & STICKY == 0 {
                 continue;
             }
-            let entries = view.page(&key::entries(row.inode), MAX_CHECKED - checked + 1)?;
-            checked += entries.len();
-            if checked > MAX_CHECKED {
+            let entries = view.page(&key::entries(row.inode), MAX_CHECKED - checked_count + 1)?;
+            checked_count += entries.len();
+            if checked_count > MAX_CHECKED {
                 return Err(Error::TreeTooLarge { place: place.to_owned(), limit: MAX_CHECKED as u32 }.into());
             }
             for (key, value) in entries {
@@ -206,7 +209,7 @@ impl<'a> AccessContext<'a> {
                     return Err(Error::Sticky { place: entry.inode.to_string(), uid: principal.uid }.into());
                 }
                 if entry.body == InodeBody::Directory {
-                    pending.push(entry);
+                    stack.push(entry);
                 }
             }
         }
@@ -220,16 +223,16 @@ impl<'a> AccessContext<'a> {
         change: &AttrChange,
         place: impl Fn() -> String,
     ) -> Result<(), Error> {
-        let Some(principal) = self.unprivileged() else { return Ok(()) };
+        let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         let uid = principal.uid;
         let is_owner = principal.uid == row.uid;
         let keeps_owner = change.uid.is_none_or(|uid| uid == row.uid);
-        let own_group = change.gid.is_none_or(|gid| gid == row.gid || principal.is_in(gid));
-        if (change.uid.is_some() || change.gid.is_some()) && !(is_owner && keeps_owner && own_group) {
+        let is_own_group = change.gid.is_none_or(|gid| gid == row.gid || principal.is_in(gid));
+        if (change.uid.is_some() || change.gid.is_some()) && !(is_owner && keeps_owner && is_own_group) {
             return Err(Error::OwnerFixed { place: place(), uid });
         }
-        let own_times = change.mtime.is_some() || change.atime.is_some() || change.present.is_some();
-        if !is_owner && (change.mode.is_some() || own_times) {
+        let sets_explicit_times = change.mtime.is_some() || change.atime.is_some() || change.present.is_some();
+        if !is_owner && (change.mode.is_some() || sets_explicit_times) {
             return Err(Error::NotOwner { place: place(), uid });
         }
         if change.replication.is_some() || (change.touch && !is_owner) {
@@ -241,7 +244,7 @@ impl<'a> AccessContext<'a> {
     /// Returns `mode` as the caller may set it on an inode of group `gid`. Setgid is cleared unless the caller is in
     /// that group or is a superuser.
     pub(crate) fn permitted_mode(self, mode: u32, gid: u32) -> u32 {
-        match self.unprivileged() {
+        match self.unprivileged_principal() {
             Some(principal) if !principal.is_in(gid) => mode & !SETGID,
             _ => mode,
         }
@@ -250,7 +253,7 @@ impl<'a> AccessContext<'a> {
     /// Returns the ownership of a new inode before inheritance from its directory. A superuser gets the requested one.
     /// Other callers get their own uid, and the requested group only if they belong to it.
     pub(crate) fn ownership(self, requested: OwnerAndMode) -> OwnerAndMode {
-        match self.unprivileged() {
+        match self.unprivileged_principal() {
             Some(principal) if principal.is_in(requested.gid) => OwnerAndMode { uid: principal.uid, ..requested },
             Some(principal) => OwnerAndMode { uid: principal.uid, gid: principal.gid, ..requested },
             None => requested,
@@ -291,6 +294,6 @@ pub(crate) fn directory_entry(view: &impl View, directory: InodeId) -> Result<(I
     Ok((view.require::<InodeRow>(&key::entry(parent, &name))?, parent))
 }
 
-fn show(directory: InodeId) -> String {
+fn format_directory(directory: InodeId) -> String {
     if directory == InodeId::ROOT { "/".to_owned() } else { directory.to_string() }
 }

@@ -13,28 +13,28 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EntryCountChange {
     /// Whether to update the times of the directory. Not set if only something deeper in the subtree changed.
-    touched: bool,
-    number: i64,
+    updates_times: bool,
+    count: i64,
     subdirectories: i64,
 }
 
 impl EntryCountChange {
-    pub(crate) const SAME: Self = Self { touched: false, number: 0, subdirectories: 0 };
+    pub(crate) const SAME: Self = Self { updates_times: false, count: 0, subdirectories: 0 };
     /// An entry was replaced or renamed, so only the times change.
-    pub(crate) const TOUCHED: Self = Self { touched: true, ..Self::SAME };
+    pub(crate) const TOUCHED: Self = Self { updates_times: true, ..Self::SAME };
 
     pub(crate) fn added(body: &InodeBody) -> Self {
-        Self { touched: true, number: 1, subdirectories: i64::from(*body == InodeBody::Directory) }
+        Self { updates_times: true, count: 1, subdirectories: i64::from(*body == InodeBody::Directory) }
     }
 
     pub(crate) fn removed(body: &InodeBody) -> Self {
-        Self { touched: true, number: -1, subdirectories: -i64::from(*body == InodeBody::Directory) }
+        Self { updates_times: true, count: -1, subdirectories: -i64::from(*body == InodeBody::Directory) }
     }
 
     pub(crate) fn exchanged(old: &InodeBody, new: &InodeBody) -> Self {
         let old = Self::removed(old);
         let new = Self::added(new);
-        Self { touched: true, number: 0, subdirectories: old.subdirectories + new.subdirectories }
+        Self { updates_times: true, count: 0, subdirectories: old.subdirectories + new.subdirectories }
     }
 }
 
@@ -46,11 +46,11 @@ pub(crate) fn account<V: View>(
     entries: EntryCountChange,
     delta: UsageChange,
 ) -> Result<(), ViewError> {
-    if !entries.touched && delta.is_zero() {
+    if !entries.updates_times && delta.is_zero() {
         return Ok(());
     }
     let Some(row) = txn.rows.directory(directory)? else { return Ok(()) };
-    let mut current = add(txn, directory, row, entries, delta)?;
+    let mut current = update_directory(txn, directory, row, entries, delta)?;
     if delta.is_zero() {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(crate) fn account<V: View>(
     while current != InodeId::NONE
         && let Some(row) = txn.rows.directory(current)?
     {
-        current = add(txn, current, row, EntryCountChange::SAME, delta)?;
+        current = update_directory(txn, current, row, EntryCountChange::SAME, delta)?;
     }
     Ok(())
 }
@@ -79,12 +79,12 @@ fn is_without_quota(view: &impl View, directory: InodeId) -> Result<bool, ViewEr
 /// A change of a directory that no longer exists is dropped: the removal of that directory subtracted sums that lacked it.
 pub(crate) fn settle<V: View>(
     txn: &mut Transaction<'_, V>,
-    unsettled: impl IntoIterator<Item = (InodeId, UsageChange)>,
+    pending_changes: impl IntoIterator<Item = (InodeId, UsageChange)>,
 ) -> Result<(), ViewError> {
     let mut totals: BTreeMap<InodeId, UsageChange> = BTreeMap::new();
     let mut parents_first = Vec::new();
-    for (directory, delta) in unsettled {
-        let first = parents_first.len();
+    for (directory, delta) in pending_changes {
+        let chain_start = parents_first.len();
         let mut current = directory;
         while !totals.contains_key(&current)
             && let Some(row) = txn.rows.directory(current)?
@@ -92,36 +92,36 @@ pub(crate) fn settle<V: View>(
             totals.insert(current, UsageChange::default());
             parents_first.push((std::mem::replace(&mut current, row.parent), row));
         }
-        parents_first[first..].reverse();
+        parents_first[chain_start..].reverse();
         totals.entry(directory).and_modify(|total| *total = total.plus(delta));
     }
     for (directory, row) in parents_first.into_iter().rev() {
         let delta = totals[&directory];
-        let parent = add(txn, directory, row, EntryCountChange::SAME, delta)?;
+        let parent = update_directory(txn, directory, row, EntryCountChange::SAME, delta)?;
         totals.entry(parent).and_modify(|total| *total = total.plus(delta));
     }
     Ok(())
 }
 
 /// Updates the usage of one directory, and returns its parent.
-fn add<V: View>(
+fn update_directory<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,
     mut row: DirectoryRow,
     entries: EntryCountChange,
     delta: UsageChange,
 ) -> Result<InodeId, ViewError> {
-    if entries.touched {
+    if entries.updates_times {
         row.mtime = txn.now;
         row.ctime = txn.now;
     }
     // A placeholder for old rows that have no subdirectory count.
-    let mut unknown = u64::from(u32::MAX);
+    let mut placeholder = u64::from(u32::MAX);
     let mut protection = row.protection();
     let usage = &mut row.usage;
     let sums = [
-        (row.subdirectories.as_mut().unwrap_or(&mut unknown), entries.subdirectories),
-        (&mut usage.entries, entries.number),
+        (row.subdirectories.as_mut().unwrap_or(&mut placeholder), entries.subdirectories),
+        (&mut usage.entries, entries.count),
         (&mut usage.files, delta.files),
         (&mut usage.directories, delta.directories),
         (&mut usage.bytes, delta.bytes),
@@ -129,8 +129,8 @@ fn add<V: View>(
         (&mut protection.guarded, delta.guarded),
     ];
     for (sum, change) in sums {
-        let changed = sum.checked_add_signed(change).filter(|sum| i64::try_from(*sum).is_ok());
-        *sum = changed.ok_or_else(|| ViewError::Row {
+        let new_sum = sum.checked_add_signed(change).filter(|sum| i64::try_from(*sum).is_ok());
+        *sum = new_sum.ok_or_else(|| ViewError::Row {
             key: key::show(&key::directory(directory)),
             reason: format!("its sum {sum} cannot change by {change}"),
         })?;
@@ -153,7 +153,7 @@ pub(crate) fn account_change<V: View>(
     account(txn, directory, EntryCountChange::SAME, delta)
 }
 
-/// Counts that a directory has gained or lost its snapshots or its versioning.
+/// Adjusts the count of protected directories after a directory has gained or lost its snapshots or versioning.
 pub(crate) fn account_guarded<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,

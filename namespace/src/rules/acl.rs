@@ -17,12 +17,12 @@ pub(crate) const PERMISSIONS: u32 = 0o777;
 pub(crate) fn grants(principal: &Principal, row: &InodeRow, requested: Permissions) -> bool {
     let Some(acl) = &row.acl else {
         // Only the owner bits apply to the owner, even if other bits grant more.
-        let class = match principal.uid == row.uid {
+        let shift = match principal.uid == row.uid {
             true => 6,
             false if principal.is_in(row.gid) => 3,
             false => 0,
         };
-        return Permissions::of_bits(row.mode >> class).contain(requested);
+        return Permissions::of_bits(row.mode >> shift).contain(requested);
     };
     if principal.uid == row.uid {
         return acl.owner().contain(requested);
@@ -32,10 +32,10 @@ pub(crate) fn grants(principal: &Principal, row: &InodeRow, requested: Permissio
         return acl.users()[index].permissions.and(mask).contain(requested);
     }
     let owning_group = principal.is_in(row.gid).then(|| acl.group());
-    let named = acl.groups().iter().filter(|group| principal.is_in(group.id)).map(|group| group.permissions);
-    let mut groups = owning_group.into_iter().chain(named).peekable();
+    let named_groups = acl.groups().iter().filter(|group| principal.is_in(group.id)).map(|group| group.permissions);
+    let mut groups = owning_group.into_iter().chain(named_groups).peekable();
     match groups.peek() {
-        Some(_) => groups.any(|granted| granted.and(mask).contain(requested)),
+        Some(_) => groups.any(|permissions| permissions.and(mask).contain(requested)),
         None => acl.others().contain(requested),
     }
 }

@@ -39,8 +39,8 @@ impl AclKind {
 
 /// Returns the attribute names of the lists that the inode has.
 pub(crate) fn names(row: &InodeRow) -> impl Iterator<Item = Vec<u8>> {
-    let both = [AclKind::Access, AclKind::Default].into_iter();
-    both.filter(|kind| kind.in_row(row).is_some()).map(|kind| kind.name().to_vec())
+    let kinds = [AclKind::Access, AclKind::Default].into_iter();
+    kinds.filter(|kind| kind.in_row(row).is_some()).map(|kind| kind.name().to_vec())
 }
 
 /// Returns a list as an attribute value. This needs no permission on the inode itself.

@@ -179,8 +179,8 @@ pub(crate) fn properties(view: &impl View, row: &InodeRow) -> Result<Vec<u8>, Vi
 }
 
 fn stored_etag(row: &InodeRow) -> Result<Option<EtagRow>, ViewError> {
-    let found = row.xattrs.iter().flatten().find(|xattr| xattr.name == ETAG);
-    match found.and_then(|xattr| xattr.value.as_ref()) {
+    let attribute = row.xattrs.iter().flatten().find(|xattr| xattr.name == ETAG);
+    match attribute.and_then(|xattr| xattr.value.as_ref()) {
         Some(value) => Ok(Some(codec::decode(ETAG, value)?)),
         None => Ok(None),
     }
@@ -214,13 +214,13 @@ pub(crate) fn describe<V: View>(
     Ok(())
 }
 
-/// Fails unless `condition` holds for the object `found`. A condition that needs an object fails with `NotFound` if
-/// there is none.
-pub(crate) fn check(condition: Option<&ObjectCondition>, found: Option<&InodeRow>, key: &ObjectKey) -> Outcome<()> {
-    let failed = || Error::PreconditionFailed { place: key.show() };
-    match (condition, found) {
+/// Fails unless `condition` holds for `object`. A condition that needs an object fails with `NotFound` if there is
+/// none.
+pub(crate) fn check(condition: Option<&ObjectCondition>, object: Option<&InodeRow>, key: &ObjectKey) -> Outcome<()> {
+    let precondition_error = || Error::PreconditionFailed { place: key.show() };
+    match (condition, object) {
         (None, _) | (Some(ObjectCondition::Absent), None) | (Some(ObjectCondition::Exists), Some(_)) => Ok(()),
-        (Some(ObjectCondition::Absent), Some(_)) => Err(failed().into()),
+        (Some(ObjectCondition::Absent), Some(_)) => Err(precondition_error().into()),
         (Some(ObjectCondition::Exists | ObjectCondition::Matches { .. }), None) => {
             Err(Error::NotFound { place: key.show() }.into())
         }
@@ -228,7 +228,7 @@ pub(crate) fn check(condition: Option<&ObjectCondition>, found: Option<&InodeRow
             if etags.contains(&etag(row)?) {
                 Ok(())
             } else {
-                Err(failed().into())
+                Err(precondition_error().into())
             }
         }
     }
@@ -254,9 +254,9 @@ pub(crate) fn slot_of<V: View>(
             None => {
                 txn.caller.check_add(&txn.rows, directory, || key.show_names(index))?;
                 let slot = EntryRef { directory, name: name.as_bytes().to_vec() };
-                let created = tree::add_directory(txn, &slot, tree::parent(owner))?;
-                set_implicit(txn, created.inode, true)?;
-                created.inode
+                let new_directory = tree::add_directory(txn, &slot, tree::parent(owner))?;
+                set_implicit(txn, new_directory.inode, true)?;
+                new_directory.inode
             }
         };
     }
@@ -282,11 +282,11 @@ pub(crate) fn slot_for_file<V: View>(
 /// Returns the directories of a tree, parents first, if all are implicit and there is nothing else in it.
 ///
 /// Another interface leaves such a tree when it removes the last file below a prefix.
-pub(crate) fn unlisted_tree(view: &impl View, top: &InodeRow) -> Result<Option<Vec<InodeId>>, ViewError> {
-    if top.body != InodeBody::Directory || !has_keys_as_listed(view)? {
+pub(crate) fn unlisted_tree(view: &impl View, root: &InodeRow) -> Result<Option<Vec<InodeId>>, ViewError> {
+    if root.body != InodeBody::Directory || !has_keys_as_listed(view)? {
         return Ok(None);
     }
-    let mut tree = vec![top.inode];
+    let mut tree = vec![root.inode];
     let mut next = 0;
     while let Some(&directory) = tree.get(next) {
         if !view.require::<DirectoryRow>(&key::directory(directory))?.is_disposable() {
@@ -333,11 +333,11 @@ pub(crate) fn set_implicit<V: View>(
     Ok(())
 }
 
-/// Removes empty implicit directories from `directory` up to, but excluding, `top`. Stops at the first one that the
+/// Removes empty implicit directories from `directory` up to, but excluding, `root`. Stops at the first one that the
 /// caller may not remove.
-pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, top: InodeId, directory: InodeId) -> Outcome<()> {
+pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, root: InodeId, directory: InodeId) -> Outcome<()> {
     let mut current = directory;
-    while current != top {
+    while current != root {
         let row: DirectoryRow = txn.rows.require(&key::directory(current))?;
         if !row.is_disposable() || row.usage.entries > 0 {
             break;

@@ -34,7 +34,7 @@ impl ContentTerms {
 pub(crate) struct ContentEditor {
     pub(crate) row: InodeRow,
     pub(crate) home: InodeLocation,
-    counted: UsageChange,
+    accounted_usage: UsageChange,
     /// The length before the change.
     old_length: u64,
     /// Whether the change keeps the existing bytes, if its offset does not show that.
@@ -45,38 +45,38 @@ impl ContentEditor {
     /// Loads a file that the caller may change. The lease holder may change it too, unless a block is open. A named
     /// writer needs the lease, and no other permission.
     pub(crate) fn load_for_change<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
-        let content = Self::find(txn, place)?;
+        let editor = Self::find(txn, place)?;
         if txn.gateway.is_some() {
-            let inode = content.row.inode;
-            let lease = content.lease(txn)?.filter(|lease| Some(lease.session) == txn.session);
-            return content.check_no_open_block(Some(lease.ok_or(Error::LeaseLost { inode })?));
+            let inode = editor.row.inode;
+            let lease = editor.lease(txn)?.filter(|lease| Some(lease.session) == txn.session);
+            return editor.check_no_open_block(Some(lease.ok_or(Error::LeaseLost { inode })?));
         }
         // An owner with an open handle was authorized at open, possibly as the creator, so the mode is not checked
         // again.
         let is_open = match txn.session {
-            Some(session) => txn.rows.get(&key::handle(content.row.inode, session))?.is_some(),
+            Some(session) => txn.rows.get(&key::handle(editor.row.inode, session))?.is_some(),
             None => false,
         };
-        if !(is_open && txn.caller.owns(&content.row)) {
-            txn.caller.check(&content.row, Right::Write, || path::show(place))?;
+        if !(is_open && txn.caller.owns(&editor.row)) {
+            txn.caller.check(&editor.row, Right::Write, || path::show(place))?;
         }
-        match content.lease(txn)? {
+        match editor.lease(txn)? {
             Some(lease) if lease.is_recovering() => Err(Error::BeingRecovered { place: path::show(place) }.into()),
             Some(lease) if Some(lease.owner()) != txn.session => {
                 let place = path::show(place);
                 let holder = lease.owner();
                 Err(Error::LeaseHeld { place, holder, soft_limit: None }.into())
             }
-            lease => content.check_no_open_block(lease),
+            lease => editor.check_no_open_block(lease),
         }
     }
 
     /// Loads a file whose extents are to be shared. Fails if the caller cannot read it or a block is open.
     pub(crate) fn load_for_sharing<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
-        let content = Self::find(txn, place)?;
-        txn.caller.check(&content.row, Right::Read, || path::show(place))?;
-        let lease = content.lease(txn)?;
-        content.check_no_open_block(lease)
+        let editor = Self::find(txn, place)?;
+        txn.caller.check(&editor.row, Right::Read, || path::show(place))?;
+        let lease = editor.lease(txn)?;
+        editor.check_no_open_block(lease)
     }
 
     /// Loads a file by inode number, even in a removed subtree, without checking permissions or leases.
@@ -94,12 +94,18 @@ impl ContentEditor {
 
     fn new(home: InodeLocation, row: InodeRow) -> Outcome<Self> {
         let file = row.require_file()?;
-        Ok(Self { counted: UsageChange::file(file), old_length: file.length.get(), keeps_bytes: None, home, row })
+        Ok(Self {
+            accounted_usage: UsageChange::file(file),
+            old_length: file.length.get(),
+            keeps_bytes: None,
+            home,
+            row,
+        })
     }
 
     fn lease<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<Option<LeaseRow>> {
-        let writing = self.row.require_file()?.writing;
-        Ok(if writing { txn.rows.lease(self.row.inode)? } else { None })
+        let is_writing = self.row.require_file()?.writing;
+        Ok(if is_writing { txn.rows.lease(self.row.inode)? } else { None })
     }
 
     fn check_no_open_block(self, lease: Option<LeaseRow>) -> Outcome<Self> {
@@ -229,7 +235,7 @@ impl ContentEditor {
         }
         file.mtime = terms.mtime.unwrap_or(now);
         file.ctime = now;
-        let change = UsageChange::between(self.counted, UsageChange::file(file));
+        let change = UsageChange::between(self.accounted_usage, UsageChange::file(file));
         self.home.put(txn, &self.row);
         if let Some(directory) = self.home.counted_in(&txn.rows, self.row.inode)? {
             accounting::account_change(txn, directory, change)?;

@@ -1,7 +1,7 @@
 //! The rows of delegations.
 //!
-//! 1. A delegation has a row, a mark at each ancestor, and an entry in the row of its holder. The system row counts
-//!    delegations.
+//! 1. A delegation has a row, an index entry under each ancestor, and an entry in the row of its holder. The system row
+//!    counts delegations.
 //! 2. Delegations end with their session.
 //! 3. A reserved inode number is used at most once.
 
@@ -15,9 +15,9 @@ use crate::rules::inode_numbers;
 use crate::rules::transaction::Transaction;
 
 /// The number of inode numbers that are added to a reservation when it has fewer than this left.
-const RESERVED: u64 = 2 * deferred::QUEUE_CHANGES as u64;
+const RESERVATION_SIZE: u64 = 2 * deferred::QUEUE_CHANGES as u64;
 /// The number of full client queues for which a quota must have room.
-const QUEUES: u64 = 4;
+const HEADROOM_QUEUES: u64 = 4;
 
 /// Returns the session to which a directory is delegated.
 pub fn holder_of(view: &impl View, directory: InodeId) -> Result<Option<SessionId>, ViewError> {
@@ -26,8 +26,8 @@ pub fn holder_of(view: &impl View, directory: InodeId) -> Result<Option<SessionI
 
 /// Returns the delegations below a directory, at most `MAX_STEP` (10,000) of them.
 pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
-    let delegation = |(mark, _): (Vec<u8>, _)| {
-        let directory = key::inode_of_session(&mark)?;
+    let delegation = |(index_key, _): (Vec<u8>, _)| {
+        let directory = key::inode_of_session(&index_key)?;
         Ok(Delegation { directory, session: view.require::<DelegationRow>(&key::delegation(directory))?.session })
     };
     view.page(&key::delegations_below(ancestor), MAX_STEP as usize)?.into_iter().map(delegation).collect()
@@ -35,13 +35,13 @@ pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, Vie
 
 /// Returns all delegations that were granted at or before a time.
 pub fn granted_until(view: &impl View, time: Timestamp) -> Result<Vec<Delegation>, ViewError> {
-    let mut found = Vec::new();
-    for (mark, _) in view.page(&key::delegations_below(InodeId::ROOT), usize::MAX)? {
-        let directory = key::inode_of_session(&mark)?;
+    let mut delegations = Vec::new();
+    for (index_key, _) in view.page(&key::delegations_below(InodeId::ROOT), usize::MAX)? {
+        let directory = key::inode_of_session(&index_key)?;
         let DelegationRow { session, granted, .. } = view.require(&key::delegation(directory))?;
-        found.extend((granted <= time).then_some(Delegation { directory, session }));
+        delegations.extend((granted <= time).then_some(Delegation { directory, session }));
     }
-    Ok(found)
+    Ok(delegations)
 }
 
 pub(crate) fn of_session(view: &impl View, session: SessionId) -> Result<HolderRow, ViewError> {
@@ -88,11 +88,11 @@ pub(crate) fn revoke<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) 
 
 /// Stores the row of a holder, with enough inode numbers for a full queue.
 pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mut holder: HolderRow) -> Reservation {
-    let remaining: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
-    let more = inode_numbers::available(&txn.system, RESERVED);
-    if remaining < RESERVED && more > 0 && !holder.directories.is_empty() {
+    let reserved_count: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
+    let available_count = inode_numbers::available(&txn.system, RESERVATION_SIZE);
+    if reserved_count < RESERVATION_SIZE && available_count > 0 && !holder.directories.is_empty() {
         let start = txn.system.next_inode;
-        txn.system.next_inode = InodeId::new(start.get() + more);
+        txn.system.next_inode = InodeId::new(start.get() + available_count);
         holder.inodes.push(InodeRange { start, end: txn.system.next_inode });
     }
     txn.put(key::holder(session), &holder);
@@ -114,9 +114,9 @@ pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<boo
 /// Returns whether the quota of this directory alone is too tight for deferred changes.
 pub(crate) fn has_tight_quota(row: &DirectoryRow) -> bool {
     let quota = row.quota.unwrap_or_default();
-    let lacks = |kind: QuotaKind, limit: Option<u64>, queue: u64| {
-        limit.is_some_and(|limit| limit.saturating_sub(kind.used(&row.usage)) < QUEUES * queue)
+    let lacks_headroom = |kind: QuotaKind, limit: Option<u64>, queue_size: u64| {
+        limit.is_some_and(|limit| limit.saturating_sub(kind.used(&row.usage)) < HEADROOM_QUEUES * queue_size)
     };
-    lacks(QuotaKind::RawBytes, quota.raw_bytes, deferred::QUEUE_RAW_BYTES)
-        || lacks(QuotaKind::Inodes, quota.inodes, deferred::QUEUE_CHANGES as u64)
+    lacks_headroom(QuotaKind::RawBytes, quota.raw_bytes, deferred::QUEUE_RAW_BYTES)
+        || lacks_headroom(QuotaKind::Inodes, quota.inodes, deferred::QUEUE_CHANGES as u64)
 }

@@ -16,19 +16,19 @@ use crate::rules::resolve;
 
 /// Returns the policy in effect in a directory (invariant 1).
 pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
-    let mut found = InheritedPolicy::default();
+    let mut policy = InheritedPolicy::default();
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
         let DirectoryPolicy { replication, spread, class } = row.policy.unwrap_or_default();
-        found.replication = found.replication.or(replication.map(|count| (count, current)));
-        found.spread = found.spread.or(spread.map(|rule| (rule, current)));
-        found.class = found.class.or(class.map(|class| (class, current)));
-        if found.replication.is_some() && found.spread.is_some() && found.class.is_some() {
+        policy.replication = policy.replication.or(replication.map(|count| (count, current)));
+        policy.spread = policy.spread.or(spread.map(|rule| (rule, current)));
+        policy.class = policy.class.or(class.map(|class| (class, current)));
+        if policy.replication.is_some() && policy.spread.is_some() && policy.class.is_some() {
             break;
         }
         current = row.parent;
     }
-    Ok(found)
+    Ok(policy)
 }
 
 /// Returns the policy for new files in a directory, with the paths that it is inherited from.
@@ -40,9 +40,9 @@ pub fn in_force(view: &impl View, caller: AccessContext<'_>, place: &PathRef) ->
     let InheritedPolicy { replication, spread, class } = nearest(view, row.inode)?;
     let path = |directory| Ok::<_, ViewError>(resolve::path_to(view, directory)?.unwrap_or_default());
     Ok(EffectivePolicy {
-        replication: replication.map(|(count, from)| Ok::<_, ViewError>((count, path(from)?))).transpose()?,
-        spread: spread.map(|(rule, from)| Ok::<_, ViewError>((rule, path(from)?))).transpose()?,
-        class: class.map(|(class, from)| Ok::<_, ViewError>((class, path(from)?))).transpose()?,
+        replication: replication.map(|(count, ancestor)| Ok::<_, ViewError>((count, path(ancestor)?))).transpose()?,
+        spread: spread.map(|(rule, ancestor)| Ok::<_, ViewError>((rule, path(ancestor)?))).transpose()?,
+        class: class.map(|(class, ancestor)| Ok::<_, ViewError>((class, path(ancestor)?))).transpose()?,
     })
 }
 
@@ -58,7 +58,7 @@ pub fn of_new_file(
     if view.system()?.is_none_or(|system| system.policies.is_none()) {
         return Ok(DirectoryPolicy::default());
     }
-    match directory_of(view, caller, target) {
+    match deepest_existing_directory(view, caller, target) {
         Ok(directory) => Ok(nearest(view, directory)?.policy()),
         Err(QueryError::Refused(error)) if !matches!(error, Error::SymlinkOnTheWay { .. }) => {
             Ok(DirectoryPolicy::default())
@@ -68,7 +68,7 @@ pub fn of_new_file(
 }
 
 /// Returns the deepest existing directory on the path to `target`.
-fn directory_of(view: &impl View, caller: AccessContext<'_>, target: &IntendedPath) -> Outcome<InodeId> {
+fn deepest_existing_directory(view: &impl View, caller: AccessContext<'_>, target: &IntendedPath) -> Outcome<InodeId> {
     let (mut directory, path) = match target {
         IntendedPath::Place(place) => (resolve::base_directory(view, caller, place.base)?, resolve::parse(place)?),
         IntendedPath::Key { bucket, key } => {

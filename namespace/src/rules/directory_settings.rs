@@ -12,8 +12,8 @@ pub(crate) fn set_policy<V: View>(
     directory: &mut DirectoryRow,
     setting: DirectorySetting,
 ) {
-    let before = directory.policy;
-    let mut policy = before.unwrap_or_default();
+    let old_policy = directory.policy;
+    let mut policy = old_policy.unwrap_or_default();
     match setting {
         DirectorySetting::Replication { count } => policy.replication = count,
         DirectorySetting::Spread { rule } => policy.spread = rule,
@@ -22,7 +22,7 @@ pub(crate) fn set_policy<V: View>(
     directory.policy = (policy != DirectoryPolicy::default()).then_some(policy);
     directory.ctime = txn.now;
     txn.put_directory(inode, directory);
-    match (before, directory.policy) {
+    match (old_policy, directory.policy) {
         (None, Some(_)) => txn.system.policies = Some(txn.system.policies.unwrap_or(0) + 1),
         (Some(_), None) => decrement_policy_count(txn),
         (None, None) | (Some(_), Some(_)) => {}

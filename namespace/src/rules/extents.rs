@@ -51,23 +51,23 @@ impl Splice {
         self.split_at(txn, to)?;
         let range = KeyRange { from: key::extent(self.inode, from), to: key::extent(self.inode, to) };
         let mut page = txn.rows.page(&range, self.remaining + 1)?;
-        let reached = page.get(self.remaining).map_or(Ok(to), |(key, _)| key::offset_of(key))?;
+        let cleared_end = page.get(self.remaining).map_or(Ok(to), |(key, _)| key::offset_of(key))?;
         page.truncate(self.remaining);
-        let mut removed: Vec<ExtentRow> = Vec::with_capacity(page.len());
+        let mut removed_extents: Vec<ExtentRow> = Vec::with_capacity(page.len());
         for (key, value) in page {
-            removed.push(codec::decode(&key, &value)?);
+            removed_extents.push(codec::decode(&key, &value)?);
             txn.remove(key);
         }
         // Consecutive extents of one block update its row once.
-        for run in removed.chunk_by(|first, second| first.block == second.block) {
+        for run in removed_extents.chunk_by(|first, second| first.block == second.block) {
             let bytes = run.iter().map(|extent| extent.length.get()).sum();
             release(txn, run[0].block, ByteSize::new(bytes), self.due)?;
             // Saturates, because the count is inexact for files that predate hole counting.
             self.data_bytes = self.data_bytes.saturating_sub(bytes);
         }
-        self.extents -= removed.len() as u64;
-        self.remaining -= removed.len();
-        Ok(reached)
+        self.extents -= removed_extents.len() as u64;
+        self.remaining -= removed_extents.len();
+        Ok(cleared_end)
     }
 
     /// Inserts an extent into a hole.
@@ -83,10 +83,10 @@ impl Splice {
         if offset + extent.length.get() <= position {
             return Ok(());
         }
-        let head = position - offset;
-        self.data_bytes = self.data_bytes.saturating_sub(extent.length.get() - head);
-        txn.put(key::extent(self.inode, offset), &ExtentRow { length: ByteSize::new(head), ..extent });
-        self.insert(txn, position, slice(&extent, head, extent.length.get()));
+        let head_length = position - offset;
+        self.data_bytes = self.data_bytes.saturating_sub(extent.length.get() - head_length);
+        txn.put(key::extent(self.inode, offset), &ExtentRow { length: ByteSize::new(head_length), ..extent });
+        self.insert(txn, position, slice(&extent, head_length, extent.length.get()));
         Ok(())
     }
 }
@@ -114,23 +114,23 @@ pub(crate) fn within(
     (from, to): (u64, u64),
     limit: usize,
 ) -> Result<Vec<(u64, ExtentRow)>, ViewError> {
-    let mut found = Vec::new();
+    let mut extents = Vec::new();
     if from >= to || limit == 0 {
-        return Ok(found);
+        return Ok(extents);
     }
     if let Some((offset, extent)) = before(view, inode, from)?
         && offset + extent.length.get() > from
     {
         let end = extent.length.get().min(to - offset);
-        found.push((from, slice(&extent, from - offset, end)));
+        extents.push((from, slice(&extent, from - offset, end)));
     }
     let range = KeyRange { from: key::extent(inode, from), to: key::extent(inode, to) };
-    for (key, value) in view.page(&range, limit - found.len())? {
+    for (key, value) in view.page(&range, limit - extents.len())? {
         let offset = key::offset_of(&key)?;
         let extent: ExtentRow = codec::decode(&key, &value)?;
-        found.push((offset, slice(&extent, 0, extent.length.get().min(to - offset))));
+        extents.push((offset, slice(&extent, 0, extent.length.get().min(to - offset))));
     }
-    Ok(found)
+    Ok(extents)
 }
 
 /// Adds the bytes of a new extent to a block, and raises its requirements to at least `requirements`.
@@ -170,17 +170,17 @@ pub(crate) fn release<V: View>(
 ) -> Result<(), ViewError> {
     let key = key::block(block);
     let mut row: BlockRow = txn.rows.require(&key)?;
-    let remaining = row.live.get().checked_sub(bytes.get()).ok_or_else(|| ViewError::Row {
+    let live_bytes = row.live.get().checked_sub(bytes.get()).ok_or_else(|| ViewError::Row {
         key: key::show(&key),
         reason: format!("{} live bytes are fewer than those of removed extents, {bytes}", row.live),
     })?;
-    if row.state == BlockState::Writing || (remaining == 0 && txn.system.snapshots.is_none()) {
+    if row.state == BlockState::Writing || (live_bytes == 0 && txn.system.snapshots.is_none()) {
         drop_block(txn, block, &row, due);
         return Ok(());
     }
-    row.live = ByteSize::new(remaining);
+    row.live = ByteSize::new(live_bytes);
     txn.put_block(block, &row);
-    if remaining == 0 {
+    if live_bytes == 0 {
         txn.release_later(block, due);
     }
     Ok(())
@@ -190,14 +190,14 @@ pub(crate) fn release<V: View>(
 /// because the other members need it.
 pub(crate) fn drop_block<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &BlockRow, due: Timestamp) {
     if row.stripe.is_some() {
-        let dead = BlockRow { live: ByteSize::ZERO, dead_at: Some(txn.now), delete_at: Some(due), ..row.clone() };
-        txn.put_block(block, &dead);
+        let dead_row = BlockRow { live: ByteSize::ZERO, dead_at: Some(txn.now), delete_at: Some(due), ..row.clone() };
+        txn.put_block(block, &dead_row);
         return;
     }
-    let removed = DeletedReplica { due, block, generation: row.newest_generation() };
+    let removal = DeletedReplica { due, block, generation: row.newest_generation() };
     // Leaving replicas are already scheduled for removal.
     for location in row.replicas.iter().chain(&row.bad) {
-        txn.schedule_removal(*location, &removed, Some(row.length));
+        txn.schedule_removal(*location, &removal, Some(row.length));
     }
     txn.remove(key::block(block));
     txn.system.blocks -= 1;

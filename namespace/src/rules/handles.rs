@@ -73,9 +73,9 @@ pub(crate) fn close_session<V: View>(
     session: SessionId,
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
-    let opened = txn.rows.page(&key::opened_inodes(session), *budget + 1)?;
-    let is_done = opened.len() <= *budget;
-    for (key, _) in opened.into_iter().take(*budget) {
+    let open_inodes = txn.rows.page(&key::opened_inodes(session), *budget + 1)?;
+    let is_done = open_inodes.len() <= *budget;
+    for (key, _) in open_inodes.into_iter().take(*budget) {
         remove_handles(txn, session, key::inode_of_session(&key)?)?;
         *budget -= 1;
     }
@@ -115,10 +115,10 @@ pub(crate) fn keep_if_open<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow
         return Ok(false);
     }
     let mut row = row.clone();
-    let recovering = lease.is_some_and(|lease| writer::revoke_lease(txn, inode, lease));
+    let needs_recovery = lease.is_some_and(|lease| writer::revoke_lease(txn, inode, lease));
     let now = txn.now;
     let file = row.require_file_mut()?;
-    file.writing = recovering;
+    file.writing = needs_recovery;
     file.ctime = now;
     row.names = Some(0);
     txn.put_shared(&row);
@@ -129,9 +129,9 @@ pub(crate) fn keep_if_open<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow
 /// entry must still exist; the caller removes it and updates the usage.
 pub(crate) fn drop_file<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<(), ViewError> {
     let inode = row.inode;
-    let kept = keep_if_open(txn, row)?;
+    let is_kept = keep_if_open(txn, row)?;
     txn.remove(key::link(inode));
-    if kept {
+    if is_kept {
         return Ok(());
     }
     if row.names.is_some() {

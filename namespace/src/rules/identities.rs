@@ -24,10 +24,10 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
 /// Assigns a public key to its holder. Fails if the key was ever assigned before.
 pub(crate) fn register_key<V: View>(
     txn: &mut Transaction<'_, V>,
-    public: &PublicKey,
+    public_key: &PublicKey,
     holder: &KeyHolder,
 ) -> Outcome<()> {
-    let key = key::identity(public);
+    let key = key::identity(public_key);
     if txn.rows.get(&key)?.is_some() {
         return Err(Error::KeyPairKnown.into());
     }
@@ -36,20 +36,23 @@ pub(crate) fn register_key<V: View>(
 }
 
 /// Returns the node that has this key, or `None` if the key is unknown or revoked.
-pub(crate) fn node_with_key(view: &impl View, public: &PublicKey) -> Result<Option<(String, NodeKeyRow)>, ViewError> {
-    let Some(KeyHolder::Node { name }) = view.row(&key::identity(public))? else { return Ok(None) };
+pub(crate) fn node_with_key(
+    view: &impl View,
+    public_key: &PublicKey,
+) -> Result<Option<(String, NodeKeyRow)>, ViewError> {
+    let Some(KeyHolder::Node { name }) = view.row(&key::identity(public_key))? else { return Ok(None) };
     let row: Option<NodeKeyRow> = view.row(&key::node_key(&name))?;
-    Ok(row.filter(|row| row.key == *public).map(|row| (name, row)))
+    Ok(row.filter(|row| row.key == *public_key).map(|row| (name, row)))
 }
 
 /// Returns the access key that has this key pair, or `None` if it is unknown or removed.
 pub(crate) fn access_key_with(
     view: &impl View,
-    public: &PublicKey,
+    public_key: &PublicKey,
 ) -> Result<Option<(String, AccessKeyRow)>, ViewError> {
-    let Some(KeyHolder::AccessKey { id }) = view.row(&key::identity(public))? else { return Ok(None) };
+    let Some(KeyHolder::AccessKey { id }) = view.row(&key::identity(public_key))? else { return Ok(None) };
     let row: Option<AccessKeyRow> = view.row(&key::access_key(&id))?;
-    let has_key = |row: &AccessKeyRow| row.key_pair.as_ref().is_some_and(|pair| pair.public == *public);
+    let has_key = |row: &AccessKeyRow| row.key_pair.as_ref().is_some_and(|pair| pair.public == *public_key);
     Ok(row.filter(has_key).map(|row| (id, row)))
 }
 

@@ -20,15 +20,15 @@ pub fn all(view: &impl View) -> Result<Vec<JobEntry>, ViewError> {
     /// The number of rows in one read.
     const PAGE: usize = 256;
     let mut range = key::jobs();
-    let mut found = Vec::new();
+    let mut jobs = Vec::new();
     loop {
         let page = view.page(&range, PAGE)?;
         for (key, value) in &page {
-            found.push((JobId::new(key::number_of(key)?), codec::decode(key, value)?));
+            jobs.push((JobId::new(key::number_of(key)?), codec::decode(key, value)?));
         }
         match page.last() {
             Some((last, _)) if page.len() == PAGE => range = range.after(last.clone()),
-            _ => return Ok(found),
+            _ => return Ok(jobs),
         }
     }
 }
@@ -60,25 +60,25 @@ pub(crate) struct NewJob<'a> {
 }
 
 /// Starts a job and returns its id. The caller must have ended or ruled out conflicting jobs.
-pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<JobId> {
+pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, new_job: &NewJob<'_>) -> Outcome<JobId> {
     let jobs = all(&txn.rows)?;
     // The id is taken before old jobs are removed, so it is never reused (invariant 3).
     let job = jobs.last().map_or(JobId::new(1), |(last, _)| last.next());
-    let ended: Vec<JobId> = jobs.iter().filter(|(_, row)| row.state.has_ended()).map(|(job, _)| *job).collect();
-    for old in ended.iter().take((ended.len() + 1).saturating_sub(MAX_JOBS_KEPT)) {
-        txn.remove(key::job(*old));
+    let ended_jobs: Vec<JobId> = jobs.iter().filter(|(_, row)| row.state.has_ended()).map(|(job, _)| *job).collect();
+    for old_job in ended_jobs.iter().take((ended_jobs.len() + 1).saturating_sub(MAX_JOBS_KEPT)) {
+        txn.remove(key::job(*old_job));
     }
     let row = JobRow {
-        plan: new.plan,
-        owner: truncated(new.owner),
-        reason: truncated(new.reason),
+        plan: new_job.plan,
+        owner: truncate_text(new_job.owner),
+        reason: truncate_text(new_job.reason),
         state: JobState::Running,
         started: txn.now,
         changed: txn.now,
         done: 0,
         total: 0,
         result: None,
-        token: new.token,
+        token: new_job.token,
     };
     txn.put(key::job(job), &row);
     Ok(job)
@@ -86,7 +86,7 @@ pub(crate) fn add<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Ou
 
 /// Ends a job.
 pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, job: JobId, row: &JobRow, state: JobState, result: &str) {
-    let row = JobRow { state, changed: txn.now, result: Some(truncated(result)), ..row.clone() };
+    let row = JobRow { state, changed: txn.now, result: Some(truncate_text(result)), ..row.clone() };
     txn.put(key::job(job), &row);
 }
 
@@ -106,6 +106,6 @@ pub(crate) fn check_limit<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
 }
 
 /// Truncates a text to [`MAX_JOB_TEXT`] bytes at a character boundary.
-fn truncated(text: &str) -> String {
+fn truncate_text(text: &str) -> String {
     text[..text.floor_char_boundary(MAX_JOB_TEXT)].to_owned()
 }

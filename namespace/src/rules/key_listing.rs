@@ -86,22 +86,22 @@ pub fn list(
 ) -> Result<KeyPage, QueryError> {
     let bucket = bucket::open(view, caller, bucket)?;
     let max = query.max.min(MAX_KEYS);
-    let empty = KeyPage { items: Vec::new(), resume: None };
+    let empty_page = KeyPage { items: Vec::new(), resume: None };
     if max == 0 {
-        return Ok(empty);
+        return Ok(empty_page);
     }
     let path = Vec::new();
     let frames = Vec::new();
     let position = query.after.to_vec();
     let mut walk = KeyWalk { view, caller, query, path, frames, rows_read: 0, position };
     if !walk.start(bucket.inode)? {
-        return Ok(empty);
+        return Ok(empty_page);
     }
     let mut items: Vec<KeyItem> = Vec::new();
     while walk.rows_read < MAX_READ {
-        let last = items.last().map(KeyItem::key).unwrap_or_default();
-        let last = if last.is_empty() { query.after } else { last };
-        let Some(item) = walk.next(last)? else { return Ok(KeyPage { items, resume: None }) };
+        let last_key = items.last().map(KeyItem::key).unwrap_or_default();
+        let last_key = if last_key.is_empty() { query.after } else { last_key };
+        let Some(item) = walk.next(last_key)? else { return Ok(KeyPage { items, resume: None }) };
         match item {
             ListingStep::Item(_) if items.len() == max => {
                 let resume = items.last().map(|item| item.key().to_vec());
@@ -129,9 +129,9 @@ struct ListingFrame {
     range: KeyRange,
     page: VecDeque<(Vec<u8>, InodeRow)>,
     /// Whether entries may follow the page.
-    more: bool,
+    has_more: bool,
     /// A stack of subdirectories whose keys sort after entries that have not been visited yet.
-    pending: Vec<(Vec<u8>, InodeRow)>,
+    pending_directories: Vec<(Vec<u8>, InodeRow)>,
 }
 
 struct KeyWalk<'a, V> {
@@ -152,28 +152,28 @@ impl<V: View> KeyWalk<'_, V> {
         let KeyQuery { prefix, after, .. } = *self.query;
         let base = prefix.iter().rposition(|byte| *byte == SLASH).map_or(0, |slash| slash + 1);
         let (base, name_prefix) = prefix.split_at(base);
-        let mut top = None;
+        let mut prefix_directory = None;
         let mut directory = bucket;
         for name in base.split_inclusive(|byte| *byte == SLASH) {
             let row = self.entry(directory, &name[..name.len() - 1])?;
             let Some(row) = row.filter(|row| row.body == InodeBody::Directory) else { return Ok(false) };
-            self.caller.check(&row, Right::Search, || show(&self.path, name))?;
+            self.caller.check(&row, Right::Search, || format_path(&self.path, name))?;
             self.path.extend_from_slice(name);
             directory = row.inode;
-            top = Some(row);
+            prefix_directory = Some(row);
         }
         if after < prefix {
             // The directory that the prefix names is a key itself, and is listed before its contents.
-            match top.filter(|_| name_prefix.is_empty()) {
+            match prefix_directory.filter(|_| name_prefix.is_empty()) {
                 Some(row) => {
                     let name = self.pop_name();
                     let range = KeyRange { from: Vec::new(), to: Vec::new() };
                     let path = self.path.len();
                     let page = VecDeque::new();
-                    let pending = vec![(name, row)];
-                    self.frames.push(ListingFrame { path, range, page, more: false, pending });
+                    let pending_directories = vec![(name, row)];
+                    self.frames.push(ListingFrame { path, range, page, has_more: false, pending_directories });
                 }
-                None => self.enter(directory, name_prefix, None)?,
+                None => self.push_frame(directory, name_prefix, None)?,
             }
             return Ok(true);
         }
@@ -193,9 +193,9 @@ impl<V: View> KeyWalk<'_, V> {
 
     /// Pushes a frame for the directory at the current path, limited to names that start with `prefix` and follow
     /// `after`.
-    fn enter(&mut self, directory: InodeId, prefix: &[u8], after: Option<&[u8]>) -> Outcome<()> {
+    fn push_frame(&mut self, directory: InodeId, prefix: &[u8], after: Option<&[u8]>) -> Outcome<()> {
         if !self.caller.is_superuser() {
-            let display = || show(&self.path, b"");
+            let display = || format_path(&self.path, b"");
             let row = access::directory_entry(self.view, directory)?.0;
             self.caller.check(&row, Right::Read, display)?;
             self.caller.check(&row, Right::Search, display)?;
@@ -206,8 +206,8 @@ impl<V: View> KeyWalk<'_, V> {
         }
         let path = self.path.len();
         let page = VecDeque::new();
-        let pending = Vec::new();
-        self.frames.push(ListingFrame { path, range, page, more: true, pending });
+        let pending_directories = Vec::new();
+        self.frames.push(ListingFrame { path, range, page, has_more: true, pending_directories });
         Ok(())
     }
 
@@ -220,7 +220,7 @@ impl<V: View> KeyWalk<'_, V> {
             // Lookups below are limited to `MAX_NAME` bytes, because no entry has a longer name.
             let slash = after.iter().position(|byte| *byte == SLASH);
             let name = &after[..slash.unwrap_or(after.len())];
-            self.enter(directory, prefix, Some(after).filter(|after| !after.is_empty()))?;
+            self.push_frame(directory, prefix, Some(after).filter(|after| !after.is_empty()))?;
             // A directory whose name is a prefix of this name sorts after it if the next byte is less than a slash.
             for length in prefix.len().max(1)..=name.len().min(types::MAX_NAME) {
                 let is_whole = length == name.len();
@@ -231,7 +231,7 @@ impl<V: View> KeyWalk<'_, V> {
                     self.entry(directory, &name[..length])?.filter(|row| row.body == InodeBody::Directory)
                 {
                     let frame = self.frames.last_mut().expect("a frame was pushed above");
-                    frame.pending.push((name[..length].to_vec(), row));
+                    frame.pending_directories.push((name[..length].to_vec(), row));
                 }
             }
             let Some(slash) = slash else { return Ok(()) };
@@ -255,10 +255,10 @@ impl<V: View> KeyWalk<'_, V> {
         loop {
             let Some(frame) = self.frames.last_mut() else { return Ok(None) };
             self.path.truncate(frame.path);
-            if frame.page.is_empty() && frame.more {
+            if frame.page.is_empty() && frame.has_more {
                 let rows = self.view.page(&frame.range, PAGE)?;
                 self.rows_read += rows.len().max(1);
-                frame.more = rows.len() == PAGE;
+                frame.has_more = rows.len() == PAGE;
                 if let Some((last, _)) = rows.last() {
                     frame.range.from = key::successor(last);
                 }
@@ -267,28 +267,28 @@ impl<V: View> KeyWalk<'_, V> {
                 }
             }
             let next = frame.page.front().map(|(name, _)| name.as_slice());
-            if let Some((pending, _)) = frame.pending.last()
-                && next.is_none_or(|name| !comes_before(name, pending))
+            if let Some((pending_name, _)) = frame.pending_directories.last()
+                && next.is_none_or(|name| !sorts_before(name, pending_name))
             {
-                let (name, row) = frame.pending.pop().expect("checked above");
-                return self.descend(&name, &row, last_listed).map(Some);
+                let (name, row) = frame.pending_directories.pop().expect("checked above");
+                return self.visit_directory(&name, &row, last_listed).map(Some);
             }
             match frame.page.pop_front() {
                 None => drop(self.frames.pop()),
-                Some((name, row)) if row.body == InodeBody::Directory => frame.pending.push((name, row)),
+                Some((name, row)) if row.body == InodeBody::Directory => frame.pending_directories.push((name, row)),
                 Some((name, row)) => {
                     self.path.extend_from_slice(&name);
                     self.position.clone_from(&self.path);
                     let key = self.path.clone();
-                    return self.file(key, &row, last_listed).map(Some);
+                    return self.visit_file(key, &row, last_listed).map(Some);
                 }
             }
         }
     }
 
-    fn file(&self, key: Vec<u8>, row: &InodeRow, last_listed: &[u8]) -> Outcome<ListingStep> {
-        if let Some(common) = self.query.common_prefix(&key) {
-            return Ok(Self::prefix(common, last_listed));
+    fn visit_file(&self, key: Vec<u8>, row: &InodeRow, last_listed: &[u8]) -> Outcome<ListingStep> {
+        if let Some(common_prefix) = self.query.common_prefix(&key) {
+            return Ok(Self::visit_prefix(common_prefix, last_listed));
         }
         let version = row.version.as_ref().filter(|version| !version.is_null).map(|version| version.id);
         Ok(ListingStep::Item(KeyItem::Object {
@@ -300,28 +300,32 @@ impl<V: View> KeyWalk<'_, V> {
     }
 
     /// Returns a common prefix only if it sorts after `last_listed`, so that it is listed once.
-    fn prefix(common: &[u8], last_listed: &[u8]) -> ListingStep {
-        if common > last_listed { ListingStep::Item(KeyItem::Prefix(common.to_vec())) } else { ListingStep::Skipped }
+    fn visit_prefix(common_prefix: &[u8], last_listed: &[u8]) -> ListingStep {
+        if common_prefix > last_listed {
+            ListingStep::Item(KeyItem::Prefix(common_prefix.to_vec()))
+        } else {
+            ListingStep::Skipped
+        }
     }
 
     /// Visits a pending directory: returns its own key, if it has one, and queues its contents.
-    fn descend(&mut self, name: &[u8], row: &InodeRow, last_listed: &[u8]) -> Outcome<ListingStep> {
+    fn visit_directory(&mut self, name: &[u8], row: &InodeRow, last_listed: &[u8]) -> Outcome<ListingStep> {
         self.rows_read += 1;
         self.path.extend_from_slice(name);
         self.path.push(SLASH);
         self.position.clone_from(&self.path);
         let directory: DirectoryRow = self.view.require(&key::directory(row.inode))?;
-        if let Some(common) = self.query.common_prefix(&self.path) {
+        if let Some(common_prefix) = self.query.common_prefix(&self.path) {
             // All keys in the directory share this prefix, so it is enough to know that one exists.
-            let common = common.to_vec();
-            if common.as_slice() <= last_listed || !self.contains_key(row.inode, &directory)? {
+            let common_prefix = common_prefix.to_vec();
+            if common_prefix.as_slice() <= last_listed || !self.contains_key(row.inode, &directory)? {
                 return Ok(ListingStep::Skipped);
             }
-            return Ok(ListingStep::Item(KeyItem::Prefix(common)));
+            return Ok(ListingStep::Item(KeyItem::Prefix(common_prefix)));
         }
         let key = self.path.clone();
         if directory.usage.entries > 0 {
-            self.enter(row.inode, b"", None)?;
+            self.push_frame(row.inode, b"", None)?;
         }
         if directory.implicit {
             return Ok(ListingStep::Skipped);
@@ -357,10 +361,10 @@ impl<V: View> KeyWalk<'_, V> {
 }
 
 /// Returns whether the entry `name` sorts before the keys in `directory`, whose name is smaller.
-fn comes_before(name: &[u8], directory: &[u8]) -> bool {
+fn sorts_before(name: &[u8], directory: &[u8]) -> bool {
     name.strip_prefix(directory).and_then(<[u8]>::first).is_some_and(|next| *next < SLASH)
 }
 
-fn show(path: &[u8], name: &[u8]) -> String {
+fn format_path(path: &[u8], name: &[u8]) -> String {
     String::from_utf8_lossy(&[path, name].concat()).into_owned()
 }

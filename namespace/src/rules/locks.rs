@@ -60,11 +60,11 @@ impl LockTable {
         if request.kind.is_some() {
             row.pid = request.pid;
         }
-        let weakened = row.set(request.range, request.kind);
+        let has_released_locks = row.set(request.range, request.kind);
         if row.held.is_empty() {
             self.rows.remove(index);
         }
-        weakened
+        has_released_locks
     }
 
     /// Returns the number of locked ranges of all owners.
@@ -84,8 +84,8 @@ pub(crate) fn release_session<V: View>(
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
     while *budget > 0 {
-        let Some((marked, _)) = txn.rows.page(&key::locked_inodes(session), 1)?.pop() else { return Ok(true) };
-        let inode = key::inode_of_session(&marked)?;
+        let Some((index_key, _)) = txn.rows.page(&key::locked_inodes(session), 1)?.pop() else { return Ok(true) };
+        let inode = key::inode_of_session(&index_key)?;
         let rows = txn.rows.page(&key::locks_of_session(inode, session), *budget + 1)?;
         let is_done = rows.len() <= *budget;
         for (key, _) in rows.into_iter().take(*budget) {
@@ -94,7 +94,7 @@ pub(crate) fn release_session<V: View>(
         }
         txn.effect(Effect::LocksReleased(inode));
         if is_done {
-            txn.remove(marked);
+            txn.remove(index_key);
         }
     }
     Ok(txn.rows.page(&key::locked_inodes(session), 1)?.is_empty())
@@ -109,15 +109,15 @@ pub(crate) fn put<V: View>(
     row: &LocksRow,
 ) -> Result<(), ViewError> {
     let key = key::lock(inode, family, owner);
-    let mark = key::locked_inode(owner.session, inode);
+    let index_key = key::locked_inode(owner.session, inode);
     if row.held.is_empty() {
         txn.remove(key);
         if txn.rows.page(&key::locks_of_session(inode, owner.session), 1)?.is_empty() {
-            txn.remove(mark);
+            txn.remove(index_key);
         }
     } else {
         txn.put(key, row);
-        txn.mark(mark);
+        txn.mark(index_key);
     }
     Ok(())
 }

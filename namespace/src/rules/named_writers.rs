@@ -1,10 +1,14 @@
-//! Clients of gateways that hold leases under their own names.
+//! Named writers: clients of a gateway that hold leases under their own name, so that a lease outlives the gateway's
+//! session.
 //!
-//! 1. A named writer has a session exactly as long as it has a lease. No client can continue that session.
-//! 2. The lease names its writer permanently. It is held by the writer's session between blocks, by a gateway's session while
-//!    that gateway writes, and by the recovery after a gateway was lost. It then returns to the writer.
-//! 3. A lease that is taken from its writer never returns.
-//! 4. A command that names a grant is refused under any other grant, also one to the same writer.
+//! 1. A named writer has a session if and only if it has at least one lease. No client can send requests in that
+//!    session directly.
+//! 2. A lease records its writer, regardless of the session that currently holds it. The holder is the writer's session
+//!    between blocks, a gateway's session while that gateway writes, and lease recovery after a gateway has failed. The
+//!    last two return the lease to the writer when they finish.
+//! 3. A lease that is revoked from its writer is never returned to it.
+//! 4. A command that carries a grant number is refused if the lease has since been granted again, even to the same
+//!    writer.
 
 use types::{InodeId, SessionId};
 
@@ -13,54 +17,61 @@ use crate::rules::home::InodeLocation;
 use crate::rules::sessions;
 use crate::rules::transaction::Transaction;
 
-/// Returns the session of a user's writer, if it holds a lease.
+/// Returns the session of the writer `name` of user `uid`, or `None` if that writer holds no lease.
 pub fn session_of(view: &impl View, uid: u32, name: &str) -> Result<Option<SessionId>, ViewError> {
     view.row(&key::writer(uid, name))
 }
 
-/// Runs the command in the session of a writer. A writer without leases gets the next id, which [`settle`] allocates.
+/// Switches the transaction from the gateway's session to that of the writer `name`. A writer without a session uses
+/// the next unallocated session id, and [`settle`] opens that session if the command acquires a lease.
 pub(crate) fn act_as<V: View>(txn: &mut Transaction<'_, V>, name: &str) -> Result<(), ViewError> {
     let session = session_of(&txn.rows, txn.caller.uid(), name)?.unwrap_or(txn.system.next_session);
     txn.gateway = txn.session.replace(session);
     Ok(())
 }
 
-/// Refuses unless a file is under the grant of this number (invariant 4).
-pub(crate) fn check_grant(view: &impl View, (inode, number): (InodeId, u64)) -> Outcome<()> {
+/// Fails with `LeaseLost` unless the current lease of the file has this grant number (invariant 4).
+///
+/// [`LeaseGrant::UNWRITTEN`] matches a lease under which nothing has been written yet, or one without a recorded grant.
+pub(crate) fn check_grant(view: &impl View, (inode, grant_number): (InodeId, u64)) -> Outcome<()> {
     let Some(lease) = view.lease(inode)? else { return Err(Error::LeaseLost { inode }.into()) };
-    let matches = match lease.grant {
-        Some(grant) if number == LeaseGrant::UNWRITTEN => {
+    let is_current_grant = match lease.grant {
+        Some(grant) if grant_number == LeaseGrant::UNWRITTEN => {
             let (_, row) = InodeLocation::require(view, inode)?;
             lease.is_relayed.is_none() && row.require_file()?.length == grant.start
         }
-        Some(grant) => grant.number == number,
-        None => number == LeaseGrant::UNWRITTEN,
+        Some(grant) => grant.number == grant_number,
+        None => grant_number == LeaseGrant::UNWRITTEN,
     };
-    if matches { Ok(()) } else { Err(Error::LeaseLost { inode }.into()) }
+    if is_current_grant { Ok(()) } else { Err(Error::LeaseLost { inode }.into()) }
 }
 
-/// Opens and removes the sessions of writers according to the leases that a command has written (invariant 1).
+/// Updates the sessions of named writers after a command: opens one for a writer that acquired its first lease, and
+/// removes those of writers that lost their last (invariant 1).
 pub(crate) fn settle<V: View>(txn: &mut Transaction<'_, V>, name: Option<&str>) -> Result<(), ViewError> {
     let mut changes: Vec<(InodeId, Option<SessionId>, Option<SessionId>)> = Vec::new();
     for (key, value) in txn.rows.writes_of(b'l') {
-        let old = txn.rows.base().row::<LeaseRow>(key)?.and_then(|lease| lease.writer);
-        let new = value.map(|value| codec::decode::<LeaseRow>(key, value)).transpose()?.and_then(|lease| lease.writer);
-        changes.push((key::owner_of(key)?, old, new));
+        let old_writer = txn.rows.base().row::<LeaseRow>(key)?.and_then(|lease| lease.writer);
+        let new_writer =
+            value.map(|value| codec::decode::<LeaseRow>(key, value)).transpose()?.and_then(|lease| lease.writer);
+        changes.push((key::owner_of(key)?, old_writer, new_writer));
     }
-    for (inode, old, new) in &changes {
-        if let Some(old) = old.filter(|_| old != new) {
-            txn.remove(key::open_file(old, *inode));
+    for (inode, old_writer, new_writer) in &changes {
+        if let Some(old_writer) = old_writer.filter(|_| old_writer != new_writer) {
+            txn.remove(key::open_file(old_writer, *inode));
         }
-        let Some(new) = *new else { continue };
-        txn.mark(key::open_file(new, *inode));
+        let Some(new_writer) = *new_writer else { continue };
+        txn.mark(key::open_file(new_writer, *inode));
         if let (Some(name), Some(gateway)) = (name, txn.gateway)
-            && new == txn.system.next_session
+            && new_writer == txn.system.next_session
         {
             let owner = txn.rows.session(gateway)?.and_then(|row| row.owner);
             sessions::open(txn, name, owner, Some(txn.caller.uid()));
         }
     }
-    for writer in changes.into_iter().filter_map(|(_, old, new)| old.filter(|_| old != new)) {
+    for writer in
+        changes.into_iter().filter_map(|(_, old_writer, new_writer)| old_writer.filter(|_| old_writer != new_writer))
+    {
         if txn.rows.page(&key::open_files(writer), 1)?.is_empty()
             && let Some(row) = txn.rows.session(writer)?
         {

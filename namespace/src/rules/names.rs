@@ -16,7 +16,7 @@ use crate::rules::{accounting, handles, resolve, xattr};
 /// Adds a hard link at `slot`, which must be empty. The caller updates the usage of its directory.
 pub(crate) fn add<V: View>(
     txn: &mut Transaction<'_, V>,
-    home: &InodeLocation,
+    location: &InodeLocation,
     row: &mut InodeRow,
     slot: &EntryRef,
     place: impl FnOnce() -> String,
@@ -26,8 +26,8 @@ pub(crate) fn add<V: View>(
     }
     row.names = Some(row.links() + 1);
     row.set_ctime(txn.now);
-    if let InodeLocation::Entry(first) = home {
-        put_reference(txn, row.inode, first);
+    if let InodeLocation::Entry(first_entry) = location {
+        put_reference(txn, row.inode, first_entry);
     }
     put_reference(txn, row.inode, slot);
     txn.put_shared(row);

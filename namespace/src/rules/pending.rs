@@ -22,9 +22,13 @@ pub(crate) fn allocate<V: View>(
 ) -> Outcome<Vec<NewBlock>> {
     let session = txn.require_session()?;
     if pipelines.is_empty() || pipelines.len() > MAX_ALLOCATED {
-        return Err(Error::BadAllocation { count: clamped(pipelines.len()), limit: clamped(MAX_ALLOCATED) }.into());
+        return Err(Error::BadAllocation {
+            count: saturating_u32(pipelines.len()),
+            limit: saturating_u32(MAX_ALLOCATED),
+        }
+        .into());
     }
-    use_allowance(txn, session, clamped(pipelines.len()))?;
+    use_allowance(txn, session, saturating_u32(pipelines.len()))?;
     let inode = txn.next_inode();
     let mut blocks = Vec::new();
     for (number, targets) in (0..).zip(pipelines) {
@@ -45,10 +49,10 @@ pub(crate) fn allocate<V: View>(
 /// possible.
 fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, count: u32) -> Outcome<()> {
     let row: SessionRow = txn.rows.require(&key::session(session))?;
-    let limit = clamped(MAX_PENDING);
+    let limit = saturating_u32(MAX_PENDING);
     let allowance = match row.allowance {
         Some(allowance) if allowance >= count => allowance,
-        Some(_) | None => limit - clamped(txn.rows.page(&key::pending_of(session), MAX_PENDING)?.len()),
+        Some(_) | None => limit - saturating_u32(txn.rows.page(&key::pending_of(session), MAX_PENDING)?.len()),
     };
     let remaining = allowance.checked_sub(count).ok_or(Error::TooManyPending { session, limit })?;
     if txn.level() >= SessionRow::ALLOWANCE_SINCE {
@@ -69,26 +73,26 @@ pub(crate) struct CommitRequirements {
 /// Commits a preallocated block of the session. The same command must add the extents that refer to it.
 pub(crate) fn commit<V: View>(
     txn: &mut Transaction<'_, V>,
-    written: &BlockDone,
+    written_block: &BlockDone,
     terms: &CommitRequirements,
 ) -> Outcome<()> {
-    let block = written.block;
-    let (key, mut row) = of_session(txn, block)?;
-    if row.generation != written.generation {
-        return Err(Error::StaleGeneration { block, given: written.generation, current: row.generation }.into());
+    let block = written_block.block;
+    let (key, mut row) = require_pending_block(txn, block)?;
+    if row.generation != written_block.generation {
+        return Err(Error::StaleGeneration { block, given: written_block.generation, current: row.generation }.into());
     }
-    if written.length == ByteSize::ZERO || written.length > terms.max_length {
-        return Err(Error::BlockLength { block, length: written.length, limit: terms.max_length }.into());
+    if written_block.length == ByteSize::ZERO || written_block.length > terms.max_length {
+        return Err(Error::BlockLength { block, length: written_block.length, limit: terms.max_length }.into());
     }
-    let (kept, unfinished) = Transaction::<V>::split(&row, block, &written.replicas)?;
-    writer::check_finished(block, kept.len(), terms.min_replicas, terms.requirements.replicas)?;
+    let (finalized_replicas, unfinished_replicas) = Transaction::<V>::split(&row, block, &written_block.replicas)?;
+    writer::check_finished(block, finalized_replicas.len(), terms.min_replicas, terms.requirements.replicas)?;
     classes::mark_committed(txn, &mut row);
     row.class = terms.class;
-    row.length = written.length;
+    row.length = written_block.length;
     row.set_requirements(terms.requirements);
-    row.replicas = kept;
+    row.replicas = finalized_replicas;
     let generation = row.generation;
-    txn.discard_replicas(block, &mut row, generation, unfinished);
+    txn.discard_replicas(block, &mut row, generation, unfinished_replicas);
     txn.remove(key);
     txn.put_block(block, &row);
     if row.missing() > 0 {
@@ -106,7 +110,7 @@ pub(crate) fn release<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> 
 
 /// Takes a block from the session, and returns its row. The caller gives it another owner or drops it.
 pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Outcome<BlockRow> {
-    let (key, row) = of_session(txn, block)?;
+    let (key, row) = require_pending_block(txn, block)?;
     txn.remove(key);
     Ok(row)
 }
@@ -129,7 +133,7 @@ pub(crate) fn free_session<V: View>(
     Ok(is_done)
 }
 
-fn of_session<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Vec<u8>, BlockRow)> {
+fn require_pending_block<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Vec<u8>, BlockRow)> {
     let key = key::pending(txn.require_session()?, block);
     if txn.rows.get(&key)?.is_none() {
         return Err(Error::NotPending { block }.into());
@@ -137,6 +141,6 @@ fn of_session<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Vec
     Ok((key, txn.rows.require(&key::block(block))?))
 }
 
-fn clamped(count: usize) -> u32 {
+fn saturating_u32(count: usize) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }

@@ -13,27 +13,32 @@ use crate::rules::{resolve, standby};
 /// not affect a common ancestor.
 pub(crate) fn check_all<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
     txn.watched_quotas()
-        .try_for_each(|(directory, transferred)| check(txn.rows.base(), &txn.rows, directory, transferred))
+        .try_for_each(|(directory, transferred)| check_directory(txn.rows.base(), &txn.rows, directory, transferred))
 }
 
 /// Fails if the change from `before` to `after` violates the quota of `directory`. `files` and `raw_bytes` are the
 /// usage that was transferred from removed hard links, which is exempt.
-fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_bytes): (i64, i64)) -> Outcome<()> {
+fn check_directory(
+    before: &impl View,
+    after: &impl View,
+    directory: InodeId,
+    (files, raw_bytes): (i64, i64),
+) -> Outcome<()> {
     let Some(row) = after.directory(directory)? else { return Ok(()) };
     let Some(quota) = row.quota else { return Ok(()) };
-    let mut old = before.directory(directory)?.map(|row| row.usage).unwrap_or_default();
-    old.files = old.files.saturating_add_signed(files.max(0));
-    old.raw_bytes = old.raw_bytes.saturating_add_signed(raw_bytes.max(0));
-    for (counted, limit) in [(QuotaKind::RawBytes, quota.raw_bytes), (QuotaKind::Inodes, quota.inodes)] {
-        let previous = counted.used(&old);
-        let needed = counted.used(&row.usage);
+    let mut old_usage = before.directory(directory)?.map(|row| row.usage).unwrap_or_default();
+    old_usage.files = old_usage.files.saturating_add_signed(files.max(0));
+    old_usage.raw_bytes = old_usage.raw_bytes.saturating_add_signed(raw_bytes.max(0));
+    for (kind, limit) in [(QuotaKind::RawBytes, quota.raw_bytes), (QuotaKind::Inodes, quota.inodes)] {
+        let used_before = kind.used(&old_usage);
+        let needed = kind.used(&row.usage);
         if let Some(limit) = limit
             && needed > limit
-            && needed > previous
+            && needed > used_before
             && !standby::suspends_quota(after, directory)?
         {
             let place = resolve::path_of(after, directory)?;
-            return Err(Error::QuotaExceeded { place, counted, limit, needed }.into());
+            return Err(Error::QuotaExceeded { place, counted: kind, limit, needed }.into());
         }
     }
     Ok(())

@@ -33,14 +33,14 @@ pub(crate) fn slot(view: &impl View, caller: AccessContext<'_>, place: &PathRef)
     let mut directory = base_directory(view, caller, place.base)?;
     let parents = path.names().len() - 1;
     for (index, parent) in path.names()[..parents].iter().enumerate() {
-        let display = || path::show_names(place.base, &path, index + 1);
+        let display_path = || path::show_names(place.base, &path, index + 1);
         directory = match view.entry(directory, parent.as_bytes())? {
             Some(row) if row.body == InodeBody::Directory => {
-                caller.check(&row, Right::Search, display)?;
+                caller.check(&row, Right::Search, display_path)?;
                 row.inode
             }
             Some(row) => return Err(not_a_directory(place, index + 1, &row).into()),
-            None => return Err(Error::NotFound { place: display() }.into()),
+            None => return Err(Error::NotFound { place: display_path() }.into()),
         };
     }
     Ok(EntryRef { directory, name: name.as_bytes().to_vec() })
@@ -52,8 +52,8 @@ pub(crate) fn not_a_directory(place: &PathRef, names: usize, row: &InodeRow) -> 
         let names = u32::try_from(names).expect("the component count fits in u32");
         return Error::SymlinkOnTheWay { place: place.clone(), names, target: link.target.clone() };
     }
-    let display = Path::parse(&place.path).map(|path| path::show_names(place.base, &path, names));
-    Error::NotDirectory { place: display.unwrap_or_else(|_| path::show(place)) }
+    let display_path = Path::parse(&place.path).map(|path| path::show_names(place.base, &path, names));
+    Error::NotDirectory { place: display_path.unwrap_or_else(|_| path::show(place)) }
 }
 
 /// Returns the error for accessing the content of an inode that is not a regular file.
@@ -86,20 +86,20 @@ pub(crate) fn find_inode(
     place: &PathRef,
 ) -> Outcome<(InodeLocation, InodeRow)> {
     match find(view, caller, place) {
-        Err(QueryError::Refused(Error::NotFound { place: display })) => {
-            let shared = if place.path.is_empty() { view.shared(place.base)? } else { None };
-            if let Some(unnamed) = shared.filter(|row| row.links() == 0) {
-                return Ok((InodeLocation::Shared, unnamed));
+        Err(QueryError::Refused(Error::NotFound { place: display_path })) => {
+            let shared_row = if place.path.is_empty() { view.shared(place.base)? } else { None };
+            if let Some(unnamed_row) = shared_row.filter(|row| row.links() == 0) {
+                return Ok((InodeLocation::Shared, unnamed_row));
             }
             // An open file is found even in a removed subtree.
-            let open = if place.path.is_empty() && rows::is_open(view, place.base)? {
+            let open_file = if place.path.is_empty() && rows::is_open(view, place.base)? {
                 InodeLocation::find(view, place.base)?
             } else {
                 None
             };
-            open.ok_or_else(|| Error::NotFound { place: display }.into())
+            open_file.ok_or_else(|| Error::NotFound { place: display_path }.into())
         }
-        found => found.map(|(slot, row)| (InodeLocation::at(&slot, &row), row)),
+        result => result.map(|(slot, row)| (InodeLocation::at(&slot, &row), row)),
     }
 }
 
@@ -133,12 +133,12 @@ fn slot_of_inode(view: &impl View, caller: AccessContext<'_>, inode: InodeId) ->
         return Ok(EntryRef::root());
     }
     let Some(slot) = first_slot(view, inode)? else { return Err(Error::NotFound { place: inode.to_string() }.into()) };
-    let first = match is_attached(view, slot.directory)? {
+    let first_result = match is_attached(view, slot.directory)? {
         true => caller.check_ancestors_of_inode(view, slot.directory).map(|()| slot),
         false => Err(Error::NotFound { place: inode.to_string() }.into()),
     };
-    if first.is_ok() || view.directory(inode)?.is_some() {
-        return first;
+    if first_result.is_ok() || view.directory(inode)?.is_some() {
+        return first_result;
     }
     // One reachable hard link is enough.
     for slot in rows::names_of(view, inode)? {
@@ -146,7 +146,7 @@ fn slot_of_inode(view: &impl View, caller: AccessContext<'_>, inode: InodeId) ->
             return Ok(slot);
         }
     }
-    first
+    first_result
 }
 
 /// Formats the path of a directory for error messages.

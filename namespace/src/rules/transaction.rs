@@ -36,18 +36,18 @@ pub(crate) struct Transaction<'a, V> {
     pub(crate) unsettled: Option<Vec<(InodeId, UsageChange)>>,
     effects: Vec<Effect>,
     /// Blocks that are dropped at the end unless a snapshot needs them, and the times at which their replicas are deleted.
-    released: BTreeMap<BlockId, Timestamp>,
+    released_blocks: BTreeMap<BlockId, Timestamp>,
     /// The directories with a quota whose usage has changed.
     quotas: BTreeSet<InodeId>,
     /// For each directory with a quota, the files and raw bytes that were transferred to it from removed hard links.
-    transferred: BTreeMap<InodeId, (i64, i64)>,
+    transferred_usage: BTreeMap<InodeId, (i64, i64)>,
 }
 
 /// The changes of a nested transaction, which succeeds or fails independently.
 pub(crate) struct NestedChanges {
     system: SystemRow,
     writes: Vec<RowWrite>,
-    released: BTreeMap<BlockId, Timestamp>,
+    released_blocks: BTreeMap<BlockId, Timestamp>,
     effects: Vec<Effect>,
 }
 
@@ -99,9 +99,9 @@ impl<'a, V: View> Transaction<'a, V> {
             changes_versions: false,
             unsettled: None,
             effects: Vec::new(),
-            released: BTreeMap::new(),
+            released_blocks: BTreeMap::new(),
             quotas: BTreeSet::new(),
-            transferred: BTreeMap::new(),
+            transferred_usage: BTreeMap::new(),
         }
     }
 
@@ -110,26 +110,26 @@ impl<'a, V: View> Transaction<'a, V> {
         NestedChanges {
             system: self.system,
             writes: self.rows.into_writes(),
-            released: self.released,
+            released_blocks: self.released_blocks,
             effects: self.effects,
         }
     }
 
-    pub(crate) fn absorb(&mut self, step: NestedChanges) {
-        self.system = step.system;
-        self.rows.absorb(step.writes);
-        step.released.into_iter().for_each(|(block, due)| self.release_later(block, due));
-        step.effects.into_iter().for_each(|effect| self.effect(effect));
+    pub(crate) fn absorb(&mut self, changes: NestedChanges) {
+        self.system = changes.system;
+        self.rows.absorb(changes.writes);
+        changes.released_blocks.into_iter().for_each(|(block, due)| self.release_later(block, due));
+        changes.effects.into_iter().for_each(|effect| self.effect(effect));
     }
 
     /// Records a block that has lost its last reference, while snapshots may still preserve one.
     pub(crate) fn release_later(&mut self, block: BlockId, due: Timestamp) {
-        let latest = self.released.entry(block).or_insert(due);
+        let latest = self.released_blocks.entry(block).or_insert(due);
         *latest = due.max(*latest);
     }
 
     pub(crate) fn take_released(&mut self) -> BTreeMap<BlockId, Timestamp> {
-        std::mem::take(&mut self.released)
+        std::mem::take(&mut self.released_blocks)
     }
 
     /// Registers a directory whose quota is checked at the end of the command.
@@ -144,15 +144,15 @@ impl<'a, V: View> Transaction<'a, V> {
 
     /// Exempts from the quota of a directory the usage that was transferred from a removed hard link.
     pub(crate) fn record_transferred_usage(&mut self, directory: InodeId, files: i64, raw_bytes: i64) {
-        let (all_files, all_bytes) = self.transferred.entry(directory).or_default();
+        let (all_files, all_bytes) = self.transferred_usage.entry(directory).or_default();
         *all_files += files;
         *all_bytes += raw_bytes;
     }
 
     /// Returns the directories whose quotas need a check, each with its transferred files and raw bytes.
     pub(crate) fn watched_quotas(&self) -> impl Iterator<Item = (InodeId, (i64, i64))> + '_ {
-        let transferred = |directory| self.transferred.get(directory).copied().unwrap_or_default();
-        self.quotas.iter().map(move |directory| (*directory, transferred(directory)))
+        let transferred_usage = |directory| self.transferred_usage.get(directory).copied().unwrap_or_default();
+        self.quotas.iter().map(move |directory| (*directory, transferred_usage(directory)))
     }
 
     /// Ends the transaction. If it wrote anything, also stores the system row with the new time and counters.
@@ -286,9 +286,9 @@ impl<'a, V: View> Transaction<'a, V> {
         generation: GenStamp,
         replicas: impl IntoIterator<Item = BlockLocation>,
     ) {
-        let removed = DeletedReplica { due: self.now, block, generation };
+        let removal = DeletedReplica { due: self.now, block, generation };
         for location in replicas {
-            self.schedule_removal(location, &removed, Some(row.length));
+            self.schedule_removal(location, &removal, Some(row.length));
             row.leaving.push(location);
         }
     }
@@ -300,8 +300,8 @@ impl<'a, V: View> Transaction<'a, V> {
         block: BlockId,
         storages: &[StorageId],
     ) -> Outcome<(Vec<BlockLocation>, Vec<BlockLocation>)> {
-        let known = |storage: &StorageId| row.replicas.iter().any(|location| location.storage == *storage);
-        match storages.iter().find(|storage| !known(storage)) {
+        let has_replica = |storage: &StorageId| row.replicas.iter().any(|location| location.storage == *storage);
+        match storages.iter().find(|storage| !has_replica(storage)) {
             Some(storage) => Err(Error::UnknownReplica { block, storage: *storage }.into()),
             None => Ok(row.replicas.iter().partition(|location| storages.contains(&location.storage))),
         }

@@ -32,21 +32,21 @@ pub(crate) fn root(view: &impl View) -> Result<Option<InodeId>, ViewError> {
 }
 
 fn ensure_directory<V: View>(txn: &mut Transaction<'_, V>) -> Result<InodeId, ViewError> {
-    if let Some(top) = root(&txn.rows)? {
-        return Ok(top);
+    if let Some(trash_root) = root(&txn.rows)? {
+        return Ok(trash_root);
     }
     let slot = EntryRef { directory: InodeId::NONE, name: TRASH_NAME.to_vec() };
     Ok(tree::add_directory(txn, &slot, OwnerAndMode { uid: 0, gid: 0, mode: TRASH_MODE, umask: None })?.inode)
 }
 
-fn slot_of(top: InodeId, item: TrashId) -> EntryRef {
-    EntryRef { directory: top, name: item.get().to_string().into_bytes() }
+fn slot_of(trash_root: InodeId, item: TrashId) -> EntryRef {
+    EntryRef { directory: trash_root, name: item.get().to_string().into_bytes() }
 }
 
 /// Returns whether a directory is in the trash.
 pub(crate) fn contains(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
-    let Some(top) = root(view)? else { return Ok(false) };
-    resolve::is_within(view, directory, top)
+    let Some(trash_root) = root(view)? else { return Ok(false) };
+    resolve::is_within(view, directory, trash_root)
 }
 
 /// Returns whether a file has another name in the tree. Removing this name then loses no data.
@@ -68,13 +68,13 @@ pub(crate) fn put<V: View>(
     txn: &mut Transaction<'_, V>,
     slot: &EntryRef,
     row: InodeRow,
-    keep: Duration,
+    retention: Duration,
 ) -> Outcome<(TrashId, Timestamp)> {
     let uid = txn.caller.uid();
-    put_for(txn, uid, slot, row, keep)
+    put_for(txn, uid, slot, row, retention)
 }
 
-/// Deletes an entry, but lets the superuser restore it for `keep` if it has content. A file that is open, being written
+/// Deletes an entry, but lets the superuser restore it for `retention` if it has content. A file that is open, being written
 /// or hard-linked is unlinked as usual.
 pub(crate) fn soft_delete<V: View>(
     txn: &mut Transaction<'_, V>,
@@ -82,9 +82,9 @@ pub(crate) fn soft_delete<V: View>(
     slot: &EntryRef,
     row: InodeRow,
     recursive: bool,
-    keep: Duration,
+    retention: Duration,
 ) -> Outcome<()> {
-    let is_kept = !keep.is_zero()
+    let is_kept = !retention.is_zero()
         && match &row.body {
             InodeBody::Directory => {
                 recursive && txn.rows.require::<DirectoryRow>(&key::directory(row.inode))?.usage.entries > 0
@@ -95,7 +95,7 @@ pub(crate) fn soft_delete<V: View>(
             InodeBody::Symlink(_) | InodeBody::Special(_) => false,
         };
     if is_kept {
-        put_for(txn, SOFT_DELETED_UID, slot, row, keep)?;
+        put_for(txn, SOFT_DELETED_UID, slot, row, retention)?;
         return Ok(());
     }
     tree::detach(txn, place, slot, &row, recursive)
@@ -106,17 +106,17 @@ fn put_for<V: View>(
     uid: u32,
     slot: &EntryRef,
     mut row: InodeRow,
-    keep: Duration,
+    retention: Duration,
 ) -> Outcome<(TrashId, Timestamp)> {
     let from = original_path(&txn.rows, slot)?;
     if row.body == InodeBody::Directory {
         protection::check_removal(&txn.rows, &from, row.inode)?;
     }
-    let top = ensure_directory(txn)?;
+    let trash_root = ensure_directory(txn)?;
     // Inode numbers are never reused, so they also serve as item ids.
     let item = TrashId::new(txn.next_inode().get());
-    tree::relocate(txn, &mut row, slot, &slot_of(top, item))?;
-    let due = txn.now.saturating_add(keep);
+    tree::relocate(txn, &mut row, slot, &slot_of(trash_root, item))?;
+    let due = txn.now.saturating_add(retention);
     let record = TrashRow { from, directory: slot.directory, removed: txn.now, due };
     txn.put(key::trash_item(uid, item), &record);
     txn.mark(key::trash_due(due, uid, item));

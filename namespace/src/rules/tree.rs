@@ -172,15 +172,15 @@ pub(crate) fn check_remove<V: View>(
     slot: &EntryRef,
     row: &InodeRow,
 ) -> Outcome<()> {
-    let parent = || resolve::show_parent(place, slot);
-    let display = || path::show(place);
-    txn.caller.check_remove(&txn.rows, slot.directory, row, parent, display)
+    let parent_path = || resolve::show_parent(place, slot);
+    let display_path = || path::show(place);
+    txn.caller.check_remove(&txn.rows, slot.directory, row, parent_path, display_path)
 }
 
 /// Fails if another session is writing or recovering the file. As in HDFS, the file of a named writer can be replaced.
 fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
-    let writing = matches!(&row.body, InodeBody::File(file) if file.writing);
-    let lease = if writing { txn.rows.lease(row.inode)? } else { None };
+    let is_writing = matches!(&row.body, InodeBody::File(file) if file.writing);
+    let lease = if is_writing { txn.rows.lease(row.inode)? } else { None };
     match lease {
         Some(lease) if lease.writer.is_some() => Ok(()),
         Some(lease) if lease.is_recovering() => Err(Error::BeingRecovered { place: path::show(place) }.into()),
@@ -232,45 +232,45 @@ pub(crate) fn rename<V: View>(
     to: &PathRef,
     overwrite: bool,
 ) -> Outcome<()> {
-    let (old, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
-    let new = resolve::slot(&txn.rows, txn.caller, to)?;
-    if old.is_root() || new.is_root() {
+    let (source_slot, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
+    let target_slot = resolve::slot(&txn.rows, txn.caller, to)?;
+    if source_slot.is_root() || target_slot.is_root() {
         return Err(Error::RootFixed.into());
     }
-    if old == new {
+    if source_slot == target_slot {
         return Ok(());
     }
     let is_directory = row.body == InodeBody::Directory;
-    if is_directory && resolve::is_within(&txn.rows, new.directory, row.inode)? {
+    if is_directory && resolve::is_within(&txn.rows, target_slot.directory, row.inode)? {
         return Err(Error::Cycle { from: path::show(from), to: path::show(to) }.into());
     }
-    let target = txn.rows.entry(new.directory, &new.name)?;
-    let replaced = target.is_some();
+    let target = txn.rows.entry(target_slot.directory, &target_slot.name)?;
+    let replaces_target = target.is_some();
     if overwrite && target.as_ref().is_some_and(|target| target.inode == row.inode) {
         // Two names of one inode: rename(2) leaves both.
         return Ok(());
     }
-    if replaced && !overwrite {
+    if replaces_target && !overwrite {
         return Err(Error::Exists { place: path::show(to) }.into());
     }
-    check_remove(txn, from, &old, &row)?;
+    check_remove(txn, from, &source_slot, &row)?;
     match &target {
-        Some(target) => check_remove(txn, to, &new, target)?,
-        None => check_add(txn, to, &new)?,
+        Some(target) => check_remove(txn, to, &target_slot, target)?,
+        None => check_add(txn, to, &target_slot)?,
     }
-    if old.directory != new.directory {
+    if source_slot.directory != target_slot.directory {
         check_reparent(txn, from, &row)?;
     }
     if let Some(target) = target {
-        replace_by_move(txn, to, &new, &target, is_directory)?;
+        remove_rename_target(txn, to, &target_slot, &target, is_directory)?;
     }
-    txn.remove(key::entry(old.directory, &old.name));
-    let delta = put_at(txn, &mut row, &old, &new)?;
-    if old.directory == new.directory && !replaced {
-        return Ok(accounting::account(txn, new.directory, EntryCountChange::TOUCHED, UsageChange::default())?);
+    txn.remove(key::entry(source_slot.directory, &source_slot.name));
+    let delta = write_moved_entry(txn, &mut row, &source_slot, &target_slot)?;
+    if source_slot.directory == target_slot.directory && !replaces_target {
+        return Ok(accounting::account(txn, target_slot.directory, EntryCountChange::TOUCHED, UsageChange::default())?);
     }
-    accounting::account(txn, old.directory, EntryCountChange::removed(&row.body), delta.negated())?;
-    accounting::account(txn, new.directory, EntryCountChange::added(&row.body), delta)?;
+    accounting::account(txn, source_slot.directory, EntryCountChange::removed(&row.body), delta.negated())?;
+    accounting::account(txn, target_slot.directory, EntryCountChange::added(&row.body), delta)?;
     Ok(())
 }
 
@@ -282,7 +282,7 @@ pub(crate) fn relocate<V: View>(
     to: &EntryRef,
 ) -> Result<(), ViewError> {
     txn.remove(key::entry(from.directory, &from.name));
-    let delta = put_at(txn, row, from, to)?;
+    let delta = write_moved_entry(txn, row, from, to)?;
     accounting::account(txn, from.directory, EntryCountChange::removed(&row.body), delta.negated())?;
     accounting::account(txn, to.directory, EntryCountChange::added(&row.body), delta)
 }
@@ -297,10 +297,10 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, s
     if first_slot == second_slot || first_row.inode == second_row.inode {
         return Ok(());
     }
-    for (moved, to, from_place, to_place) in
+    for (moved_row, to, from_place, to_place) in
         [(&first_row, &second_slot, first, second), (&second_row, &first_slot, second, first)]
     {
-        if moved.body == InodeBody::Directory && resolve::is_within(&txn.rows, to.directory, moved.inode)? {
+        if moved_row.body == InodeBody::Directory && resolve::is_within(&txn.rows, to.directory, moved_row.inode)? {
             return Err(Error::Cycle { from: path::show(from_place), to: path::show(to_place) }.into());
         }
     }
@@ -311,8 +311,8 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, s
         check_reparent(txn, first, &first_row)?;
         check_reparent(txn, second, &second_row)?;
     }
-    let first_delta = put_at(txn, &mut first_row, &first_slot, &second_slot)?;
-    let second_delta = put_at(txn, &mut second_row, &second_slot, &first_slot)?;
+    let first_delta = write_moved_entry(txn, &mut first_row, &first_slot, &second_slot)?;
+    let second_delta = write_moved_entry(txn, &mut second_row, &second_slot, &first_slot)?;
     if same_directory {
         return Ok(accounting::account(txn, first_slot.directory, EntryCountChange::TOUCHED, UsageChange::default())?);
     }
@@ -335,7 +335,7 @@ pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &PathRef,
 
 /// Writes the new entry and back link of a moved inode. Returns the usage that the caller must move between the
 /// directories.
-fn put_at<V: View>(
+fn write_moved_entry<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &mut InodeRow,
     from: &EntryRef,
@@ -360,7 +360,7 @@ fn put_at<V: View>(
 
 /// Removes the target of a rename. A directory can only replace an empty directory, and a non-directory only a
 /// non-directory.
-fn replace_by_move<V: View>(
+fn remove_rename_target<V: View>(
     txn: &mut Transaction<'_, V>,
     to: &PathRef,
     slot: &EntryRef,
@@ -389,29 +389,29 @@ pub(crate) struct NewFileSpec {
     pub(crate) data: FileData,
 }
 
-pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFileSpec) -> Outcome<InodeRow> {
-    check_mode(new.ownership.mode)?;
-    check_replication(new.layout.replication)?;
-    classes::check(&txn.rows, new.layout.class)?;
-    let block_size = new.layout.block_size;
+pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, spec: NewFileSpec) -> Outcome<InodeRow> {
+    check_mode(spec.ownership.mode)?;
+    check_replication(spec.layout.replication)?;
+    classes::check(&txn.rows, spec.layout.class)?;
+    let block_size = spec.layout.block_size;
     if block_size == ByteSize::ZERO || block_size > limits::MAX_BLOCK_SIZE {
         return Err(Error::BadBlockSize { block_size, limit: limits::MAX_BLOCK_SIZE }.into());
     }
     let file = FileBody {
-        mtime: new.mtime,
+        mtime: spec.mtime,
         ctime: txn.now,
-        length: new.length,
-        replication: new.layout.replication,
+        length: spec.length,
+        replication: spec.layout.replication,
         block_size,
-        writing: new.writing,
-        data: new.data,
+        writing: spec.writing,
+        data: spec.data,
         changes: 0,
         holes: None,
-        spread: new.layout.spread,
-        class: new.layout.class,
+        spread: spec.layout.spread,
+        class: spec.layout.class,
         rewrites: None,
     };
-    let ownership = txn.caller.ownership(new.ownership);
+    let ownership = txn.caller.ownership(spec.ownership);
     Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, InodeBody::File(file)))
 }
 

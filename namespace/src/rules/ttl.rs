@@ -18,10 +18,10 @@ use crate::rules::{bucket, resolve, standby, tree};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct TtlWalk {
     /// The TTL directory that is being scanned, or was scanned last.
-    top: Option<InodeId>,
+    ttl_root: Option<InodeId>,
     ttl: Duration,
     /// A stack of directories that remain to be scanned, each with the name to resume after.
-    pending: Vec<(InodeId, Vec<u8>)>,
+    stack: Vec<(InodeId, Vec<u8>)>,
 }
 
 /// The result of one step of a walk.
@@ -39,7 +39,7 @@ impl TtlWalk {
         let mut step = TtlScanStep::default();
         let mut budget = budget.max(1);
         while budget > 0 {
-            let Some((directory, after)) = self.pending.pop() else {
+            let Some((directory, after)) = self.stack.pop() else {
                 if !self.next_ttl_directory(view)? {
                     step.is_done = true;
                     break;
@@ -47,27 +47,27 @@ impl TtlWalk {
                 budget -= 1;
                 continue;
             };
-            let scanned = self.scan_page(view, (directory, after), now, budget, &mut step.expired)?;
-            budget = budget.saturating_sub(scanned + 1);
+            let entry_count = self.scan_page(view, (directory, after), now, budget, &mut step.expired)?;
+            budget = budget.saturating_sub(entry_count + 1);
         }
         Ok(step)
     }
 
     fn next_ttl_directory(&mut self, view: &impl View) -> Result<bool, ViewError> {
         let mut range = key::ttl_directories();
-        if let Some(top) = self.top {
-            range = range.after(key::ttl_directory(top));
+        if let Some(ttl_root) = self.ttl_root {
+            range = range.after(key::ttl_directory(ttl_root));
         }
         let Some((key, _)) = view.page(&range, 1)?.pop() else { return Ok(false) };
-        let top = InodeId::new(key::number_of(&key)?);
-        self.top = Some(top);
+        let ttl_root = InodeId::new(key::number_of(&key)?);
+        self.ttl_root = Some(ttl_root);
         // Files do not expire in the trash, in a removed tree, or in the target of a mirror.
-        if let Some(ttl) = view.directory(top)?.and_then(|row| row.ttl())
-            && resolve::is_attached(view, top)?
-            && !standby::contains(view, top)?
+        if let Some(ttl) = view.directory(ttl_root)?.and_then(|row| row.ttl())
+            && resolve::is_attached(view, ttl_root)?
+            && !standby::contains(view, ttl_root)?
         {
             self.ttl = ttl;
-            self.pending.push((top, Vec::new()));
+            self.stack.push((ttl_root, Vec::new()));
         }
         Ok(true)
     }
@@ -86,13 +86,13 @@ impl TtlWalk {
             range = range.after(key::entry(directory, &after));
         }
         let page = view.page(&range, limit)?;
-        let scanned = page.len();
+        let entry_count = page.len();
         let mut subdirectories = Vec::new();
         for (index, (key, value)) in page.iter().enumerate() {
             let row = view.entry_of(key, value)?;
             let name = key::name_of(key)?.to_vec();
             if index + 1 == limit {
-                self.pending.push((directory, name.clone()));
+                self.stack.push((directory, name.clone()));
             }
             if row.body == InodeBody::Directory {
                 // A subdirectory with its own TTL is scanned separately (invariant 1).
@@ -103,8 +103,8 @@ impl TtlWalk {
                 expired.push(ExpiredFile { directory, name, inode: row.inode });
             }
         }
-        self.pending.append(&mut subdirectories);
-        Ok(scanned)
+        self.stack.append(&mut subdirectories);
+        Ok(entry_count)
     }
 }
 
@@ -139,11 +139,11 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, expired: &ExpiredFil
     let Some(row) = txn.rows.entry(slot.directory, &slot.name)?.filter(|row| row.inode == expired.inode) else {
         return Ok(());
     };
-    let Some((top, ttl)) = nearest(&txn.rows, slot.directory)? else { return Ok(()) };
-    if !is_expired(&row, ttl, txn.now) || standby::contains(&txn.rows, top)? {
+    let Some((ttl_root, ttl)) = nearest(&txn.rows, slot.directory)? else { return Ok(()) };
+    if !is_expired(&row, ttl, txn.now) || standby::contains(&txn.rows, ttl_root)? {
         return Ok(());
     }
     let place = PathRef { base: slot.directory, path: slot.name.clone() };
     tree::detach(txn, &place, &slot, &row, false)?;
-    bucket::prune(txn, top, slot.directory)
+    bucket::prune(txn, ttl_root, slot.directory)
 }

@@ -95,11 +95,11 @@ pub(crate) fn check_quota<V: View>(txn: &Transaction<'_, V>, bucket: InodeId) ->
         return Ok(());
     }
     let mut current = bucket;
-    let mut parts = None;
+    let mut part_bytes = None;
     while let Some(row) = txn.rows.directory(current)? {
         if let Some(limit) = row.quota.and_then(|quota| quota.raw_bytes) {
-            let bytes = parts.map_or_else(|| raw_bytes_of_bucket(&txn.rows, bucket), Ok)?;
-            let needed = row.usage.raw_bytes.saturating_add(*parts.insert(bytes));
+            let bytes = part_bytes.map_or_else(|| raw_bytes_of_bucket(&txn.rows, bucket), Ok)?;
+            let needed = row.usage.raw_bytes.saturating_add(*part_bytes.insert(bytes));
             if needed > limit {
                 let place = resolve::path_of(&txn.rows, current)?;
                 return Err(Error::QuotaExceeded { place, counted: QuotaKind::RawBytes, limit, needed }.into());
@@ -156,23 +156,23 @@ pub(crate) fn free<V: View>(txn: &mut Transaction<'_, V>, part: &PartRow) {
 
 /// Returns the extents of a range of a file, for [`share`].
 pub(crate) fn extents_to_share(view: &impl View, from: InodeId, range: (u64, u64)) -> Outcome<Vec<(u64, ExtentRow)>> {
-    let found = extents::within(view, from, range, MAX_OBJECT_EXTENTS + 1)?;
-    if found.len() > MAX_OBJECT_EXTENTS {
+    let shared_extents = extents::within(view, from, range, MAX_OBJECT_EXTENTS + 1)?;
+    if shared_extents.len() > MAX_OBJECT_EXTENTS {
         return Err(Error::TooManyExtents { inode: from, limit: MAX_OBJECT_EXTENTS as u32 }.into());
     }
-    Ok(found)
+    Ok(shared_extents)
 }
 
 /// Adds extents of another file to `to`, moved down by `start`. Returns their number.
 pub(crate) fn share<V: View>(
     txn: &mut Transaction<'_, V>,
-    found: Vec<(u64, ExtentRow)>,
+    shared_extents: Vec<(u64, ExtentRow)>,
     start: u64,
     to: InodeId,
     requirements: BlockRequirements,
 ) -> Outcome<u64> {
-    let count = found.len() as u64;
-    for (offset, extent) in found {
+    let count = shared_extents.len() as u64;
+    for (offset, extent) in shared_extents {
         extents::add_reference(txn, extent.block, extent.length, requirements)?;
         txn.put(key::extent(to, offset - start), &extent);
     }

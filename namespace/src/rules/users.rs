@@ -27,7 +27,7 @@ pub(crate) fn check(view: &impl View, name: &str, row: &UserRow) -> Outcome<()> 
     if row.principal.groups.len() > MAX_USER_GROUPS {
         return Err(invalid(format!("a user is in at most {MAX_USER_GROUPS} groups")).into());
     }
-    let users = all(view)?;
+    let users = all_users(view)?;
     if users.len() >= MAX_USERS && users.iter().all(|(other, _)| other != name) {
         return Err(Error::TooManyUsers { limit: MAX_USERS as u32 }.into());
     }
@@ -38,7 +38,7 @@ pub(crate) fn check(view: &impl View, name: &str, row: &UserRow) -> Outcome<()> 
     }
 }
 
-fn all(view: &impl View) -> Result<Vec<(String, UserRow)>, ViewError> {
+fn all_users(view: &impl View) -> Result<Vec<(String, UserRow)>, ViewError> {
     page(view, "", MAX_USERS)
 }
 

@@ -20,14 +20,14 @@ pub(crate) struct FileUnderLease {
     pub(crate) lease: LeaseRow,
     pub(crate) home: InodeLocation,
     /// The usage of the file that its ancestors currently include.
-    counted: UsageChange,
+    accounted_usage: UsageChange,
 }
 
 impl FileUnderLease {
     /// Wraps a new file that has not been stored yet.
     pub(crate) fn create(row: InodeRow, lease: LeaseRow) -> Result<Self, ViewError> {
-        let counted = UsageChange::file(row.require_file()?);
-        Ok(Self { row, lease, home: InodeLocation::Shared, counted })
+        let accounted_usage = UsageChange::file(row.require_file()?);
+        Ok(Self { row, lease, home: InodeLocation::Shared, accounted_usage })
     }
 
     /// Loads a file whose lease the requesting session holds. Fails with `LeaseLost` otherwise.
@@ -43,16 +43,16 @@ impl FileUnderLease {
     pub(crate) fn of_recovery<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Self, BlockRow)> {
         let lease = txn.rows.lease(block.inode())?.filter(LeaseRow::is_recovering);
         let lease = lease.ok_or(Error::LeaseLost { inode: block.inode() })?;
-        let open = Self::load(txn, block.inode(), lease)?;
-        let row = open.writing_block(txn, block)?;
-        Ok((open, row))
+        let leased_file = Self::load(txn, block.inode(), lease)?;
+        let row = leased_file.writing_block(txn, block)?;
+        Ok((leased_file, row))
     }
 
     /// Loads the file of a lease that the caller has already read.
     pub(crate) fn load<V: View>(txn: &Transaction<'_, V>, inode: InodeId, lease: LeaseRow) -> Result<Self, ViewError> {
         let (home, row) = InodeLocation::require(&txn.rows, inode)?;
-        let counted = UsageChange::file(row.require_file()?);
-        Ok(Self { row, lease, home, counted })
+        let accounted_usage = UsageChange::file(row.require_file()?);
+        Ok(Self { row, lease, home, accounted_usage })
     }
 
     pub(crate) fn has_name(&self) -> bool {
@@ -77,7 +77,7 @@ impl FileUnderLease {
         } else {
             txn.remove_lease(self.inode(), self.lease.session);
         }
-        let change = UsageChange::between(self.counted, UsageChange::file(file));
+        let change = UsageChange::between(self.accounted_usage, UsageChange::file(file));
         self.home.put(txn, &self.row);
         if let Some(directory) = self.home.counted_in(&txn.rows, self.inode())? {
             accounting::account_change(txn, directory, change)?;
@@ -144,13 +144,13 @@ impl FileUnderLease {
     /// Raises the visible length of the open block. A shorter length comes from a delayed flush and is ignored.
     pub(crate) fn extend<V: View>(&mut self, txn: &mut Transaction<'_, V>, written: &BlockDone) -> Outcome<()> {
         let mut row = self.current_block(txn, written.block, written.generation)?;
-        let (kept, _) = Transaction::<V>::split(&row, written.block, &written.replicas)?;
-        if kept.is_empty() {
+        let (reported_replicas, _) = Transaction::<V>::split(&row, written.block, &written.replicas)?;
+        if reported_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block: written.block, finished: 0, needed: 1 }.into());
         }
         self.check_min_replicas(txn)?;
         if written.length > row.length && !self.is_covered_inline(written.length)? {
-            self.grow(txn, written, &row)?;
+            self.extend_file(txn, written, &row)?;
             row.length = written.length;
             row.live = written.length;
             txn.put_block(written.block, &row);
@@ -173,7 +173,7 @@ impl FileUnderLease {
             // It may have been overwritten since.
             let Some(row) = txn.rows.block(block)? else { continue };
             if row.replicas.len() < usize::from(*needed).min(row.copies()) {
-                let finished = count(row.replicas.len());
+                let finished = replica_count(row.replicas.len());
                 let needed = u32::from(*needed);
                 return Err(Error::NotEnoughReplicas { block, finished, needed }.into());
             }
@@ -193,8 +193,8 @@ impl FileUnderLease {
         let finished = written.replicas.iter().collect::<BTreeSet<_>>().len();
         self.finish_block(txn, written, 1)?;
         if finished < usize::from(needed) {
-            let short = UnderReplicatedBlock { number: written.block.number(), needed };
-            self.lease.short.get_or_insert_default().push(short);
+            let degraded_block = UnderReplicatedBlock { number: written.block.number(), needed };
+            self.lease.short.get_or_insert_default().push(degraded_block);
         }
         Ok(())
     }
@@ -214,14 +214,14 @@ impl FileUnderLease {
         if written.length == ByteSize::ZERO {
             return Ok(self.drop_block(txn, block, &row)?);
         }
-        let (kept, unfinished) = Transaction::<V>::split(&row, block, &written.replicas)?;
-        check_finished(block, kept.len(), min_replicas, row.wanted)?;
-        self.grow(txn, written, &row)?;
+        let (reported_replicas, unfinished_replicas) = Transaction::<V>::split(&row, block, &written.replicas)?;
+        check_finished(block, reported_replicas.len(), min_replicas, row.wanted)?;
+        self.extend_file(txn, written, &row)?;
         row.length = written.length;
         row.live = written.length;
-        row.replicas = kept;
+        row.replicas = reported_replicas;
         let generation = row.generation;
-        txn.discard_replicas(block, &mut row, generation, unfinished);
+        txn.discard_replicas(block, &mut row, generation, unfinished_replicas);
         self.commit_block(txn, block, row)?;
         Ok(())
     }
@@ -304,17 +304,17 @@ impl FileUnderLease {
         mut row: BlockRow,
     ) -> Outcome<()> {
         let BlockDone { block, generation, length, .. } = *recovered;
-        let (kept, left_out) = Transaction::<V>::split(&row, block, &recovered.replicas)?;
-        if kept.is_empty() {
+        let (reported_replicas, stale_replicas) = Transaction::<V>::split(&row, block, &recovered.replicas)?;
+        if reported_replicas.is_empty() {
             return Err(Error::NotEnoughReplicas { block, finished: 0, needed: 1 }.into());
         }
-        self.grow(txn, recovered, &row)?;
+        self.extend_file(txn, recovered, &row)?;
         row.length = length;
         row.live = length;
         row.generation = generation;
         row.recovery = None;
-        row.replicas = kept;
-        txn.discard_replicas(block, &mut row, generation, left_out);
+        row.replicas = reported_replicas;
+        txn.discard_replicas(block, &mut row, generation, stale_replicas);
         Ok(self.commit_block(txn, block, row)?)
     }
 
@@ -326,9 +326,9 @@ impl FileUnderLease {
         row: &BlockRow,
     ) -> Result<(), ViewError> {
         debug_assert_eq!(row.length, ByteSize::ZERO, "visible bytes are never dropped (invariant 5)");
-        let removed = DeletedReplica { due: txn.now, block, generation: row.newest_generation() };
+        let removal = DeletedReplica { due: txn.now, block, generation: row.newest_generation() };
         for location in &row.replicas {
-            txn.schedule_removal(*location, &removed, Some(row.length));
+            txn.schedule_removal(*location, &removal, Some(row.length));
         }
         txn.remove(key::block(block));
         let inode = self.inode();
@@ -365,7 +365,7 @@ impl FileUnderLease {
     }
 
     /// Extends the file to the new end of its last block.
-    fn grow<V: View>(&mut self, txn: &Transaction<'_, V>, written: &BlockDone, row: &BlockRow) -> Outcome<()> {
+    fn extend_file<V: View>(&mut self, txn: &Transaction<'_, V>, written: &BlockDone, row: &BlockRow) -> Outcome<()> {
         let inode = self.inode();
         let file = self.row.require_file_mut()?;
         if written.length > file.block_size {
@@ -385,12 +385,12 @@ impl FileUnderLease {
                 0
             }
         };
-        let grown = ByteSize::new(start + written.length.get());
-        if grown > MAX_FILE {
+        let new_length = ByteSize::new(start + written.length.get());
+        if new_length > MAX_FILE {
             return Err(Error::FileTooLarge { inode, limit: MAX_FILE }.into());
         }
-        if grown != file.length {
-            file.length = grown;
+        if new_length != file.length {
+            file.length = new_length;
             file.changes += 1;
             file.mtime = txn.now;
             file.ctime = txn.now;
@@ -415,8 +415,8 @@ pub(crate) fn add_block<V: View>(
 
 /// Fails if a pipeline is empty, too long, or contains a datanode twice.
 pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcome<()> {
-    let distinct = |index: usize| targets[..index].iter().all(|earlier| earlier.node != targets[index].node);
-    if targets.is_empty() || targets.len() > usize::from(MAX_REPLICATION) || !(0..targets.len()).all(distinct) {
+    let is_unique = |index: usize| targets[..index].iter().all(|target| target.node != targets[index].node);
+    if targets.is_empty() || targets.len() > usize::from(MAX_REPLICATION) || !(0..targets.len()).all(is_unique) {
         return Err(Error::BadTargets { inode, limit: u32::from(MAX_REPLICATION) }.into());
     }
     Ok(())
@@ -426,8 +426,8 @@ pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcom
 pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, replication: u8) -> Outcome<()> {
     let needed = usize::from(min_replicas.min(replication).max(1));
     if finished < needed {
-        let finished = count(finished);
-        let needed = count(needed);
+        let finished = replica_count(finished);
+        let needed = replica_count(needed);
         return Err(Error::NotEnoughReplicas { block, finished, needed }.into());
     }
     Ok(())
@@ -459,6 +459,6 @@ pub(crate) fn check_soft_limit<V: View>(
     }
 }
 
-fn count(replicas: usize) -> u32 {
+fn replica_count(replicas: usize) -> u32 {
     u32::try_from(replicas).expect("the replica count fits in u32")
 }

@@ -57,8 +57,8 @@ pub(crate) fn set<V: View>(
         .into());
     }
     let xattrs = row.xattrs.as_deref().unwrap_or_default();
-    let found = xattrs.binary_search_by(|xattr| xattr.name.as_slice().cmp(name));
-    match (found, mode) {
+    let position = xattrs.binary_search_by(|xattr| xattr.name.as_slice().cmp(name));
+    match (position, mode) {
         (Ok(_), XattrMode::Create) => {
             return Err(Error::XattrExists { place: place(), name: path::show_xattr_name(name) }.into());
         }
@@ -78,13 +78,13 @@ pub(crate) fn set<V: View>(
 pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8], value: &[u8]) {
     let inode = row.inode;
     let xattrs = row.xattrs.get_or_insert_default();
-    let found = xattrs.binary_search_by(|xattr| xattr.name.as_slice().cmp(name));
-    let others = xattrs.iter().filter(|xattr| xattr.name != name);
-    let small: usize = others.filter_map(|xattr| xattr.value.as_ref().map(Vec::len)).sum();
-    let is_small = value.len() <= SMALL_XATTR && small + value.len() <= SMALL_XATTRS;
+    let position = xattrs.binary_search_by(|xattr| xattr.name.as_slice().cmp(name));
+    let other_xattrs = xattrs.iter().filter(|xattr| xattr.name != name);
+    let inline_bytes: usize = other_xattrs.filter_map(|xattr| xattr.value.as_ref().map(Vec::len)).sum();
+    let is_small = value.len() <= SMALL_XATTR && inline_bytes + value.len() <= SMALL_XATTRS;
     let xattr = Xattr { name: name.to_vec(), value: is_small.then(|| value.to_vec()) };
     let key = key::xattr(inode, name);
-    match found {
+    match position {
         Ok(index) => {
             if is_small && xattrs[index].value.is_none() {
                 txn.remove(key.clone());
@@ -118,14 +118,14 @@ pub(crate) fn remove<V: View>(
 /// Removes an attribute without checking permissions. Returns whether it existed.
 pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8]) -> bool {
     let mut xattrs = row.xattrs.take().unwrap_or_default();
-    let found = xattrs.iter().position(|xattr| xattr.name == name);
-    if let Some(index) = found
+    let position = xattrs.iter().position(|xattr| xattr.name == name);
+    if let Some(index) = position
         && xattrs.remove(index).value.is_none()
     {
         txn.remove(key::xattr(row.inode, name));
     }
     row.xattrs = Some(xattrs).filter(|xattrs| !xattrs.is_empty());
-    found.is_some()
+    position.is_some()
 }
 
 /// Removes the file capabilities. As on Linux, any change of content or owner does so, even by the superuser.
@@ -145,7 +145,7 @@ pub(crate) fn drop_all<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) {
 /// Stores an inode after an attribute change, and updates its ctime.
 pub(crate) fn save<V: View>(
     txn: &mut Transaction<'_, V>,
-    home: &InodeLocation,
+    location: &InodeLocation,
     mut row: InodeRow,
 ) -> Result<(), ViewError> {
     match &row.body {
@@ -156,17 +156,17 @@ pub(crate) fn save<V: View>(
             txn.put_directory(row.inode, &directory);
         }
     }
-    home.put(txn, &row);
+    location.put(txn, &row);
     Ok(())
 }
 
 /// Returns the sorted attribute names that are visible to the caller.
 pub(crate) fn names(caller: AccessContext<'_>, row: &InodeRow) -> Vec<Vec<u8>> {
-    let all = row.xattrs.iter().flatten().map(|xattr| &xattr.name);
-    let visible = all.filter(|name| {
+    let all_names = row.xattrs.iter().flatten().map(|xattr| &xattr.name);
+    let visible_names = all_names.filter(|name| {
         namespace_of(name) != Ok(XattrNamespace::Trusted) || caller.check_superuser(String::new).is_ok()
     });
-    let mut names: Vec<Vec<u8>> = visible.cloned().chain(acl_xattr::names(row)).collect();
+    let mut names: Vec<Vec<u8>> = visible_names.cloned().chain(acl_xattr::names(row)).collect();
     names.sort_unstable();
     names
 }

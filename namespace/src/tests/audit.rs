@@ -24,7 +24,7 @@ const INODE: InodeId = InodeId::new(42);
 const BLOCK: BlockId = BlockId::new(INODE, 1);
 const GENERATION: GenStamp = GenStamp::FIRST;
 const NODE: NodeId = NodeId::new(100);
-const PUBLIC: PublicKey = PublicKey::from_bytes([1; 32]);
+const PUBLIC_KEY: PublicKey = PublicKey::from_bytes([1; 32]);
 const ITEM: TrashId = TrashId::new(7);
 
 fn text(text: &str) -> String {
@@ -50,11 +50,11 @@ fn set_lock(change: LockChange) -> SetObjectLock {
     SetObjectLock { bucket: text("b"), key: b"k".to_vec(), version: None, change }
 }
 
-fn written() -> PartContent {
+fn written_part() -> PartContent {
     PartContent::Written { inode: INODE, last: None, min_replicas: 1 }
 }
 
-fn open(write: bool, create: bool) -> OpenHandle {
+fn open_handle(write: bool, create: bool) -> OpenHandle {
     let create = create.then_some(NewOpenFile { ownership: OWNER, layout: LAYOUT, exclusive: false });
     OpenHandle { place: at("/f"), rights: HandleRights { read: true, write }, create, is_writer: None }
 }
@@ -120,7 +120,7 @@ fn datanode() -> NodeRow {
     }
 }
 
-fn changes() -> Vec<(Command, &'static str)> {
+fn change_commands() -> Vec<(Command, &'static str)> {
     let terms = ContentTerms::default();
     let principal = access_key().principal;
     let quota = Quota { raw_bytes: None, inodes: None };
@@ -182,8 +182,8 @@ fn changes() -> Vec<(Command, &'static str)> {
         (RecordCall { call: CallId { client: [1; 16], number: 2 }, until: Timestamp::EPOCH }.into(), "RecordCall"),
         (AcceptJournalLoss { place: at("/f") }.into(), "AcceptJournalLoss /f"),
         (RecoverLease { place: at("/f"), force: false, holder: None }.into(), "RecoverLease /f"),
-        (open(true, false).into(), "OpenHandle /f"),
-        (open(false, true).into(), "OpenHandle /f"),
+        (open_handle(true, false).into(), "OpenHandle /f"),
+        (open_handle(false, true).into(), "OpenHandle /f"),
         (Truncate { place: at("/f"), length: 0, terms }.into(), "Truncate /f"),
         (Punch { place: at("/f"), offset: 0, length: 1, terms }.into(), "Punch /f"),
         (
@@ -255,7 +255,7 @@ fn changes() -> Vec<(Command, &'static str)> {
     ]
 }
 
-fn steps() -> Vec<(Command, &'static str)> {
+fn internal_commands() -> Vec<(Command, &'static str)> {
     let stripe = types::StripeId::new(9);
     let block = BLOCK;
     let generation = GENERATION;
@@ -270,7 +270,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         inline: None,
     };
     let join = JoinExtents { inode: INODE, block: block_done(), pieces: Vec::new(), min_replicas: 1, grace_nanos: 0 };
-    let part = NewPart { content: written(), etag: text("e"), properties: Vec::new() };
+    let part = NewPart { content: written_part(), etag: text("e"), properties: Vec::new() };
     vec![
         (RunSnapshotSchedule { directory: INODE, every_nanos: 1 }.into(), "RunSnapshotSchedule ino_42"),
         (ExpireObjects { bucket: text("b"), objects: Vec::new(), keep_nanos: 0 }.into(), "ExpireObjects b:"),
@@ -301,8 +301,8 @@ fn steps() -> Vec<(Command, &'static str)> {
             AddTokenKey { secret: Secret::from_bytes([1; 32]), after: 0, unused_since: Timestamp::EPOCH }.into(),
             "AddTokenKey",
         ),
-        (InviteNode { name: text("dn5"), key: PUBLIC, valid_nanos: 1, replace: false }.into(), "InviteNode"),
-        (JoinNode { invitation: PUBLIC, key: PUBLIC }.into(), "JoinNode"),
+        (InviteNode { name: text("dn5"), key: PUBLIC_KEY, valid_nanos: 1, replace: false }.into(), "InviteNode"),
+        (JoinNode { invitation: PUBLIC_KEY, key: PUBLIC_KEY }.into(), "JoinNode"),
         (ExpelNode { name: text("dn5"), by: text("r") }.into(), "ExpelNode"),
         (AdoptNodeKeys { nodes: Vec::new() }.into(), "AdoptNodeKeys"),
         (Noop.into(), "Noop"),
@@ -357,7 +357,7 @@ fn standby(is_standby: bool) -> SetStandby {
 }
 
 /// Formats an entry: places as paths or inodes, keys as `bucket:key`, texts in quotes.
-fn show(operation: &AuditedOperation) -> String {
+fn format_entry(operation: &AuditedOperation) -> String {
     let subjects: Vec<String> = operation
         .subjects
         .iter()
@@ -374,14 +374,16 @@ fn show(operation: &AuditedOperation) -> String {
 
 #[test]
 fn every_command_keeps_its_audit_entry() {
-    let reads = vec![(open(false, false).into(), "OpenHandle /f")];
+    let reads = vec![(open_handle(false, false).into(), "OpenHandle /f")];
     let mut numbers = BTreeSet::new();
-    for (class, commands) in
-        [(AuditClass::Change, changes()), (AuditClass::Read, reads), (AuditClass::Internal, steps())]
-    {
+    for (class, commands) in [
+        (AuditClass::Change, change_commands()),
+        (AuditClass::Read, reads),
+        (AuditClass::Internal, internal_commands()),
+    ] {
         for (command, expected) in commands {
             let operation = command.audit();
-            assert_eq!((operation.class, show(&operation).as_str()), (class, expected), "{command:?}");
+            assert_eq!((operation.class, format_entry(&operation).as_str()), (class, expected), "{command:?}");
             let bytes = minicbor::to_vec(&command).expect("encoded");
             let mut decoder = minicbor::Decoder::new(&bytes);
             decoder.array().expect("a command is an array");

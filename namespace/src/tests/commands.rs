@@ -12,13 +12,13 @@ use crate::command::LIST;
 fn every_command_file_is_listed() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands");
     let files = folder.read_dir().expect("the commands directory is readable").map(|file| {
-        let path = file.expect("a file").path();
-        path.file_stem().expect("a name").to_string_lossy().into_owned()
+        let path = file.expect("expected a file").path();
+        path.file_stem().expect("expected a name").to_string_lossy().into_owned()
     });
     let files: BTreeSet<String> = files.filter(|name| name != "mod" && name != "operation").collect();
-    let listed: BTreeSet<String> = LIST.iter().map(|(_, _, module)| (*module).to_owned()).collect();
-    let unlisted: Vec<_> = files.difference(&listed).collect();
-    assert!(unlisted.is_empty(), "add a line to commands! in src/commands/mod.rs for {unlisted:?}");
+    let listed_modules: BTreeSet<String> = LIST.iter().map(|(_, _, module)| (*module).to_owned()).collect();
+    let unlisted_modules: Vec<_> = files.difference(&listed_modules).collect();
+    assert!(unlisted_modules.is_empty(), "add a line to commands! in src/commands/mod.rs for {unlisted_modules:?}");
 }
 
 #[test]

@@ -88,17 +88,20 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
             b'S' => rows.system = Some(decode(key, value)),
             b'n' => match decode(key, value) {
                 EntryRow::Inode(row) => drop(rows.entries.insert((inode(), key[9..].to_vec()), row)),
-                EntryRow::Reference(to) => drop(rows.references.insert((inode(), key[9..].to_vec()), to)),
+                EntryRow::Reference(target) => drop(rows.references.insert((inode(), key[9..].to_vec()), target)),
             },
             b'p' => {
-                let slot = key::back_link_of(key).expect("a key");
+                let slot = key::back_link_of(key).expect("the key is well-formed");
                 rows.back_links.insert((slot.directory, slot.name, inode()));
             }
             b'd' => drop(rows.directories.insert(inode(), decode(key, value))),
             b'i' => drop(rows.links.insert(inode(), decode(key, value))),
             b'h' => drop(rows.unnamed.insert(inode(), decode(key, value))),
-            b'e' => drop(rows.extents.insert((inode(), key::offset_of(key).expect("a key")), decode(key, value))),
-            b'b' => drop(rows.blocks.insert(key::block_of(key).expect("a key"), decode(key, value))),
+            b'e' => drop(
+                rows.extents
+                    .insert((inode(), key::offset_of(key).expect("the key is well-formed")), decode(key, value)),
+            ),
+            b'b' => drop(rows.blocks.insert(key::block_of(key).expect("the key is well-formed"), decode(key, value))),
             b'l' => drop(rows.leases.insert(inode(), decode(key, value))),
             b's' => {
                 let row: SessionRow = decode(key, value);
@@ -117,18 +120,20 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
                 rows.sessions_with_results.insert(SessionId::new(leading_number(key)));
             }
             b'o' => {
-                rows.open_files
-                    .insert((SessionId::new(leading_number(key)), key::inode_of_session(key).expect("a key")));
+                rows.open_files.insert((
+                    SessionId::new(leading_number(key)),
+                    key::inode_of_session(key).expect("the key is well-formed"),
+                ));
             }
             b'a' => {
-                let block = key::pending_block(key).expect("a key");
+                let block = key::pending_block(key).expect("the key is well-formed");
                 rows.pending.insert((SessionId::new(leading_number(key)), block));
             }
             b'g' if decode::<GarbageRow>(key, value).snapshot_of.is_some() => {}
             b'g' => drop(rows.garbage.insert(inode(), decode::<GarbageRow>(key, value).kind)),
             b'r' => {
                 let storage = StorageId::from_bytes(key[1..17].try_into().expect("a storage follows the tag"));
-                let removal = key::removal_of(key).expect("a key");
+                let removal = key::removal_of(key).expect("the key is well-formed");
                 if !rows.removals.insert((storage, removal.block)) {
                     rows.removed_twice.insert(removal.block);
                 }
@@ -138,57 +143,65 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
                 rows.long_xattrs.insert((inode(), key[9..].to_vec()));
             }
             b'f' => {
-                let session = key::inode_of_session(key).expect("valid key").get();
+                let session = key::inode_of_session(key).expect("the key is well-formed").get();
                 rows.handles.insert((inode(), SessionId::new(session)), decode(key, value));
             }
             b'F' => {
-                rows.opened_inodes
-                    .insert((SessionId::new(leading_number(key)), key::inode_of_session(key).expect("a key")));
+                rows.opened_inodes.insert((
+                    SessionId::new(leading_number(key)),
+                    key::inode_of_session(key).expect("the key is well-formed"),
+                ));
             }
             b'k' => {
-                let (family, owner) = key::lock_of(key).expect("a key");
+                let (family, owner) = key::lock_of(key).expect("the key is well-formed");
                 rows.locks.insert((inode(), family, owner), decode(key, value));
             }
             b'K' => {
-                rows.locked_inodes
-                    .insert((SessionId::new(leading_number(key)), key::inode_of_session(key).expect("a key")));
+                rows.locked_inodes.insert((
+                    SessionId::new(leading_number(key)),
+                    key::inode_of_session(key).expect("the key is well-formed"),
+                ));
             }
-            b't' => drop(rows.trash.insert(key::trash_of_key(key).expect("a key"), decode(key, value))),
+            b't' => {
+                drop(rows.trash.insert(key::trash_of_key(key).expect("the key is well-formed"), decode(key, value)))
+            }
             b'z' => drop(rows.ttl_directories.insert(inode())),
             b'T' => drop(rows.trash_due.insert(key.clone())),
             b'B' => drop(decode::<crate::model::bucket::BucketRow>(key, value)),
             b'u' => {
                 decode::<UploadRow>(key, value);
-                let (_, _, id) = key::upload_of(key).expect("a key");
+                let (_, _, id) = key::upload_of(key).expect("the key is well-formed");
                 assert!(rows.uploads.insert(id), "duplicate upload {id}");
             }
             b'U' => {
-                let (upload, _) = key::part_of(key).expect("a key");
+                let (upload, _) = key::part_of(key).expect("the key is well-formed");
                 rows.uploads_of_parts.insert(upload);
                 let row: PartRow = decode(key, value);
                 assert!(rows.parts.insert(row.inode, row).is_none(), "two parts share an inode");
             }
             b'A' => {
                 let row: AccessKeyRow = decode(key, value);
-                let id = key::text_of(key).expect("a key");
+                let id = key::text_of(key).expect("the key is well-formed");
                 if let Some(pair) = row.key_pair {
                     rows.public_keys.push((pair.public, KeyHolder::AccessKey { id: id.clone() }));
                 }
                 rows.access_keys.insert(id, row.user);
             }
-            b'V' => drop(rows.users.insert(key::text_of(key).expect("a key"), decode(key, value))),
+            b'V' => drop(rows.users.insert(key::text_of(key).expect("the key is well-formed"), decode(key, value))),
             b'v' => drop(rows.keys_of_users.insert(key.to_vec())),
-            b'I' => drop(rows.key_holders.insert(key::public_key_of(key).expect("a key"), decode(key, value))),
-            b'w' => drop(rows.sessions_of_keys.insert(key::session_of_mark(key).expect("a key"))),
+            b'I' => drop(
+                rows.key_holders.insert(key::public_key_of(key).expect("the key is well-formed"), decode(key, value)),
+            ),
+            b'w' => drop(rows.sessions_of_keys.insert(key::session_of_mark(key).expect("the key is well-formed"))),
             b'M' => {
                 let row: NodeKeyRow = decode(key, value);
-                let name = key::text_of(key).expect("a key");
+                let name = key::text_of(key).expect("the key is well-formed");
                 rows.public_keys.push((row.key, KeyHolder::Node { name }));
                 rows.keyed_datanodes.extend(row.datanode);
             }
             b'm' => {
                 let row: InvitationRow = decode(key, value);
-                let name = key::text_of(key).expect("a key");
+                let name = key::text_of(key).expect("the key is well-formed");
                 rows.public_keys.push((row.key, KeyHolder::Invitation { name }));
             }
             b'D' => drop(rows.delegations.insert(inode(), decode(key, value))),
@@ -202,7 +215,7 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
             }
             b'Q' => drop(rows.writer_names.insert(key.clone(), decode(key, value))),
             b'@' => drop(decode::<crate::model::Reply>(key, value)),
-            b'W' | b'3' => drop(key::storage_of(key).expect("a key")),
+            b'W' | b'3' => drop(key::storage_of(key).expect("the key is well-formed")),
             b'j' => drop(decode::<crate::model::background_task::PausedTasksRow>(key, value)),
             b'J' => drop(decode::<crate::model::job::JobRow>(key, value)),
             b'N' => drop(decode::<NodeRow>(key, value)),

@@ -32,10 +32,10 @@ impl BalancePlanner {
         let (must_take, may_take) = totals(&targets);
         let bytes = must_give.max(must_take).min(may_give).min(may_take);
         for (storage, part) in divide(&sources, bytes) {
-            self.change(storage, |volume| volume.used -= part);
+            self.update_volume(storage, |volume| volume.used -= part);
         }
         for (storage, part) in divide(&targets, bytes) {
-            self.change(storage, |volume| {
+            self.update_volume(storage, |volume| {
                 volume.used += part;
                 volume.room -= part;
             });

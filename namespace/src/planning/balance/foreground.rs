@@ -126,7 +126,7 @@ mod tests {
 
     use super::*;
 
-    const NONE: ClientLoad = ClientLoad { requests: 0, took: Duration::ZERO };
+    const IDLE: ClientLoad = ClientLoad { requests: 0, took: Duration::ZERO };
 
     fn load_with_latency(millis: u64) -> ClientLoad {
         ClientLoad { requests: 10, took: Duration::from_millis(10 * millis) }
@@ -135,65 +135,65 @@ mod tests {
     /// Checks invariants 1 and 2.
     #[test]
     fn share_shrinks_under_slow_requests_and_recovers() {
-        let mut node = BalanceThrottle::default();
-        node.observe(load_with_latency(5), NONE);
-        assert_eq!((node.share(), node.reason()), (FULL_SHARE, None));
-        let slower = [(); 5].map(|()| {
-            node.observe(load_with_latency(40), NONE);
-            node.share()
+        let mut throttle = BalanceThrottle::default();
+        throttle.observe(load_with_latency(5), IDLE);
+        assert_eq!((throttle.share(), throttle.reason()), (FULL_SHARE, None));
+        let shares = [(); 5].map(|()| {
+            throttle.observe(load_with_latency(40), IDLE);
+            throttle.share()
         });
-        assert_eq!(slower, [500, 250, 125, 100, 100]);
-        let reason = node.reason().expect("the node is throttled");
+        assert_eq!(shares, [500, 250, 125, 100, 100]);
+        let reason = throttle.reason().expect("the node is throttled");
         assert_eq!((reason.kind, reason.latency), (ClientIoKind::Reads, Duration::from_millis(40)));
         assert!(reason.baseline < Duration::from_millis(6), "{reason:?}");
-        node.observe(load_with_latency(5), NONE);
-        assert_eq!((node.share(), node.reason()), (200, Some(reason)), "the last reason is kept");
-        (0..8).for_each(|_| node.observe(NONE, NONE));
-        assert_eq!((node.share(), node.reason()), (FULL_SHARE, None), "an idle datanode is not throttled");
+        throttle.observe(load_with_latency(5), IDLE);
+        assert_eq!((throttle.share(), throttle.reason()), (200, Some(reason)), "the last reason is kept");
+        (0..8).for_each(|_| throttle.observe(IDLE, IDLE));
+        assert_eq!((throttle.share(), throttle.reason()), (FULL_SHARE, None), "an idle datanode is not throttled");
     }
 
     #[test]
     fn small_samples_and_small_slowdowns_do_not_throttle() {
-        let mut node = BalanceThrottle::default();
-        node.observe(load_with_latency(1), load_with_latency(1));
-        node.observe(load_with_latency(14), load_with_latency(14));
-        node.observe(ClientLoad { requests: MIN_REQUESTS - 1, took: Duration::from_secs(9) }, NONE);
-        assert_eq!(node.share(), FULL_SHARE);
-        node.observe(NONE, load_with_latency(40));
-        assert_eq!(node.reason().map(|reason| reason.kind), Some(ClientIoKind::Writes));
+        let mut throttle = BalanceThrottle::default();
+        throttle.observe(load_with_latency(1), load_with_latency(1));
+        throttle.observe(load_with_latency(14), load_with_latency(14));
+        throttle.observe(ClientLoad { requests: MIN_REQUESTS - 1, took: Duration::from_secs(9) }, IDLE);
+        assert_eq!(throttle.share(), FULL_SHARE);
+        throttle.observe(IDLE, load_with_latency(40));
+        assert_eq!(throttle.reason().map(|reason| reason.kind), Some(ClientIoKind::Writes));
     }
 
     /// Checks invariant 3.
     #[test]
     fn permanently_slower_disk_becomes_the_baseline() {
-        let mut node = BalanceThrottle::default();
-        node.observe(load_with_latency(5), NONE);
-        let minutes = |node: &mut BalanceThrottle, minutes: u32| {
-            (0..60 * minutes).for_each(|_| node.observe(load_with_latency(40), NONE))
+        let mut throttle = BalanceThrottle::default();
+        throttle.observe(load_with_latency(5), IDLE);
+        let run_minutes = |throttle: &mut BalanceThrottle, minutes: u32| {
+            (0..60 * minutes).for_each(|_| throttle.observe(load_with_latency(40), IDLE))
         };
-        minutes(&mut node, 1);
-        assert_eq!(node.share(), MIN_SHARE, "the balance itself may cause the slowdown");
-        minutes(&mut node, 10);
-        assert_eq!(node.share(), FULL_SHARE);
-        (0..30).for_each(|_| node.observe(load_with_latency(5), NONE));
-        node.observe(load_with_latency(40), NONE);
-        assert_eq!(node.share(), FULL_SHARE / 2, "the baseline falls quickly");
+        run_minutes(&mut throttle, 1);
+        assert_eq!(throttle.share(), MIN_SHARE, "the balance itself may cause the slowdown");
+        run_minutes(&mut throttle, 10);
+        assert_eq!(throttle.share(), FULL_SHARE);
+        (0..30).for_each(|_| throttle.observe(load_with_latency(5), IDLE));
+        throttle.observe(load_with_latency(40), IDLE);
+        assert_eq!(throttle.share(), FULL_SHARE / 2, "the baseline falls quickly");
     }
 
     proptest! {
         /// Checks invariants 1 and 2 for arbitrary samples.
         #[test]
         fn share_stays_within_bounds(samples in prop::collection::vec(any::<(u64, u64, u64, u64)>(), 0..200)) {
-            let mut node = BalanceThrottle::default();
-            for (requests, took, writes, write_nanos) in samples {
-                let before = node.share();
+            let mut throttle = BalanceThrottle::default();
+            for (requests, read_nanos, writes, write_nanos) in samples {
+                let old_share = throttle.share();
                 let load = |requests, nanos| ClientLoad { requests, took: Duration::from_nanos(nanos) };
-                node.observe(load(requests, took), load(writes, write_nanos));
-                prop_assert!((MIN_SHARE..=FULL_SHARE).contains(&node.share()));
-                let halved = (before / 2).max(MIN_SHARE);
-                let grown = (before + SHARE_STEP).min(FULL_SHARE);
-                prop_assert!(node.share() == halved || node.share() == grown, "{} after {}", node.share(), before);
-                prop_assert_eq!(node.reason().is_none(), node.share() == FULL_SHARE);
+                throttle.observe(load(requests, read_nanos), load(writes, write_nanos));
+                prop_assert!((MIN_SHARE..=FULL_SHARE).contains(&throttle.share()));
+                let halved_share = (old_share / 2).max(MIN_SHARE);
+                let grown_share = (old_share + SHARE_STEP).min(FULL_SHARE);
+                prop_assert!(throttle.share() == halved_share || throttle.share() == grown_share, "{} after {}", throttle.share(), old_share);
+                prop_assert_eq!(throttle.reason().is_none(), throttle.share() == FULL_SHARE);
             }
         }
     }

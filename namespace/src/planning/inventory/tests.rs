@@ -6,7 +6,7 @@ use crate::model::BlockLocation;
 use crate::planning::placement::Candidate;
 use crate::planning::repair::{Liveness, VolumeFacts};
 
-const SCANNED: StorageId = StorageId::from_bytes([1; 16]);
+const SCANNED_VOLUME: StorageId = StorageId::from_bytes([1; 16]);
 
 fn location(id: u8) -> BlockLocation {
     BlockLocation { node: NodeId::new(100 + u64::from(id)), storage: StorageId::from_bytes([id; 16]) }
@@ -16,11 +16,11 @@ fn block(inode: u64) -> BlockId {
     BlockId::new(InodeId::new(inode), 0)
 }
 
-fn stored(inode: u64, generation: u64, length: u64) -> Stored {
+fn stored_replica(inode: u64, generation: u64, length: u64) -> Stored {
     Stored { block: block(inode), generation: GenStamp::new(generation), length: ByteSize::new(length) }
 }
 
-fn kept(generation: u64, length: u64) -> ExpectedState {
+fn kept_state(generation: u64, length: u64) -> ExpectedState {
     ExpectedState::Kept { generation: GenStamp::new(generation), length: ByteSize::new(length), bad: false }
 }
 
@@ -67,28 +67,31 @@ fn facts(liveness: [Liveness; 5]) -> ClusterFacts {
 
 const ALIVE: [Liveness; 5] = [Liveness::Alive; 5];
 
-fn unexpected(row: Option<&BlockRow>, stored: Stored) -> InventoryVerdict {
-    judge(known(row), SCANNED, &Difference::Unexpected(stored), &facts(ALIVE))
+fn verdict_for_unexpected(row: Option<&BlockRow>, stored: Stored) -> InventoryVerdict {
+    judge(expected_replica(row), SCANNED_VOLUME, &Difference::Unexpected(stored), &facts(ALIVE))
 }
 
-fn known(row: Option<&BlockRow>) -> ExpectedReplica<'_> {
+fn expected_replica(row: Option<&BlockRow>) -> ExpectedReplica<'_> {
     row.map_or(ExpectedReplica::Removed, ExpectedReplica::Row)
 }
 
 #[test]
 fn page_reports_missing_replicas_only_in_its_range() {
     let expected = BTreeMap::from([
-        (block(1), kept(1, 5)),
-        (block(2), kept(1, 5)),
+        (block(1), kept_state(1, 5)),
+        (block(2), kept_state(1, 5)),
         (block(3), ExpectedState::Leaving { generation: GenStamp::new(2) }),
-        (block(4), kept(1, 5)),
-        (block(9), kept(1, 5)),
+        (block(4), kept_state(1, 5)),
+        (block(9), kept_state(1, 5)),
     ]);
-    let page =
-        InventorySlice { after: Some(block(1)), stored: vec![stored(3, 2, 7), stored(4, 1, 6)], until: Some(block(5)) };
+    let page = InventorySlice {
+        after: Some(block(1)),
+        stored: vec![stored_replica(3, 2, 7), stored_replica(4, 1, 6)],
+        until: Some(block(5)),
+    };
     assert_eq!(
         compare(&expected, &page),
-        [Difference::Unexpected(stored(4, 1, 6)), Difference::Missing(block(2))],
+        [Difference::Unexpected(stored_replica(4, 1, 6)), Difference::Missing(block(2))],
         "blocks 1 and 9 are outside the page"
     );
     let last = InventorySlice { after: Some(block(5)), stored: vec![], until: None };
@@ -100,11 +103,11 @@ fn page_reports_missing_replicas_only_in_its_range() {
 #[test]
 fn unlisted_replica_of_a_restored_block_is_adopted() {
     let row = row(&[2, 3, 4], &[], &[]);
-    let verdict = |known, stored| judge(known, SCANNED, &Difference::Unexpected(stored), &facts(ALIVE));
-    assert_eq!(verdict(ExpectedReplica::Row(&row), stored(1, 2, 10)), InventoryVerdict::Drop);
-    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 2, 10)), InventoryVerdict::Adopt);
+    let verdict = |expected, stored| judge(expected, SCANNED_VOLUME, &Difference::Unexpected(stored), &facts(ALIVE));
+    assert_eq!(verdict(ExpectedReplica::Row(&row), stored_replica(1, 2, 10)), InventoryVerdict::Drop);
+    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored_replica(1, 2, 10)), InventoryVerdict::Adopt);
     assert_eq!(
-        verdict(ExpectedReplica::Restored(&row), stored(1, 1, 7)),
+        verdict(ExpectedReplica::Restored(&row), stored_replica(1, 1, 7)),
         InventoryVerdict::Drop,
         "an older generation"
     );
@@ -113,55 +116,75 @@ fn unlisted_replica_of_a_restored_block_is_adopted() {
 #[test]
 fn missing_listed_replica_is_rechecked() {
     let check = InventoryVerdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
-    let missing = |row: Option<&BlockRow>| judge(known(row), SCANNED, &Difference::Missing(block(1)), &facts(ALIVE));
-    assert_eq!(missing(Some(&row(&[1, 2, 3], &[], &[]))), check);
-    assert_eq!(missing(Some(&row(&[2, 3], &[], &[1]))), InventoryVerdict::Wait, "already abandoned");
-    assert_eq!(missing(Some(&row(&[2, 3], &[1], &[]))), InventoryVerdict::Wait, "already marked as corrupt");
-    assert_eq!(missing(None), InventoryVerdict::Leave, "the file was removed meanwhile");
-    assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 2, 9)), check, "truncated replica");
-    assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 1, 10)), check, "stale generation");
+    let verdict_for_missing = |row: Option<&BlockRow>| {
+        judge(expected_replica(row), SCANNED_VOLUME, &Difference::Missing(block(1)), &facts(ALIVE))
+    };
+    assert_eq!(verdict_for_missing(Some(&row(&[1, 2, 3], &[], &[]))), check);
+    assert_eq!(verdict_for_missing(Some(&row(&[2, 3], &[], &[1]))), InventoryVerdict::Wait, "already abandoned");
+    assert_eq!(
+        verdict_for_missing(Some(&row(&[2, 3], &[1], &[]))),
+        InventoryVerdict::Wait,
+        "already marked as corrupt"
+    );
+    assert_eq!(verdict_for_missing(None), InventoryVerdict::Leave, "the file was removed meanwhile");
+    assert_eq!(
+        verdict_for_unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored_replica(1, 2, 9)),
+        check,
+        "truncated replica"
+    );
+    assert_eq!(
+        verdict_for_unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored_replica(1, 1, 10)),
+        check,
+        "stale generation"
+    );
 }
 
 #[test]
 fn orphan_is_adopted_if_needed_and_otherwise_dropped() {
-    assert_eq!(unexpected(None, stored(1, 1, 1)), InventoryVerdict::Drop);
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 2, 10)), InventoryVerdict::Drop);
-    assert_eq!(unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 2, 10)), InventoryVerdict::Adopt);
+    assert_eq!(verdict_for_unexpected(None, stored_replica(1, 1, 1)), InventoryVerdict::Drop);
     assert_eq!(
-        unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 1, 10)),
+        verdict_for_unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored_replica(1, 2, 10)),
+        InventoryVerdict::Drop
+    );
+    assert_eq!(
+        verdict_for_unexpected(Some(&row(&[2, 3], &[], &[])), stored_replica(1, 2, 10)),
+        InventoryVerdict::Adopt
+    );
+    assert_eq!(
+        verdict_for_unexpected(Some(&row(&[2, 3], &[], &[])), stored_replica(1, 1, 10)),
         InventoryVerdict::Wait,
         "the block is under-replicated"
     );
     assert_eq!(
-        unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 1, 10)),
+        verdict_for_unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored_replica(1, 1, 10)),
         InventoryVerdict::Drop,
         "stale replica of a healthy block"
     );
     assert_eq!(
-        unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 3, 10)),
+        verdict_for_unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored_replica(1, 3, 10)),
         InventoryVerdict::Wait,
         "newer generation"
     );
     assert_eq!(
-        unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored(1, 1, 10)),
+        verdict_for_unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored_replica(1, 1, 10)),
         InventoryVerdict::Wait,
         "already being deleted"
     );
     assert_eq!(
-        unexpected(Some(&row(&[2, 3, 4], &[1], &[])), stored(1, 1, 10)),
+        verdict_for_unexpected(Some(&row(&[2, 3, 4], &[1], &[])), stored_replica(1, 1, 10)),
         InventoryVerdict::Leave,
         "repair handles damaged replicas"
     );
-    let writing = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
-    assert_eq!(unexpected(Some(&writing), stored(1, 1, 10)), InventoryVerdict::Wait);
+    let open_row = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
+    assert_eq!(verdict_for_unexpected(Some(&open_row), stored_replica(1, 1, 10)), InventoryVerdict::Wait);
 }
 
 /// Checks invariant 4.
 #[test]
 fn replica_of_unallocated_inode_is_left_alone() {
-    for difference in [Difference::Unexpected(stored(1, 1, 1)), Difference::Missing(block(1))] {
+    for difference in [Difference::Unexpected(stored_replica(1, 1, 1)), Difference::Missing(block(1))] {
         assert_eq!(
-            judge(ExpectedReplica::NeverAllocated, SCANNED, &difference, &facts(ALIVE)),
+            judge(ExpectedReplica::NeverAllocated, SCANNED_VOLUME, &difference, &facts(ALIVE)),
             InventoryVerdict::Leave
         );
     }
@@ -194,27 +217,27 @@ proptest! {
         row in any_row(), alive in prop::array::uniform5(liveness()), generation in 1_u64..4, length in 9_u64..12,
     ) {
         let facts = facts(alive);
-        let found = stored(1, generation, length);
-        let verdict = judge(ExpectedReplica::Row(&row), SCANNED, &Difference::Unexpected(found), &facts);
-        let good_elsewhere = row.replicas.iter().filter(|replica| {
-            replica.storage != SCANNED && facts.members[&replica.storage].liveness != Liveness::Dead
+        let disk_replica = stored_replica(1, generation, length);
+        let verdict = judge(ExpectedReplica::Row(&row), SCANNED_VOLUME, &Difference::Unexpected(disk_replica), &facts);
+        let other_good_count = row.replicas.iter().filter(|replica| {
+            replica.storage != SCANNED_VOLUME && facts.members[&replica.storage].liveness != Liveness::Dead
         }).count();
-        let listed = [&row.replicas, &row.bad, &row.leaving].iter().any(|list| is_in(list, SCANNED));
+        let is_listed = [&row.replicas, &row.bad, &row.leaving].iter().any(|list| contains_storage(list, SCANNED_VOLUME));
         match verdict {
             InventoryVerdict::Drop => {
-                prop_assert!(!listed && row.state == BlockState::Committed);
-                prop_assert!(good_elsewhere >= usize::from(row.wanted).max(1));
-                prop_assert!(found.generation <= row.generation);
+                prop_assert!(!is_listed && row.state == BlockState::Committed);
+                prop_assert!(other_good_count >= usize::from(row.wanted).max(1));
+                prop_assert!(disk_replica.generation <= row.generation);
             }
             InventoryVerdict::Adopt => {
                 let alive = row.replicas.iter().filter(|replica| facts.members[&replica.storage].liveness == Liveness::Alive);
-                prop_assert!(!listed && alive.count() < usize::from(row.wanted));
-                prop_assert_eq!((found.generation, found.length), (row.generation, row.length));
+                prop_assert!(!is_listed && alive.count() < usize::from(row.wanted));
+                prop_assert_eq!((disk_replica.generation, disk_replica.length), (row.generation, row.length));
             }
-            InventoryVerdict::Check { .. } => prop_assert!(is_in(&row.replicas, SCANNED)),
+            InventoryVerdict::Check { .. } => prop_assert!(contains_storage(&row.replicas, SCANNED_VOLUME)),
             // A replica elsewhere may change this without a change on either side of the comparison.
-            InventoryVerdict::Wait => prop_assert!(!is_in(&row.replicas, SCANNED) || row.state != BlockState::Committed),
-            InventoryVerdict::Leave => prop_assert!(is_in(&row.replicas, SCANNED) || is_in(&row.bad, SCANNED)),
+            InventoryVerdict::Wait => prop_assert!(!contains_storage(&row.replicas, SCANNED_VOLUME) || row.state != BlockState::Committed),
+            InventoryVerdict::Leave => prop_assert!(contains_storage(&row.replicas, SCANNED_VOLUME) || contains_storage(&row.bad, SCANNED_VOLUME)),
         }
     }
 
@@ -225,22 +248,22 @@ proptest! {
         disk in prop::collection::btree_map(1_u64..40, (1_u64..3, 1_u64..3), 0..20),
         size in 1_usize..7,
     ) {
-        let expected: BTreeMap<BlockId, ExpectedState> = state.into_iter().map(|(inode, (generation, length, leaving))| {
-            let leaves = ExpectedState::Leaving { generation: GenStamp::new(generation) };
-            (block(inode), if leaving { leaves } else { kept(generation, length) })
+        let expected: BTreeMap<BlockId, ExpectedState> = state.into_iter().map(|(inode, (generation, length, is_leaving))| {
+            let leaving_state = ExpectedState::Leaving { generation: GenStamp::new(generation) };
+            (block(inode), if is_leaving { leaving_state } else { kept_state(generation, length) })
         }).collect();
-        let all: Vec<Stored> =
-            disk.into_iter().map(|(inode, (generation, length))| stored(inode, generation, length)).collect();
-        let mut paged = Vec::new();
+        let disk_replicas: Vec<Stored> =
+            disk.into_iter().map(|(inode, (generation, length))| stored_replica(inode, generation, length)).collect();
+        let mut paged_differences = Vec::new();
         let mut after = None;
-        let mut rest = all.as_slice();
+        let mut rest = disk_replicas.as_slice();
         loop {
-            let (page, left) = rest.split_at(size.min(rest.len()));
+            let (page, tail) = rest.split_at(size.min(rest.len()));
             let last = page.last().map(|stored| stored.block);
-            let until = if left.is_empty() { None } else { last };
-            paged.extend(compare(&expected, &InventorySlice { after, stored: page.to_vec(), until }));
+            let until = if tail.is_empty() { None } else { last };
+            paged_differences.extend(compare(&expected, &InventorySlice { after, stored: page.to_vec(), until }));
             after = last;
-            rest = left;
+            rest = tail;
             if rest.is_empty() {
                 break;
             }
@@ -248,13 +271,13 @@ proptest! {
         // The reference result, computed block by block.
         let mut reference = Vec::new();
         for inode in 1..40 {
-            let on_disk = all.iter().find(|stored| stored.block == block(inode));
+            let on_disk = disk_replicas.iter().find(|stored| stored.block == block(inode));
             match (expected.get(&block(inode)), on_disk) {
                 (Some(ExpectedState::Kept { .. }), None) => reference.push(Difference::Missing(block(inode))),
-                (Some(ExpectedState::Kept { generation, length, .. }), Some(found))
-                    if (*generation, *length) == (found.generation, found.length) => {}
-                (Some(ExpectedState::Leaving { generation }), Some(found)) if found.generation <= *generation => {}
-                (_, Some(found)) => reference.push(Difference::Unexpected(*found)),
+                (Some(ExpectedState::Kept { generation, length, .. }), Some(disk_replica))
+                    if (*generation, *length) == (disk_replica.generation, disk_replica.length) => {}
+                (Some(ExpectedState::Leaving { generation }), Some(disk_replica)) if disk_replica.generation <= *generation => {}
+                (_, Some(disk_replica)) => reference.push(Difference::Unexpected(*disk_replica)),
                 (Some(ExpectedState::Leaving { .. }) | None, None) => {}
             }
         }
@@ -263,31 +286,43 @@ proptest! {
             Difference::Unexpected(stored) => (stored.block, 1),
             Difference::Abandoned { block, .. } => (*block, 2),
         };
-        paged.sort_by_key(order);
-        prop_assert_eq!(paged, reference);
+        paged_differences.sort_by_key(order);
+        prop_assert_eq!(paged_differences, reference);
     }
 }
 
-fn abandoned(known: ExpectedReplica<'_>, generation: u64, facts: &ClusterFacts) -> InventoryVerdict {
-    judge(known, SCANNED, &Difference::Abandoned { block: block(1), generation: GenStamp::new(generation) }, facts)
+fn verdict_for_abandoned(expected: ExpectedReplica<'_>, generation: u64, facts: &ClusterFacts) -> InventoryVerdict {
+    judge(
+        expected,
+        SCANNED_VOLUME,
+        &Difference::Abandoned { block: block(1), generation: GenStamp::new(generation) },
+        facts,
+    )
 }
 
 #[test]
 fn abandoned_replica_is_dropped_once_unneeded() {
     let facts = facts(ALIVE);
-    assert_eq!(abandoned(ExpectedReplica::Removed, 2, &facts), InventoryVerdict::Drop);
-    assert_eq!(abandoned(ExpectedReplica::NeverAllocated, 2, &facts), InventoryVerdict::Leave);
-    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 2, &facts), InventoryVerdict::Drop);
+    assert_eq!(verdict_for_abandoned(ExpectedReplica::Removed, 2, &facts), InventoryVerdict::Drop);
+    assert_eq!(verdict_for_abandoned(ExpectedReplica::NeverAllocated, 2, &facts), InventoryVerdict::Leave);
+    assert_eq!(
+        verdict_for_abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 2, &facts),
+        InventoryVerdict::Drop
+    );
     // Open blocks and listed replicas are kept (invariant 1).
-    let written = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
-    assert_eq!(abandoned(ExpectedReplica::Row(&written), 2, &facts), InventoryVerdict::Wait);
-    for listed in [row(&[1, 2, 3], &[], &[]), row(&[2, 3, 4], &[1], &[]), row(&[2, 3, 4], &[], &[1])] {
-        assert_eq!(abandoned(ExpectedReplica::Row(&listed), 1, &facts), InventoryVerdict::Wait, "{listed:?}");
+    let open_row = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
+    assert_eq!(verdict_for_abandoned(ExpectedReplica::Row(&open_row), 2, &facts), InventoryVerdict::Wait);
+    for listing_row in [row(&[1, 2, 3], &[], &[]), row(&[2, 3, 4], &[1], &[]), row(&[2, 3, 4], &[], &[1])] {
+        assert_eq!(
+            verdict_for_abandoned(ExpectedReplica::Row(&listing_row), 1, &facts),
+            InventoryVerdict::Wait,
+            "{listing_row:?}"
+        );
     }
     // Replicas of under-replicated blocks are kept (invariant 2).
-    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3], &[], &[])), 2, &facts), InventoryVerdict::Wait);
+    assert_eq!(verdict_for_abandoned(ExpectedReplica::Row(&row(&[2, 3], &[], &[])), 2, &facts), InventoryVerdict::Wait);
     assert_eq!(
-        abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 3, &facts),
+        verdict_for_abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 3, &facts),
         InventoryVerdict::Wait,
         "unknown generation"
     );

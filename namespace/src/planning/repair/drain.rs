@@ -92,9 +92,9 @@ impl DrainCounts {
     /// Counts one block for all nodes that have a replica of it.
     pub fn add(&mut self, block: BlockId, row: &BlockRow, facts: &ClusterFacts) {
         if row.state == BlockState::Committed
-            && let Some(last) = sole_holder(row, facts)
+            && let Some(holder) = sole_holder(row, facts)
         {
-            self.tallies.entry(last).or_default().last += 1;
+            self.tallies.entry(holder).or_default().last += 1;
         }
         self.add_replicas(block, row, facts, || blocking_reason(block, row, facts));
     }
@@ -121,10 +121,10 @@ impl DrainCounts {
             }
             let Some(reason) = *cached_reason.get_or_insert_with(&find_reason) else { continue };
             tally.count(reason);
-            let listed = self.blockers.entry(location.node).or_default();
-            listed.insert(DrainBlocker { reason: Reverse(reason), block });
-            if listed.len() > MAX_LISTED_BLOCKERS {
-                listed.pop_last();
+            let blockers = self.blockers.entry(location.node).or_default();
+            blockers.insert(DrainBlocker { reason: Reverse(reason), block });
+            if blockers.len() > MAX_LISTED_BLOCKERS {
+                blockers.pop_last();
             }
         }
     }
@@ -140,9 +140,9 @@ pub fn depends_on(row: &BlockRow, facts: &ClusterFacts, node: NodeId) -> bool {
 
 /// Returns the datanode that holds all readable good replicas, if there is exactly one.
 fn sole_holder(row: &BlockRow, facts: &ClusterFacts) -> Option<NodeId> {
-    let mut live = row.replicas.iter().filter(|location| facts.live(location).is_some());
-    let node = live.next()?.node;
-    live.all(|other| other.node == node).then_some(node)
+    let mut live_replicas = row.replicas.iter().filter(|location| facts.live(location).is_some());
+    let node = live_replicas.next()?.node;
+    live_replicas.all(|other| other.node == node).then_some(node)
 }
 
 /// The details of a block that delays a drain.
@@ -166,12 +166,13 @@ pub fn explain(block: BlockId, row: &BlockRow, facts: &ClusterFacts, node: NodeI
     }
     let reason = blocking_reason(block, row, facts)?;
     let is_committed = row.state == BlockState::Committed;
-    let silent = row.replicas.iter().filter(|location| facts.live(location).is_none()).map(|location| location.node);
+    let dead_nodes =
+        row.replicas.iter().filter(|location| facts.live(location).is_none()).map(|location| location.node);
     Some(DrainExplanation {
         reason,
         last: is_committed && sole_holder(row, facts) == Some(node),
         lacks_room: reason == DrainReason::NoTarget && lacks_room(row, facts),
-        dead_nodes: if reason == DrainReason::NoSource { silent.collect() } else { Vec::new() },
+        dead_nodes: if reason == DrainReason::NoSource { dead_nodes.collect() } else { Vec::new() },
     })
 }
 

@@ -45,13 +45,13 @@ impl Stability {
 
     /// Returns the current hold, or `None` if the datanode is not held down.
     pub fn held(&self, now: Duration) -> Option<HoldDown> {
-        let left = self.held_until.checked_sub(now).filter(|left| !left.is_zero())?;
-        let returns = self.returns.iter().filter(|at| **at + WINDOW > now).count();
-        Some(HoldDown { left, returns })
+        let remaining = self.held_until.checked_sub(now).filter(|remaining| !remaining.is_zero())?;
+        let returns = self.returns.iter().filter(|returned_at| **returned_at + WINDOW > now).count();
+        Some(HoldDown { left: remaining, returns })
     }
 
     fn expire_returns(&mut self, now: Duration) {
-        while self.returns.front().is_some_and(|at| *at + WINDOW <= now) {
+        while self.returns.front().is_some_and(|returned_at| *returned_at + WINDOW <= now) {
             self.returns.pop_front();
         }
     }
@@ -63,19 +63,19 @@ mod tests {
 
     use super::*;
 
-    const HOLD: Duration = second(30);
+    const HOLD: Duration = seconds(30);
 
-    const fn second(number: u64) -> Duration {
+    const fn seconds(number: u64) -> Duration {
         Duration::from_secs(number)
     }
 
     /// Checks invariants 1 and 2.
     #[test]
     fn hold_doubles_with_each_return_after_the_first() {
-        let mut node = Stability::default();
-        node.returned(second(1000), HOLD);
-        assert_eq!(node.held(second(1000)), None);
-        for (at, returns, left) in [
+        let mut stability = Stability::default();
+        stability.returned(seconds(1000), HOLD);
+        assert_eq!(stability.held(seconds(1000)), None);
+        for (time, returns, hold_seconds) in [
             (1100, 2, 30),
             (1200, 3, 60),
             (1300, 4, 120),
@@ -84,33 +84,33 @@ mod tests {
             (2300, 7, 900),
             (3300, 8, 900),
         ] {
-            node.returned(second(at), HOLD);
-            assert_eq!(node.held(second(at)), Some(HoldDown { left: second(left), returns }));
-            assert_eq!(node.held(second(at + left)), None);
+            stability.returned(seconds(time), HOLD);
+            assert_eq!(stability.held(seconds(time)), Some(HoldDown { left: seconds(hold_seconds), returns }));
+            assert_eq!(stability.held(seconds(time + hold_seconds)), None);
         }
     }
 
     #[test]
     fn returns_expire_after_an_hour() {
-        let mut node = Stability::default();
-        node.returned(second(0), HOLD);
-        node.returned(second(100), HOLD);
-        node.returned(second(3700), HOLD);
-        assert_eq!(node.held(second(3700)), None);
-        node.returned(second(3800), HOLD);
-        assert_eq!(node.held(second(3800)), Some(HoldDown { left: second(30), returns: 2 }));
+        let mut stability = Stability::default();
+        stability.returned(seconds(0), HOLD);
+        stability.returned(seconds(100), HOLD);
+        stability.returned(seconds(3700), HOLD);
+        assert_eq!(stability.held(seconds(3700)), None);
+        stability.returned(seconds(3800), HOLD);
+        assert_eq!(stability.held(seconds(3800)), Some(HoldDown { left: seconds(30), returns: 2 }));
     }
 
     proptest! {
         #[test]
         fn hold_never_exceeds_limit(gaps in prop::collection::vec(0_u64..2000, 0..200)) {
-            let mut node = Stability::default();
+            let mut stability = Stability::default();
             let mut now = Duration::ZERO;
             for gap in gaps {
-                now += second(gap);
-                node.returned(now, HOLD);
-                prop_assert!(node.held(now).is_none_or(|held| held.left <= MAX_HOLD_FACTOR * HOLD && held.returns <= MAX_RETURNS));
-                prop_assert_eq!(node.held(now + MAX_HOLD_FACTOR * HOLD), None);
+                now += seconds(gap);
+                stability.returned(now, HOLD);
+                prop_assert!(stability.held(now).is_none_or(|hold| hold.left <= MAX_HOLD_FACTOR * HOLD && hold.returns <= MAX_RETURNS));
+                prop_assert_eq!(stability.held(now + MAX_HOLD_FACTOR * HOLD), None);
             }
         }
     }

@@ -56,7 +56,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
 }
 
 fn next_step(row: &BlockRow, facts: &ClusterFacts) -> Option<RepairStep> {
-    plan(BLOCK, row, facts, 1).map(|(_, work)| work)
+    plan(BLOCK, row, facts, 1).map(|(_, step)| step)
 }
 
 use Liveness::{Alive, Dead, Suspect};
@@ -78,12 +78,12 @@ fn suspect_counts_but_is_last_source_and_no_target() {
 
 #[test]
 fn healthy_unreadable_and_open_blocks_get_no_plan() {
-    let all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
-    assert_eq!(next_step(&row(&[1, 2, 3], &[], &[]), &all), None);
-    assert_eq!(next_step(&row(&[], &[1, 2], &[]), &all), None);
-    assert_eq!(next_step(&row(&[5], &[], &[]), &all), None);
-    let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
-    assert_eq!(next_step(&writing, &all), None);
+    let cluster = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
+    assert_eq!(next_step(&row(&[1, 2, 3], &[], &[]), &cluster), None);
+    assert_eq!(next_step(&row(&[], &[1, 2], &[]), &cluster), None);
+    assert_eq!(next_step(&row(&[5], &[], &[]), &cluster), None);
+    let open_row = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
+    assert_eq!(next_step(&open_row, &cluster), None);
 }
 
 #[test]
@@ -94,11 +94,11 @@ fn volume_with_pending_deletion_gets_no_copy() {
 
 #[test]
 fn damaged_replica_is_dropped_to_free_only_target() {
-    let three = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
-    assert_eq!(next_step(&row(&[1, 2], &[3], &[]), &three), Some(RepairStep::DropBad { replica: location(3) }));
-    let four = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
+    let three_nodes = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
+    assert_eq!(next_step(&row(&[1, 2], &[3], &[]), &three_nodes), Some(RepairStep::DropBad { replica: location(3) }));
+    let four_nodes = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     assert!(
-        matches!(next_step(&row(&[1, 2], &[3], &[]), &four), Some(RepairStep::Copy { target, .. }) if target == location(4))
+        matches!(next_step(&row(&[1, 2], &[3], &[]), &four_nodes), Some(RepairStep::Copy { target, .. }) if target == location(4))
     );
 }
 
@@ -113,61 +113,61 @@ fn dead_surplus_replica_is_removed_first() {
 
 #[test]
 fn surplus_replicas_leave_the_disk_with_the_least_room() {
-    let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
+    let mut cluster = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     for id in 1..=4 {
-        let candidate = &mut all.members.get_mut(&location(id).storage).expect("known").candidate;
+        let candidate = &mut cluster.members.get_mut(&location(id).storage).expect("the volume exists").candidate;
         (candidate.capacity, candidate.free) = (ByteSize::gib(250), ByteSize::gib(50));
     }
     // This disk is nearly empty, but so small that it fills up first.
-    let small = &mut all.members.get_mut(&location(3).storage).expect("known").candidate;
-    (small.capacity, small.free) = (ByteSize::mib(300), ByteSize::mib(270));
-    let removed = |facts: &ClusterFacts, seed| match plan(BLOCK, &row(&[1, 2, 3, 4], &[], &[]), facts, seed) {
+    let small_volume = &mut cluster.members.get_mut(&location(3).storage).expect("the volume exists").candidate;
+    (small_volume.capacity, small_volume.free) = (ByteSize::mib(300), ByteSize::mib(270));
+    let removed_replica = |facts: &ClusterFacts, seed| match plan(BLOCK, &row(&[1, 2, 3, 4], &[], &[]), facts, seed) {
         Some((_, RepairStep::RemoveExcess { replica })) => replica,
         other => panic!("{other:?}"),
     };
-    assert!((0..20).all(|seed| removed(&all, seed) == location(3)));
-    all.members.get_mut(&location(3).storage).expect("known").candidate.free = ByteSize::gib(60);
-    let chosen: BTreeSet<_> = (0..20).map(|seed| removed(&all, seed).storage).collect();
-    assert!(chosen.len() > 1, "equal disks must share the load");
+    assert!((0..20).all(|seed| removed_replica(&cluster, seed) == location(3)));
+    cluster.members.get_mut(&location(3).storage).expect("the volume exists").candidate.free = ByteSize::gib(60);
+    let removed_volumes: BTreeSet<_> = (0..20).map(|seed| removed_replica(&cluster, seed).storage).collect();
+    assert!(removed_volumes.len() > 1, "equal disks must share the load");
 }
 
 #[test]
 fn block_in_fewer_racks_than_its_rule_is_crowded() {
-    let all = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
+    let cluster = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
     let spread = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
-    assert!(is_crowded(&spread(Some(SpreadRule::Spread)), &all), "two racks for three replicas");
-    assert!(!is_crowded(&spread(Some(SpreadRule::TwoRacks)), &all) && !is_crowded(&spread(None), &all));
-    assert!(is_crowded(&spread(None), &ClusterFacts { policy: SpreadRule::Spread, ..all.clone() }));
-    let short = BlockRow { spread: Some(SpreadRule::Spread), ..row(&[1, 2], &[], &[]) };
-    assert!(!is_crowded(&short, &all), "under-replication takes precedence");
+    assert!(is_crowded(&spread(Some(SpreadRule::Spread)), &cluster), "two racks for three replicas");
+    assert!(!is_crowded(&spread(Some(SpreadRule::TwoRacks)), &cluster) && !is_crowded(&spread(None), &cluster));
+    assert!(is_crowded(&spread(None), &ClusterFacts { policy: SpreadRule::Spread, ..cluster.clone() }));
+    let under_replicated_row = BlockRow { spread: Some(SpreadRule::Spread), ..row(&[1, 2], &[], &[]) };
+    assert!(!is_crowded(&under_replicated_row, &cluster), "under-replication takes precedence");
 }
 
 #[test]
 fn blocks_most_at_risk_sort_first() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]);
     let urgency = |row: &BlockRow| plan(BLOCK, row, &facts, 1).expect("a repair is planned").0;
-    let one = urgency(&row(&[1], &[], &[]));
+    let one_replica = urgency(&row(&[1], &[], &[]));
     let two_on_a_rack = urgency(&row(&[1, 3], &[], &[]));
-    let two = urgency(&row(&[1, 2], &[], &[]));
+    let two_replicas = urgency(&row(&[1, 2], &[], &[]));
     let cleanup = urgency(&row(&[1, 2, 3, 4], &[], &[]));
-    assert!(one < two_on_a_rack && two_on_a_rack < two && two < cleanup);
+    assert!(one_replica < two_on_a_rack && two_on_a_rack < two_replicas && two_replicas < cleanup);
 }
 
 /// The copy to another rack comes first, and then the removal from the shared rack (invariant 5).
 #[test]
 fn replicas_that_share_one_rack_are_spread() {
-    let all = facts(&[(1, Alive), (2, Alive), (3, Alive), (5, Alive)]);
-    let (urgency, work) = plan(BLOCK, &row(&[1, 3, 5], &[], &[]), &all, 1).expect("a repair is planned");
-    assert_eq!(work, RepairStep::Copy { sources: vec![location(1), location(3), location(5)], target: location(2) });
-    let short = plan(BLOCK, &row(&[1, 2], &[], &[]), &all, 1).expect("a repair is planned").0;
-    let cleanup = plan(BLOCK, &row(&[1, 2, 3, 5], &[], &[]), &all, 1).expect("a repair is planned");
-    assert!(short < urgency && urgency < cleanup.0, "under-replication must be more urgent");
+    let cluster = facts(&[(1, Alive), (2, Alive), (3, Alive), (5, Alive)]);
+    let (urgency, step) = plan(BLOCK, &row(&[1, 3, 5], &[], &[]), &cluster, 1).expect("a repair is planned");
+    assert_eq!(step, RepairStep::Copy { sources: vec![location(1), location(3), location(5)], target: location(2) });
+    let under_replicated_urgency = plan(BLOCK, &row(&[1, 2], &[], &[]), &cluster, 1).expect("a repair is planned").0;
+    let cleanup = plan(BLOCK, &row(&[1, 2, 3, 5], &[], &[]), &cluster, 1).expect("a repair is planned");
+    assert!(under_replicated_urgency < urgency && urgency < cleanup.0, "under-replication must be more urgent");
     assert!(matches!(cleanup.1, RepairStep::RemoveExcess { replica } if replica != location(2)), "{cleanup:?}");
-    assert_eq!(next_step_for(&[1, 2, 5], &all), None, "two racks are enough");
-    let no_other = facts(&[(1, Alive), (3, Alive), (5, Alive), (7, Alive)]);
-    assert_eq!(next_step_for(&[1, 3, 5], &no_other), None, "there is no other rack");
-    let suspect = facts(&[(1, Alive), (2, Suspect), (3, Alive), (5, Alive)]);
-    assert_eq!(next_step_for(&[1, 3, 5], &suspect), None, "the other rack has no available target");
+    assert_eq!(next_step_for(&[1, 2, 5], &cluster), None, "two racks are enough");
+    let single_rack = facts(&[(1, Alive), (3, Alive), (5, Alive), (7, Alive)]);
+    assert_eq!(next_step_for(&[1, 3, 5], &single_rack), None, "there is no other rack");
+    let with_suspect = facts(&[(1, Alive), (2, Suspect), (3, Alive), (5, Alive)]);
+    assert_eq!(next_step_for(&[1, 3, 5], &with_suspect), None, "the other rack has no available target");
 }
 
 fn next_step_for(replicas: &[u8], facts: &ClusterFacts) -> Option<RepairStep> {
@@ -176,31 +176,33 @@ fn next_step_for(replicas: &[u8], facts: &ClusterFacts) -> Option<RepairStep> {
 
 #[test]
 fn spread_rule_needs_one_rack_per_replica() {
-    let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
-    all.members.get_mut(&location(4).storage).expect("known").candidate.rack = "/third".to_owned();
-    assert_eq!(next_step_for(&[1, 2, 3], &all), None);
-    all.policy = SpreadRule::Spread;
-    assert!(matches!(next_step_for(&[1, 2, 3], &all), Some(RepairStep::Copy { target, .. }) if target == location(4)));
+    let mut cluster = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
+    cluster.members.get_mut(&location(4).storage).expect("the volume exists").candidate.rack = "/third".to_owned();
+    assert_eq!(next_step_for(&[1, 2, 3], &cluster), None);
+    cluster.policy = SpreadRule::Spread;
     assert!(
-        matches!(next_step_for(&[1, 2, 3, 4], &all), Some(RepairStep::RemoveExcess { replica }) if [1, 3].map(location).contains(&replica))
+        matches!(next_step_for(&[1, 2, 3], &cluster), Some(RepairStep::Copy { target, .. }) if target == location(4))
+    );
+    assert!(
+        matches!(next_step_for(&[1, 2, 3, 4], &cluster), Some(RepairStep::RemoveExcess { replica }) if [1, 3].map(location).contains(&replica))
     );
 }
 
 #[test]
 fn block_rule_overrides_cluster_rule() {
-    let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
-    all.members.get_mut(&location(4).storage).expect("known").candidate.rack = "/third".to_owned();
+    let mut cluster = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
+    cluster.members.get_mut(&location(4).storage).expect("the volume exists").candidate.rack = "/third".to_owned();
     let with_spread = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
-    let is_spread = |work| matches!(work, Some(RepairStep::Copy { target, .. }) if target == location(4));
-    assert!(is_spread(next_step(&with_spread(Some(SpreadRule::Spread)), &all)));
-    assert_eq!(next_step(&with_spread(Some(SpreadRule::TwoRacks)), &all), None);
-    all.policy = SpreadRule::Spread;
+    let is_spread = |step| matches!(step, Some(RepairStep::Copy { target, .. }) if target == location(4));
+    assert!(is_spread(next_step(&with_spread(Some(SpreadRule::Spread)), &cluster)));
+    assert_eq!(next_step(&with_spread(Some(SpreadRule::TwoRacks)), &cluster), None);
+    cluster.policy = SpreadRule::Spread;
     assert!(
-        is_spread(next_step(&with_spread(None), &all))
-            && is_spread(next_step(&with_spread(Some(SpreadRule::Spread)), &all))
+        is_spread(next_step(&with_spread(None), &cluster))
+            && is_spread(next_step(&with_spread(Some(SpreadRule::Spread)), &cluster))
     );
     assert_eq!(
-        next_step(&with_spread(Some(SpreadRule::TwoRacks)), &all),
+        next_step(&with_spread(Some(SpreadRule::TwoRacks)), &cluster),
         None,
         "the block's own rule needs only two racks"
     );
@@ -208,10 +210,10 @@ fn block_rule_overrides_cluster_rule() {
 
 #[test]
 fn full_volume_gets_no_copy() {
-    let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
-    assert!(next_step_for(&[1, 2], &all).is_some());
-    all.members.get_mut(&location(3).storage).expect("known").candidate.free = ByteSize::new(9);
-    assert_eq!(next_step_for(&[1, 2], &all), None, "the block has 10 bytes");
+    let mut cluster = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
+    assert!(next_step_for(&[1, 2], &cluster).is_some());
+    cluster.members.get_mut(&location(3).storage).expect("the volume exists").candidate.free = ByteSize::new(9);
+    assert_eq!(next_step_for(&[1, 2], &cluster), None, "the block has 10 bytes");
 }
 
 /// A renamed host or a moved disk must not hide a missing copy.
@@ -220,12 +222,14 @@ fn two_replicas_on_one_host_count_once() {
     let members = [(1, 1), (2, 1), (3, 3), (4, 4)];
     let members = members.map(|(id, host)| (location(id).storage, member(id, host, Alive)));
     let facts = ClusterFacts { members: members.into_iter().collect(), ..ClusterFacts::default() };
-    let three = row(&[1, 2, 3], &[], &[]);
-    assert_eq!(health(&three, &facts).counted, 2);
-    assert!(matches!(next_step(&three, &facts), Some(RepairStep::Copy { target, .. }) if target == location(4)));
-    let four = row(&[1, 2, 3, 4], &[], &[]);
+    let three_replicas = row(&[1, 2, 3], &[], &[]);
+    assert_eq!(health(&three_replicas, &facts).counted, 2);
     assert!(
-        matches!(next_step(&four, &facts), Some(RepairStep::RemoveExcess { replica }) if [1, 2].map(location).contains(&replica))
+        matches!(next_step(&three_replicas, &facts), Some(RepairStep::Copy { target, .. }) if target == location(4))
+    );
+    let four_replicas = row(&[1, 2, 3, 4], &[], &[]);
+    assert!(
+        matches!(next_step(&four_replicas, &facts), Some(RepairStep::RemoveExcess { replica }) if [1, 2].map(location).contains(&replica))
     );
 }
 
@@ -242,7 +246,7 @@ fn liveness() -> impl Strategy<Value = Liveness> {
 }
 
 /// Generates up to ten storages on six hosts, and a block with replicas on some of them.
-fn case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
+fn cluster_and_block() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
     let members = prop::collection::vec((0_u8..6, liveness()), 1..10);
     let lists = prop::collection::vec(0_u8..5, 10);
     let rules = prop::sample::select(vec![None, Some(SpreadRule::TwoRacks), Some(SpreadRule::Spread)]);
@@ -256,39 +260,39 @@ fn case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
 }
 
 /// Returns whether the sources of a copy are all good replicas, and after them only damaged ones.
-fn are_sources(sources: &[BlockLocation], good: &[BlockLocation], row: &BlockRow) -> bool {
-    let Some((first, last)) = sources.split_at_checked(good.len()) else { return false };
-    good.iter().all(|replica| first.contains(replica)) && last.iter().all(|replica| row.bad.contains(replica))
+fn are_valid_sources(sources: &[BlockLocation], good_replicas: &[BlockLocation], row: &BlockRow) -> bool {
+    let Some((first, last)) = sources.split_at_checked(good_replicas.len()) else { return false };
+    good_replicas.iter().all(|replica| first.contains(replica)) && last.iter().all(|replica| row.bad.contains(replica))
 }
 
 proptest! {
     #[test]
-    fn plans_satisfy_invariants((facts, row) in case(), seed: u64) {
-        let live = |location: &BlockLocation| facts.live(location).is_some();
-        let good: Vec<_> = row.replicas.iter().copied().filter(live).collect();
+    fn plans_satisfy_invariants((facts, row) in cluster_and_block(), seed: u64) {
+        let is_live = |location: &BlockLocation| facts.live(location).is_some();
+        let good_replicas: Vec<_> = row.replicas.iter().copied().filter(is_live).collect();
         let member = |replica: &BlockLocation| &facts.members[&replica.storage];
-        match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
+        match plan(BLOCK, &row, &facts, seed).map(|(_, step)| step) {
             None => {}
             Some(RepairStep::RemoveExcess { replica }) => {
-                let left = good.iter().filter(|other| **other != replica);
-                prop_assert!(hosts(left.map(member)) >= usize::from(row.wanted), "invariant 1");
+                let survivors = good_replicas.iter().filter(|other| **other != replica);
+                prop_assert!(count_hosts(survivors.map(member)) >= usize::from(row.wanted), "invariant 1");
                 prop_assert!(row.replicas.contains(&replica));
             }
             Some(RepairStep::DropBad { replica }) => {
-                prop_assert!(!good.is_empty() && row.bad.contains(&replica), "invariant 1");
+                prop_assert!(!good_replicas.is_empty() && row.bad.contains(&replica), "invariant 1");
             }
             Some(RepairStep::Copy { sources, target }) => {
                 let rack = |replica: &BlockLocation| &facts.members[&replica.storage].candidate.rack;
-                let racks: BTreeSet<_> = good.iter().map(rack).collect();
-                let is_spread = good.len() == usize::from(row.wanted)
-                    && racks.len() < facts.rule(&row).racks(good.len())
+                let racks: BTreeSet<_> = good_replicas.iter().map(rack).collect();
+                let is_spread = good_replicas.len() == usize::from(row.wanted)
+                    && racks.len() < facts.rule(&row).racks(good_replicas.len())
                     && !racks.contains(rack(&target));
-                prop_assert!(hosts(good.iter().map(member)) < usize::from(row.wanted) || is_spread, "invariant 5");
-                prop_assert!(are_sources(&sources, &good, &row), "{sources:?}");
+                prop_assert!(count_hosts(good_replicas.iter().map(member)) < usize::from(row.wanted) || is_spread, "invariant 5");
+                prop_assert!(are_valid_sources(&sources, &good_replicas, &row), "{sources:?}");
                 let host = |replica: &BlockLocation| &facts.members[&replica.storage].candidate.host;
-                prop_assert!(good.iter().all(|replica| host(replica) != host(&target)), "invariant 2");
-                let listed = || row.replicas.iter().chain(&row.bad).chain(&row.leaving);
-                prop_assert!(listed().all(|replica| replica.storage != target.storage), "invariant 3");
+                prop_assert!(good_replicas.iter().all(|replica| host(replica) != host(&target)), "invariant 2");
+                let listed_replicas = || row.replicas.iter().chain(&row.bad).chain(&row.leaving);
+                prop_assert!(listed_replicas().all(|replica| replica.storage != target.storage), "invariant 3");
                 prop_assert_eq!(facts.members[&target.storage].liveness, Alive);
             }
         }
@@ -296,10 +300,10 @@ proptest! {
 
     /// Applying plans repeatedly terminates, and leaves as many copies as the hosts allow.
     #[test]
-    fn repair_terminates((facts, row) in case(), seed: u64) {
+    fn repair_terminates((facts, row) in cluster_and_block(), seed: u64) {
         let mut row = row;
         for _ in 0..60 {
-            match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
+            match plan(BLOCK, &row, &facts, seed).map(|(_, step)| step) {
                 None => break,
                 Some(RepairStep::Copy { target, .. }) => row.replicas.push(target),
                 Some(RepairStep::DropBad { replica }) => row.bad.retain(|other| *other != replica),

@@ -31,36 +31,37 @@ fn oracle(value: &[u8], principal: &Principal, (uid, gid): (u32, u32), requested
     }
     // 3. A group matches: one matching entry and the mask must both contain the requested permissions.
     let is_in = |group: u32| principal.gid == group || principal.groups.contains(&group);
-    let mut matched = false;
+    let mut has_matching_group = false;
     for (tag, bits, id) in &entries {
         if (*tag == 0x04 && is_in(gid)) || (*tag == 0x08 && is_in(*id)) {
-            matched = true;
+            has_matching_group = true;
             if contains(*bits) {
                 return mask_contains();
             }
         }
     }
-    if matched {
+    if has_matching_group {
         return false;
     }
     // 4. Others.
     contains(bits_of(0x20).expect("mandatory entry"))
 }
 
-fn named() -> impl Strategy<Value = Vec<Named>> {
+fn named_entries() -> impl Strategy<Value = Vec<Named>> {
     let entry = |(id, bits)| Named { id, permissions: Permissions::of_bits(bits) };
     prop::collection::btree_map(0_u32..5, 0_u32..8, 0..4).prop_map(move |map| map.into_iter().map(entry).collect())
 }
 
 /// Generates lists, half of which are equivalent to a mode.
 fn acl() -> impl Strategy<Value = Acl> {
-    let extended =
-        (0_u32..0o1000, 0_u32..8, 0_u32..8, named(), named()).prop_map(|(mode, group, mask, users, groups)| {
+    let extended = (0_u32..0o1000, 0_u32..8, 0_u32..8, named_entries(), named_entries()).prop_map(
+        |(mode, group, mask, users, groups)| {
             let group = Some(Permissions::of_bits(group));
             let mask = Some(Permissions::of_bits(mask));
             let entries = AclEntries { group, mask, users, groups, ..Acl::of_mode(mode).into_entries() };
             entries.build().expect("all mandatory entries are set")
-        });
+        },
+    );
     prop_oneof![extended, (0_u32..0o1000).prop_map(Acl::of_mode)]
 }
 
@@ -84,7 +85,7 @@ proptest! {
         acl_xattr::set(AccessContext::SYSTEM, &mut row, AclKind::Access, &acl.to_xattr(), String::new).expect("permitted for the system");
         prop_assert_eq!(row.mode, acl.mode());
         prop_assert_eq!(row.acl.is_some(), acl.is_extended());
-        let bits = u16::try_from(requested).expect("three bits");
+        let bits = u16::try_from(requested).expect("the permission bits fit in u16");
         let expected = oracle(&acl.to_xattr(), &principal, owner, bits);
         prop_assert_eq!(grants(&principal, &row, Permissions::of_bits(requested)), expected);
     }
@@ -92,29 +93,29 @@ proptest! {
     /// Checks invariant 3.
     #[test]
     fn default_acl_is_limited_by_mode_but_not_umask(
-        default in acl(), mode in 0_u32..0o10000, umask in 0_u32..0o1000, directory in any::<bool>(),
+        default_acl in acl(), mode in 0_u32..0o10000, umask in 0_u32..0o1000, is_directory in any::<bool>(),
     ) {
         let mut parent = row((1, 1), InodeBody::Directory);
         let special = || InodeBody::Special(crate::model::inode::SpecialBody {
             mtime: Timestamp::EPOCH, ctime: Timestamp::EPOCH, kind: crate::model::inode::InodeKind::Fifo, device: 0,
         });
         let ownership = OwnerAndMode { uid: 1, gid: 1, mode, umask: Some(umask) };
-        let body = || if directory { InodeBody::Directory } else { special() };
-        let new = || InodeRow::new(InodeId::new(8), ownership, Timestamp::EPOCH, body());
-        let mut without_acl = new();
+        let body = || if is_directory { InodeBody::Directory } else { special() };
+        let new_row = || InodeRow::new(InodeId::new(8), ownership, Timestamp::EPOCH, body());
+        let mut without_acl = new_row();
         inherit(&parent, &mut without_acl);
-        prop_assert_eq!(without_acl, InodeRow { withheld: None, mode: mode & !umask, ..new() });
-        parent.default_acl = Some(Box::new(default.clone()));
-        let mut child = new();
+        prop_assert_eq!(without_acl, InodeRow { withheld: None, mode: mode & !umask, ..new_row() });
+        parent.default_acl = Some(Box::new(default_acl.clone()));
+        let mut child = new_row();
         inherit(&parent, &mut child);
-        prop_assert_eq!(child.mode & PERMISSIONS, default.mode() & mode & PERMISSIONS);
+        prop_assert_eq!(child.mode & PERMISSIONS, default_acl.mode() & mode & PERMISSIONS);
         prop_assert_eq!((child.mode | umask) & !PERMISSIONS, (mode | umask) & !PERMISSIONS);
-        prop_assert_eq!(child.default_acl.is_some(), directory);
+        prop_assert_eq!(child.default_acl.is_some(), is_directory);
         prop_assert_eq!(child.withheld, None);
         match child.acl {
-            None => prop_assert!(!default.is_extended()),
+            None => prop_assert!(!default_acl.is_extended()),
             Some(acl) => {
-                prop_assert_eq!((acl.users(), acl.groups()), (default.users(), default.groups()));
+                prop_assert_eq!((acl.users(), acl.groups()), (default_acl.users(), default_acl.groups()));
                 prop_assert_eq!(acl.mode(), child.mode & PERMISSIONS);
             }
         }

@@ -1,7 +1,13 @@
-//! The changes by which a restore or a mirror replaces the versions of a key.
+//! Imports object versions into a bucket during a transfer, that is, a restore or a mirror round.
 //!
-//! A transfer *releases* a current version, changes the ordinary file that remains, and *seals* the result. Each step leaves a state
-//! that S3 and a mount could also produce, and only a purge destroys a version. None of them changes the times of a bucket's directories.
+//! Versions are immutable, so a transfer updates a key in three steps:
+//!
+//! 1. *Release*: copy the current version into the history, and leave an unversioned file at its path.
+//! 2. Modify that file with ordinary commands.
+//! 3. *Seal*: turn the file into the new current version.
+//!
+//! Each step leaves a state that S3 requests and a mount could also produce. Only a purge destroys a version.
+//! Releasing, sealing and purging do not change the timestamps of the bucket's directories.
 
 use types::versioning::{ObjectLock, RetentionMode, Versioning};
 use types::{InodeId, Timestamp, VersionId};
@@ -18,13 +24,14 @@ use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, StoredVersion, changes, lock};
 use crate::rules::{names, protection, resolve, tree};
 
-/// An imported id leaves room for the ids that follow it.
-const MAX_ID: u64 = i64::MAX as u64;
+/// The largest version id that can be imported. The ids above it are reserved, so that later ids cannot overflow.
+const MAX_IMPORTED_ID: u64 = i64::MAX as u64;
 
-/// A bucket with versioning, found by its directory. Transfers know directories, and may move them.
+/// A versioned bucket, identified by the inode of its directory, because transfers operate on directories and may move
+/// them.
 pub(crate) struct BucketDirectory {
     row: BucketRow,
-    /// The directory as error messages show it.
+    /// The path of the directory, for error messages.
     place: String,
     versioning: Versioning,
 }
@@ -37,7 +44,7 @@ impl BucketDirectory {
         Ok(Self { row, place: resolve::path_of(view, inode)?, versioning })
     }
 
-    /// Finds a bucket for its owner or the superuser.
+    /// Loads the bucket at a directory. Fails unless it is versioned and the caller is its owner or the superuser.
     pub(crate) fn of_owner(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<Self> {
         let bucket = Self::load(view, inode)?;
         caller.check_ancestors(view, inode)?;
@@ -54,11 +61,11 @@ impl BucketDirectory {
     }
 }
 
-/// A key that the caller may replace.
+/// An object key with its versions, loaded after checking that the caller may replace them.
 pub(crate) struct TransferredKey {
     bucket: BucketDirectory,
     key: ObjectKey,
-    all: KeyVersions,
+    versions: KeyVersions,
 }
 
 impl TransferredKey {
@@ -68,17 +75,17 @@ impl TransferredKey {
             return Err(Error::IsDirectory { place: key.show() }.into());
         }
         KeyEnd::find(&txn.rows, txn.caller, &bucket.row, &key)?.check_transfer(&txn.rows, txn.caller, &key)?;
-        let mut all = KeyVersions::load(&txn.rows, txn.caller, &bucket.row, &key)?;
-        if let Some((slot, _)) = &all.current
+        let mut versions = KeyVersions::load(&txn.rows, txn.caller, &bucket.row, &key)?;
+        if let Some((slot, _)) = &versions.current
             && protection::versioned_directory(&txn.rows, slot.directory)? != Some(bucket.inode())
         {
-            all.current = None;
+            versions.current = None;
         }
         txn.changes_versions = true;
-        Ok(Self { bucket, key, all })
+        Ok(Self { bucket, key, versions })
     }
 
-    /// Finds the key of a file. Returns `None` if it does not lie in a bucket with versioning.
+    /// Opens the key of the file at `place`. Returns `None` if the file is not in a versioned bucket.
     pub(crate) fn of_file<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef) -> Outcome<Option<Self>> {
         let (slot, row) = resolve::find(&txn.rows, txn.caller, place)?;
         if row.body == InodeBody::Directory || key::is_noncurrent_name(&slot.name) {
@@ -86,86 +93,96 @@ impl TransferredKey {
         }
         let Some(bucket) = protection::versioned_directory(&txn.rows, slot.directory)? else { return Ok(None) };
         let mut names = vec![slot.name];
-        let mut at = slot.directory;
-        while at != bucket {
-            let directory: DirectoryRow = txn.rows.require(&key::directory(at))?;
+        let mut ancestor = slot.directory;
+        while ancestor != bucket {
+            let directory: DirectoryRow = txn.rows.require(&key::directory(ancestor))?;
             names.push(directory.name);
-            at = directory.parent;
+            ancestor = directory.parent;
         }
         names.reverse();
         let bucket = BucketDirectory::load(&txn.rows, bucket)?;
         Self::open(txn, bucket, &names.join(&b'/')).map(Some)
     }
 
-    /// Moves the current version into the history, under a provisional marker. Its inode stays at the path as an ordinary file.
+    /// Copies the current version into the history, and leaves its inode at the path as an unversioned file. Adds a
+    /// provisional delete marker, which hides the copy if that file is removed. Does nothing if the key has no current
+    /// version.
     pub(crate) fn release<V: View>(&mut self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
-        let Some((slot, row)) = &mut self.all.current else { return Ok(()) };
+        let Some((slot, row)) = &mut self.versions.current else { return Ok(()) };
         let Some(version) = row.version.as_deref().copied() else { return Ok(()) };
-        let kept = changes::copy(txn, row)?;
+        let history_copy = changes::copy(txn, row)?;
         row.version = None;
         txn.put_entry(slot.directory, &slot.name, row);
         changes::count_version(txn, slot.directory, -1)?;
-        let history_slot = changes::add_row(txn, &self.all, version.id, &kept, txn.now);
-        txn.put_entry(history_slot.directory, &history_slot.name, &kept);
-        txn.put_link(kept.inode, history_slot.directory, &history_slot.name);
-        accounting::account_change(txn, self.all.bucket, UsageChange::of_inode(&kept.body))?;
+        let history_slot = changes::add_row(txn, &self.versions, version.id, &history_copy, txn.now);
+        txn.put_entry(history_slot.directory, &history_slot.name, &history_copy);
+        txn.put_link(history_copy.inode, history_slot.directory, &history_slot.name);
+        accounting::account_change(txn, self.versions.bucket, UsageChange::of_inode(&history_copy.body))?;
         if version.is_null {
-            changes::set_null(txn, &mut self.all, Some(version.id));
+            changes::set_null(txn, &mut self.versions, Some(version.id));
         }
-        self.drop_needless_marker(txn)?;
+        self.remove_redundant_marker(txn)?;
         let marker = VersionRow { is_provisional: Some(true), ..VersionRow::marker(txn.now, txn.caller.uid()) };
-        let id = changes::next_id(txn, self.all.bucket)?;
-        txn.put(key::version(self.all.bucket, &self.all.key, id), &marker);
+        let id = changes::next_id(txn, self.versions.bucket)?;
+        txn.put(key::version(self.versions.bucket, &self.versions.key, id), &marker);
         Ok(())
     }
 
-    /// Makes the current file a new version, as a write through S3 would.
+    /// Turns the current file into a new version, as an S3 write would, unless it is a version already or versioning is
+    /// suspended.
     pub(crate) fn seal_as_new<V: View>(&mut self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
         if self.current_version().is_none() && self.bucket.versioning != Versioning::Suspended {
             let lock = lock::of_new_version(txn.now, Some(self.bucket.versioning), None, &self.key)?;
-            self.stamp(txn, None, false, lock)?;
+            self.set_current_version(txn, None, false, lock)?;
         }
-        self.drop_needless_marker(txn)
+        self.remove_redundant_marker(txn)
     }
 
-    /// Makes the current file the copy of a version. If the key has newer versions, the copy gets a new id, or stays an ordinary file.
+    /// Turns the current file into a version with the id and lock of `original`, a version in the source.
+    ///
+    /// If that id cannot be the newest of the key, the file gets a new id if `renumbers` is set, and otherwise stays
+    /// unversioned.
     pub(crate) fn seal_as<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
         original: FileVersion,
         renumbers: bool,
     ) -> Outcome<()> {
-        versions::check_bucket_owner(&txn.rows, txn.caller, self.all.bucket, &self.bucket.place)?;
+        versions::check_bucket_owner(&txn.rows, txn.caller, self.versions.bucket, &self.bucket.place)?;
         self.check_id(original.id)?;
         if self.current_version().is_some_and(|current| current.id < original.id) {
             self.release(txn)?;
         }
         if let Some(current) = self.current_version() {
-            return self.stamp(
+            return self.set_current_version(
                 txn,
                 Some(current.id),
                 current.is_null,
                 merge_locks(current.lock, original.lock, txn.now),
             );
         }
-        let newest = self.all.history(&txn.rows, 2)?.into_iter().find(|(_, row)| row.is_provisional.is_none());
-        let known = self.all.find(&txn.rows, original.id)?.filter(|known| self.is_like_current(known));
-        match (newest.map(|(id, _)| id), known) {
-            (Some(newest), Some(known)) if newest == original.id => {
-                self.promote(txn, &known)?;
-                let lock = merge_locks(known.version.lock, original.lock, txn.now);
-                self.stamp(txn, Some(original.id), original.is_null, lock)?;
+        let newest = self.versions.history(&txn.rows, 2)?.into_iter().find(|(_, row)| row.is_provisional.is_none());
+        let stored_version = self
+            .versions
+            .find(&txn.rows, original.id)?
+            .filter(|stored_version| self.matches_current_file(stored_version));
+        match (newest.map(|(id, _)| id), stored_version) {
+            (Some(newest), Some(stored_version)) if newest == original.id => {
+                self.promote(txn, &stored_version)?;
+                let lock = merge_locks(stored_version.version.lock, original.lock, txn.now);
+                self.set_current_version(txn, Some(original.id), original.is_null, lock)?;
             }
             (newest, _) if newest < Some(original.id) => {
-                self.stamp(txn, Some(original.id), original.is_null, original.lock)?;
+                self.set_current_version(txn, Some(original.id), original.is_null, original.lock)?;
             }
-            _ if renumbers => self.stamp(txn, None, original.is_null, original.lock)?,
+            _ if renumbers => self.set_current_version(txn, None, original.is_null, original.lock)?,
             _ => {}
         }
-        self.drop_needless_marker(txn)
+        self.remove_redundant_marker(txn)
     }
 
-    /// Adds a delete marker to the history, unless the key has its id.
+    /// Stores a delete marker in the history under the id of `original`. Does nothing if an object version already has
+    /// that id.
     pub(crate) fn import_marker<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -173,14 +190,17 @@ impl TransferredKey {
         row: VersionRow,
     ) -> Outcome<()> {
         self.check_id(original.id)?;
-        if self.all.find(&txn.rows, original.id)?.is_none_or(|known| known.version.is_marker) {
-            txn.put(key::version(self.all.bucket, &self.all.key, original.id), &row);
+        if self.versions.find(&txn.rows, original.id)?.is_none_or(|stored_version| stored_version.version.is_marker) {
+            txn.put(key::version(self.versions.bucket, &self.versions.key, original.id), &row);
             self.finish_import(txn, original)?;
         }
         Ok(())
     }
 
-    /// Updates a noncurrent version, or makes `content` that version if the key lacks it. Returns the version, if the key has it then.
+    /// Imports `original` as a noncurrent version, and returns its inode.
+    ///
+    /// If the version exists, only its metadata is updated. Otherwise the file at `content` becomes the version, and
+    /// without `content` the result is `None`. Fails if a delete marker has the same id.
     pub(crate) fn import_file<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -189,100 +209,118 @@ impl TransferredKey {
         content: Option<&PathRef>,
     ) -> Outcome<Option<InodeRow>> {
         self.check_id(original.id)?;
-        let row = match (self.all.find(&txn.rows, original.id)?, content) {
+        let row = match (self.versions.find(&txn.rows, original.id)?, content) {
             (Some(StoredVersion { file: Some((slot, mut row)), history: Some((id, history)), version }), _) => {
                 let lock = merge_locks(version.lock, original.lock, txn.now);
                 let revision = history.revision.max((lock != version.lock).then(|| txn.now.nanos()));
                 row.version = Some(Box::new(FileVersion { lock, ..original }));
                 txn.put_entry(slot.directory, &slot.name, &row);
-                txn.put(key::version(self.all.bucket, &self.all.key, id), &VersionRow { since, revision, ..history });
+                txn.put(
+                    key::version(self.versions.bucket, &self.versions.key, id),
+                    &VersionRow { since, revision, ..history },
+                );
                 row
             }
-            // The version is current here, because the source has a newer one that a later step seals.
+            // The version is noncurrent in the source but still current here. A later step seals its successor.
             (Some(StoredVersion { file: Some(_), history: None, .. }), _) => {
                 self.release(txn)?;
                 return self.import_file(txn, original, since, content);
             }
-            (Some(_), _) => return Err(self.refusal("a delete marker has its id")),
+            (Some(_), _) => return Err(self.import_error("a delete marker has its id")),
             (None, None) => return Ok(None),
-            (None, Some(place)) => self.adopt(txn, original, since, place)?,
+            (None, Some(place)) => self.move_into_history(txn, original, since, place)?,
         };
         self.finish_import(txn, original)?;
         Ok(Some(row))
     }
 
-    /// Deletes a noncurrent version or a marker that the source has deleted. Only a retention in compliance mode keeps it.
+    /// Deletes a noncurrent version or delete marker that no longer exists in the source. A version under an unexpired
+    /// compliance retention is kept; other locks are ignored.
     pub(crate) fn purge<V: View>(&mut self, txn: &mut Transaction<'_, V>, id: VersionId) -> Outcome<()> {
-        let Some(found) = self.all.find(&txn.rows, id)?.filter(|found| found.history.is_some()) else { return Ok(()) };
-        if !is_binding(found.version.lock, txn.now) {
-            changes::remove(txn, &mut self.all, &found)?;
+        let Some(stored_version) =
+            self.versions.find(&txn.rows, id)?.filter(|stored_version| stored_version.history.is_some())
+        else {
+            return Ok(());
+        };
+        if !has_compliance_retention(stored_version.version.lock, txn.now) {
+            changes::remove(txn, &mut self.versions, &stored_version)?;
         }
-        self.drop_needless_marker(txn)
+        self.remove_redundant_marker(txn)
     }
 
     /// Returns the current file.
     pub(crate) fn into_current(self) -> Option<InodeRow> {
-        self.all.current.map(|(_, row)| row)
+        self.versions.current.map(|(_, row)| row)
     }
 
     fn current_version(&self) -> Option<FileVersion> {
-        self.all.current.as_ref()?.1.version.as_deref().copied()
+        self.versions.current.as_ref()?.1.version.as_deref().copied()
     }
 
-    /// Returns whether a noncurrent version is a copy of the current file. Unrelated buckets can have equal ids from below level 4.
-    fn is_like_current(&self, known: &StoredVersion) -> bool {
+    /// Returns whether a stored version has the same type, length and mtime as the current file. Equal ids do not prove
+    /// a match, because ids assigned below cluster level 4 can collide between unrelated buckets.
+    fn matches_current_file(&self, stored_version: &StoredVersion) -> bool {
         let identity = |file: &Option<(EntryRef, InodeRow)>| {
-            file.as_ref().map(|(_, row)| row.attributes(None)).map(|found| (found.kind, found.length, found.mtime))
+            file.as_ref()
+                .map(|(_, row)| row.attributes(None))
+                .map(|attributes| (attributes.kind, attributes.length, attributes.mtime))
         };
-        identity(&known.file) == identity(&self.all.current)
+        identity(&stored_version.file) == identity(&self.versions.current)
     }
 
-    /// Makes the current file a version, or changes the lock of the current version. Without an id, it gets a new one.
-    fn stamp<V: View>(
+    /// Sets the version id, null flag and lock of the current file, sealing it if necessary. If `id` is `None`, an
+    /// unversioned file gets a new id. Fails if the file is missing or open for writing.
+    fn set_current_version<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
         id: Option<VersionId>,
         is_null: bool,
         lock: ObjectLock,
     ) -> Outcome<()> {
-        let Some((slot, row)) = self.all.current.take() else { return Err(versions::not_found(&self.key).into()) };
+        let Some((slot, row)) = self.versions.current.take() else { return Err(versions::not_found(&self.key).into()) };
         changes::check_closed(txn, &row, &self.key)?;
-        let (own_id, mut row) = changes::seal(txn, self.all.bucket, &slot, row)?;
-        let id = id.unwrap_or(own_id);
+        let (sealed_id, mut row) = changes::seal(txn, self.versions.bucket, &slot, row)?;
+        let id = id.unwrap_or(sealed_id);
         row.version = Some(Box::new(FileVersion { id, is_null, lock }));
         txn.put_entry(slot.directory, &slot.name, &row);
-        changes::record_id(txn, self.all.bucket, id)?;
+        changes::record_id(txn, self.versions.bucket, id)?;
         if is_null {
-            changes::set_null(txn, &mut self.all, None);
+            changes::set_null(txn, &mut self.versions, None);
         }
-        self.all.current = Some((slot, row));
+        self.versions.current = Some((slot, row));
         Ok(())
     }
 
-    /// Replaces the current file by a noncurrent version. The file does not take over the id, because a lock protects the content.
-    fn promote<V: View>(&mut self, txn: &mut Transaction<'_, V>, known: &StoredVersion) -> Outcome<()> {
+    /// Makes a noncurrent version current again, and removes the file at the key. Giving its id to that file instead
+    /// could replace content that an object lock protects.
+    fn promote<V: View>(&mut self, txn: &mut Transaction<'_, V>, stored_version: &StoredVersion) -> Outcome<()> {
         let (Some((slot, file)), Some((from, row)), Some((id, _))) =
-            (self.all.current.take(), &known.file, known.history)
+            (self.versions.current.take(), &stored_version.file, stored_version.history)
         else {
             return Err(versions::not_found(&self.key).into());
         };
         changes::check_closed(txn, &file, &self.key)?;
-        let dropped = names::unlink(txn, &slot, &file)?;
+        let removed_usage = names::unlink(txn, &slot, &file)?;
         txn.remove(key::entry(from.directory, &from.name));
-        txn.remove(key::version(self.all.bucket, &self.all.key, id));
-        if self.all.null == Some(id) {
-            changes::set_null(txn, &mut self.all, None);
+        txn.remove(key::version(self.versions.bucket, &self.versions.key, id));
+        if self.versions.null == Some(id) {
+            changes::set_null(txn, &mut self.versions, None);
         }
-        let moved = names::put(txn, row, from, &slot)?;
-        accounting::account_change(txn, from.directory, moved.negated())?;
-        accounting::account(txn, slot.directory, EntryCountChange::SAME, UsageChange::between(dropped, moved))?;
+        let moved_usage = names::put(txn, row, from, &slot)?;
+        accounting::account_change(txn, from.directory, moved_usage.negated())?;
+        accounting::account(
+            txn,
+            slot.directory,
+            EntryCountChange::SAME,
+            UsageChange::between(removed_usage, moved_usage),
+        )?;
         changes::count_version(txn, slot.directory, 1)?;
-        self.all.current = Some((slot, row.clone()));
+        self.versions.current = Some((slot, row.clone()));
         Ok(())
     }
 
-    /// Moves an ordinary file into the history.
-    fn adopt<V: View>(
+    /// Moves the unversioned file at `place` into the history as the version `original`, and returns its inode.
+    fn move_into_history<V: View>(
         &self,
         txn: &mut Transaction<'_, V>,
         original: FileVersion,
@@ -290,59 +328,70 @@ impl TransferredKey {
         place: &PathRef,
     ) -> Outcome<InodeRow> {
         let (slot, mut row) = resolve::find(&txn.rows, txn.caller, place)?;
-        let is_current = self.all.current.as_ref().is_some_and(|(current, _)| *current == slot);
+        let is_current = self.versions.current.as_ref().is_some_and(|(current, _)| *current == slot);
         if row.body == InodeBody::Directory || row.names.is_some() || row.version.is_some() || is_current {
-            return Err(self.refusal("its content must be a separate, ordinary file with one name"));
+            return Err(self.import_error("its content must be a separate, ordinary file with one name"));
         }
         txn.caller.check_owner(&row, || path::show(place))?;
         tree::check_remove(txn, place, &slot, &row)?;
         changes::check_closed(txn, &row, &self.key)?;
         row.version = Some(Box::new(original));
-        let history_slot = changes::add_row(txn, &self.all, original.id, &row, since);
+        let history_slot = changes::add_row(txn, &self.versions, original.id, &row, since);
         changes::relocate(txn, &row, &slot, &history_slot)?;
         Ok(row)
     }
 
     fn finish_import<V: View>(&mut self, txn: &mut Transaction<'_, V>, original: FileVersion) -> Outcome<()> {
-        changes::record_id(txn, self.all.bucket, original.id)?;
+        changes::record_id(txn, self.versions.bucket, original.id)?;
         if original.is_null && !self.current_version().is_some_and(|current| current.is_null) {
-            changes::set_null(txn, &mut self.all, Some(original.id));
-        } else if self.all.null == Some(original.id) {
-            changes::set_null(txn, &mut self.all, None);
+            changes::set_null(txn, &mut self.versions, Some(original.id));
+        } else if self.versions.null == Some(original.id) {
+            changes::set_null(txn, &mut self.versions, None);
         }
-        self.drop_needless_marker(txn)
+        self.remove_redundant_marker(txn)
     }
 
-    /// Removes a provisional marker, unless it is the only thing that hides a version.
-    fn drop_needless_marker<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
-        let newest = self.all.history(&txn.rows, 2)?;
-        let Some((id, _)) = newest.iter().find(|(_, row)| row.is_provisional.is_some()) else { return Ok(()) };
-        let hides_version = self.all.current.is_none()
-            && newest[0].0 == *id
-            && newest.get(1).is_some_and(|(_, row)| row.inode.is_some());
+    /// Removes the provisional delete marker, unless a noncurrent version would become the latest without it.
+    fn remove_redundant_marker<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
+        let newest_rows = self.versions.history(&txn.rows, 2)?;
+        let Some((id, _)) = newest_rows.iter().find(|(_, row)| row.is_provisional.is_some()) else { return Ok(()) };
+        let hides_version = self.versions.current.is_none()
+            && newest_rows[0].0 == *id
+            && newest_rows.get(1).is_some_and(|(_, row)| row.inode.is_some());
         if !hides_version {
-            txn.remove(key::version(self.all.bucket, &self.all.key, *id));
+            txn.remove(key::version(self.versions.bucket, &self.versions.key, *id));
         }
         Ok(())
     }
 
     fn check_id(&self, id: VersionId) -> Outcome<()> {
-        if (1..=MAX_ID).contains(&id.get()) { Ok(()) } else { Err(self.refusal("its id is out of range")) }
+        if (1..=MAX_IMPORTED_ID).contains(&id.get()) {
+            Ok(())
+        } else {
+            Err(self.import_error("its id is out of range"))
+        }
     }
 
-    fn refusal(&self, reason: &str) -> QueryError {
+    fn import_error(&self, reason: &str) -> QueryError {
         VersionError::CannotImport { place: self.key.show(), reason: reason.to_owned() }.into()
     }
 }
 
-/// Returns whether not even the owner of the bucket can lift a lock.
-fn is_binding(lock: ObjectLock, now: Timestamp) -> bool {
+/// Returns whether a lock has an unexpired compliance retention, which not even the bucket owner can remove.
+fn has_compliance_retention(lock: ObjectLock, now: Timestamp) -> bool {
     lock.retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance && retention.until > now)
 }
 
-/// Returns the lock of the original, with the own retention if that is binding and the original would weaken it.
-fn merge_locks(own: ObjectLock, original: ObjectLock, now: Timestamp) -> ObjectLock {
-    let extends =
-        own.retention.zip(original.retention).is_some_and(|(own, new)| new.mode == own.mode && new.until >= own.until);
-    if is_binding(own, now) && !extends { ObjectLock { retention: own.retention, ..original } } else { original }
+/// Returns the lock for an imported version: the source's lock, except that an unexpired local compliance retention is
+/// never weakened.
+fn merge_locks(local: ObjectLock, source: ObjectLock, now: Timestamp) -> ObjectLock {
+    let extends_retention = local
+        .retention
+        .zip(source.retention)
+        .is_some_and(|(local, source)| source.mode == local.mode && source.until >= local.until);
+    if has_compliance_retention(local, now) && !extends_retention {
+        ObjectLock { retention: local.retention, ..source }
+    } else {
+        source
+    }
 }

@@ -15,12 +15,12 @@ fn task_stays_paused_until_resumed() {
     {
         cluster.run(pause(task, true, by)).expect("paused");
     }
-    let found = paused(&cluster.state).expect("readable");
-    let names: Vec<_> = found.iter().map(|PausedTask { task, by, .. }| (task.name(), by.as_str())).collect();
+    let paused_tasks = paused(&cluster.state).expect("the query succeeds");
+    let names: Vec<_> = paused_tasks.iter().map(|PausedTask { task, by, .. }| (task.name(), by.as_str())).collect();
     assert_eq!(names, [("repair", "bob"), ("trash", "ann")], "a repeated pause keeps the first record");
-    assert!(found.iter().all(|paused| paused.since > Timestamp::EPOCH));
+    assert!(paused_tasks.iter().all(|paused| paused.since > Timestamp::EPOCH));
     cluster.run(pause(BackgroundTask::Repair, false, "ann")).expect("resumed");
     cluster.run(pause(BackgroundTask::Ttl, false, "ann")).expect("resuming is idempotent");
-    assert_eq!(paused(&cluster.state).expect("readable").len(), 1);
+    assert_eq!(paused(&cluster.state).expect("the query succeeds").len(), 1);
     assert!(BackgroundTask::ALL.iter().all(|task| BackgroundTask::named(task.name()) == Some(*task)));
 }

@@ -51,7 +51,7 @@ impl DelegationFixture {
         self.grant.attributes.inode
     }
 
-    fn reserved(&self, index: u64) -> InodeId {
+    fn reserved_inode(&self, index: u64) -> InodeId {
         InodeId::new(self.grant.reservation.inodes[0].start.get() + index)
     }
 
@@ -61,7 +61,7 @@ impl DelegationFixture {
         DeferredChange {
             directory: self.directory(),
             time: self.grant.reservation.time,
-            inode: Some(self.reserved(index)),
+            inode: Some(self.reserved_inode(index)),
             principal: user(OWNER.uid),
             command: DeferredCommand::Mkdir(Mkdir { place, ownership, parents: false }),
         }
@@ -77,7 +77,7 @@ impl DelegationFixture {
         (applied, refusal.map(|error| error.code()))
     }
 
-    fn conflict(&self) -> Vec<Delegation> {
+    fn expected_conflicts(&self) -> Vec<Delegation> {
         vec![Delegation { directory: self.directory(), session: self.session }]
     }
 }
@@ -100,10 +100,10 @@ fn conflicting_command_waits_for_delegation_return() {
     ];
     for command in commands {
         let mut holder = DelegationFixture::new();
-        let other = holder.cluster.open_session();
-        let request = holder.cluster.request_of(other, 0, command);
+        let other_session = holder.cluster.open_session();
+        let request = holder.cluster.request_of(other_session, 0, command);
         let applied = holder.cluster.apply(&request);
-        assert_eq!(applied.reply, Err(Error::Delegated { delegations: holder.conflict() }), "{request:?}");
+        assert_eq!(applied.reply, Err(Error::Delegated { delegations: holder.expected_conflicts() }), "{request:?}");
         assert_eq!(applied.writes, []);
         holder.commit(Vec::new());
         holder.cluster.apply(&request).reply.expect("no conflict");
@@ -113,9 +113,9 @@ fn conflicting_command_waits_for_delegation_return() {
 #[test]
 fn holder_and_unrelated_paths_do_not_conflict() {
     let DelegationFixture { mut cluster, session, .. } = DelegationFixture::new();
-    let other = cluster.open_session();
+    let other_session = cluster.open_session();
     for (session, command) in
-        [(session, mkdir("/top/held/new")), (other, mkdir("/top/new")), (other, delete("/top/beside"))]
+        [(session, mkdir("/top/held/new")), (other_session, mkdir("/top/new")), (other_session, delete("/top/beside"))]
     {
         let request = cluster.request_of(session, 0, command);
         cluster.apply(&request).reply.expect("no conflict");
@@ -128,9 +128,9 @@ fn query_of_delegated_directory_conflicts() {
     for (path, conflicts) in [("/top/held", true), ("/top/held/absent", true), ("/top", false), ("/top/beside", false)]
     {
         for session in [None, Some(holder.session)] {
-            let guard = DelegationGuard::new(&holder.cluster.state).expect("readable");
+            let guard = DelegationGuard::new(&holder.cluster.state).expect("the query succeeds");
             drop(query::stat(&guard, AccessContext::SYSTEM, &at(path)));
-            let expected = if conflicts && session.is_none() { holder.conflict() } else { Vec::new() };
+            let expected = if conflicts && session.is_none() { holder.expected_conflicts() } else { Vec::new() };
             assert_eq!(guard.conflicts(session, &[]), Ok(expected), "{path}");
         }
     }
@@ -139,37 +139,41 @@ fn query_of_delegated_directory_conflicts() {
 #[test]
 fn deferred_changes_keep_inodes_and_clamp_times() {
     let mut holder = DelegationFixture::new();
-    let granted = holder.grant.reservation.time.nanos();
-    holder.cluster.clock = granted + 99;
-    let cases = [("a", 0, granted), ("b", granted + 5, granted + 5), ("c", granted + 500, granted + 100)];
+    let grant_time = holder.grant.reservation.time.nanos();
+    holder.cluster.clock = grant_time + 99;
+    let cases =
+        [("a", 0, grant_time), ("b", grant_time + 5, grant_time + 5), ("c", grant_time + 500, grant_time + 100)];
     let change = |((name, time, _), index)| DeferredChange {
         time: Timestamp::from_nanos(time),
         ..holder.mkdir(holder.directory(), name, index)
     };
     assert_eq!(holder.commit(cases.into_iter().zip(0..).map(change).collect()), (3, None));
     for ((name, _, time), index) in cases.into_iter().zip(0..) {
-        let found = holder.cluster.stat(&format!("/top/held/{name}"));
-        assert_eq!((found.inode, found.ctime.nanos()), (holder.reserved(index), time));
+        let attributes = holder.cluster.stat(&format!("/top/held/{name}"));
+        assert_eq!((attributes.inode, attributes.ctime.nanos()), (holder.reserved_inode(index), time));
     }
 }
 
 #[test]
 fn batch_stops_at_first_refused_change() {
     let holder = DelegationFixture::new();
-    let delegated = holder.directory();
+    let delegated_directory = holder.directory();
     let sibling = holder.cluster.stat("/top/beside").inode;
-    let refused = [
-        (holder.mkdir(delegated, "first", 1), Code::Exists),
-        (holder.mkdir(delegated, "same number", 0), Code::InvalidArgument),
-        (holder.mkdir(delegated, "not reserved", 1 << 20), Code::InvalidArgument),
+    let cases = [
+        (holder.mkdir(delegated_directory, "first", 1), Code::Exists),
+        (holder.mkdir(delegated_directory, "same number", 0), Code::InvalidArgument),
+        (holder.mkdir(delegated_directory, "not reserved", 1 << 20), Code::InvalidArgument),
         (holder.mkdir(sibling, "outside", 1), Code::InvalidArgument),
         (DeferredChange { directory: sibling, ..holder.mkdir(sibling, "not held", 1) }, Code::LeaseLost),
-        (DeferredChange { principal: user(7), ..holder.mkdir(delegated, "no right", 1) }, Code::Denied),
+        (DeferredChange { principal: user(7), ..holder.mkdir(delegated_directory, "no right", 1) }, Code::Denied),
     ];
-    for (change, code) in refused {
+    for (change, code) in cases {
         let mut holder = DelegationFixture::new();
-        let last = holder.mkdir(holder.reserved(0), "last", 2);
-        assert_eq!(holder.commit(vec![holder.mkdir(delegated, "first", 0), change, last.clone()]), (1, Some(code)));
+        let last = holder.mkdir(holder.reserved_inode(0), "last", 2);
+        assert_eq!(
+            holder.commit(vec![holder.mkdir(delegated_directory, "first", 0), change, last.clone()]),
+            (1, Some(code))
+        );
         assert_eq!(holder.commit(vec![last]), (1, None), "the skipped change must succeed under the same delegation");
     }
 }
@@ -195,8 +199,8 @@ fn revocation_restore_and_close_end_delegations() {
 #[test]
 fn grants_have_limits() {
     let DelegationFixture { mut cluster, session, .. } = DelegationFixture::new();
-    let deep = "/d".repeat(65);
-    for path in ["/tight/in", "/1", "/2", "/3", "/4", &deep] {
+    let deep_path = "/d".repeat(65);
+    for path in ["/tight/in", "/1", "/2", "/3", "/4", &deep_path] {
         cluster.run(mkdir(path)).expect("created");
     }
     cluster.run(SetQuota { place: at("/tight"), quota: Quota { raw_bytes: None, inodes: Some(9000) } }).expect("set");
@@ -207,7 +211,7 @@ fn grants_have_limits() {
         (0, "/top/held/file", "not a directory"),
         (7, "/top/beside", "owner"),
         (0, "/tight/in", "quota"),
-        (0, &deep, "deep"),
+        (0, &deep_path, "deep"),
     ] {
         assert!(outcome(uid, path).is_err_and(|text| text.contains(reason)), "{path}");
     }

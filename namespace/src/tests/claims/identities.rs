@@ -67,7 +67,7 @@ fn node(name: &str, datanode: Option<u64>) -> ResolvedIdentity {
 
 impl TestNamespace {
     fn identity(&self, number: u8) -> ResolvedIdentity {
-        query::identity(&self.state, &key(number), Timestamp::from_nanos(self.clock)).expect("readable")
+        query::identity(&self.state, &key(number), Timestamp::from_nanos(self.clock)).expect("the query succeeds")
     }
 }
 
@@ -79,10 +79,10 @@ fn invitation_registers_one_key_idempotently() {
     assert_eq!(cluster.identity(1), ResolvedIdentity::Invitation { name: "dn5".to_owned() });
     cluster.run(join(1, 2)).expect("joined");
     assert_eq!(cluster.identity(2), node("dn5", None));
-    let joined = cluster.state.clone();
+    let joined_state = cluster.state.clone();
     cluster.run(join(1, 2)).expect("a retry succeeds");
     assert_eq!(code(cluster.run(join(1, 3))), Code::NotPermitted, "the invitation is already used");
-    assert_eq!(cluster.state, joined);
+    assert_eq!(cluster.state, joined_state);
     for (invitation, number) in [(2, 3), (9, 3)] {
         assert_eq!(
             code(cluster.run(join(invitation, number))),
@@ -132,12 +132,12 @@ fn key_determines_datanode_and_its_disks() {
     let mut cluster = TestNamespace::formatted();
     let nodes = [("dn1", 1), ("dn2", 2)].map(|(name, number)| NodeKey { name: name.to_owned(), key: key(number) });
     cluster.run(AdoptNodeKeys { nodes: nodes.to_vec() }).expect("adopted");
-    let registered = |id| Ok(Reply::Node { node: NodeId::new(id) });
-    assert_eq!(cluster.run(register(0, 1, None)), registered(100), "registration without a key");
-    assert_eq!(cluster.run(register(100, 1, Some(1))), registered(100), "the datanode is identified by its disk");
+    let node_reply = |id| Ok(Reply::Node { node: NodeId::new(id) });
+    assert_eq!(cluster.run(register(0, 1, None)), node_reply(100), "registration without a key");
+    assert_eq!(cluster.run(register(100, 1, Some(1))), node_reply(100), "the datanode is identified by its disk");
     assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::InvalidArgument, "the disk belongs to dn1");
-    assert_eq!(cluster.run(register(100, 2, Some(2))), registered(101), "the claimed id must be ignored");
-    assert_eq!(cluster.run(register(0, 3, Some(2))), registered(101), "a new disk must not change the id");
+    assert_eq!(cluster.run(register(100, 2, Some(2))), node_reply(101), "the claimed id must be ignored");
+    assert_eq!(cluster.run(register(0, 3, Some(2))), node_reply(101), "a new disk must not change the id");
     assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::InvalidArgument);
     assert_eq!((cluster.identity(1), cluster.identity(2)), (node("dn1", Some(100)), node("dn2", Some(101))));
     assert!(
@@ -181,7 +181,7 @@ fn expelled_node_is_drained_and_releases_disks() {
     assert_eq!(cluster.identity(2), ResolvedIdentity::Revoked);
     assert_eq!(code(cluster.run(register(100, 1, Some(2)))), Code::NotPermitted);
     let services = |cluster: &TestNamespace| {
-        query::nodes(&cluster.state).expect("readable").iter().map(NodeRow::service).collect::<Vec<_>>()
+        query::nodes(&cluster.state).expect("the query succeeds").iter().map(NodeRow::service).collect::<Vec<_>>()
     };
     assert_eq!(services(&cluster), [ServiceState::Decommissioning, ServiceState::InService]);
     assert_eq!(cluster.run(register(0, 1, Some(6))), Ok(Reply::Node { node: NodeId::new(100) }), "dn3 has the disk");
@@ -226,8 +226,8 @@ fn key_pair_follows_user_and_access_key() {
 fn invalid_or_unprivileged_requests_change_nothing() {
     let mut cluster = TestNamespace::formatted();
     let before = cluster.state.clone();
-    let long = "a".repeat(65);
-    for name in ["", "7", "100", "a b", "a/b", "a\0b", "-a", ".", "\u{e9}ve", &long] {
+    let long_name = "a".repeat(65);
+    for name in ["", "7", "100", "a b", "a/b", "a\0b", "-a", ".", "\u{e9}ve", &long_name] {
         assert_eq!(code(cluster.run(invite(name, 1, false))), Code::InvalidArgument, "{name:?}");
     }
     let invalid = [vec![UidRange { first: 2, last: 1 }], vec![UidRange::ALL; 65]];
@@ -248,21 +248,21 @@ fn revoked_key_loses_its_sessions() {
     cluster.run(put_key("KEY1", None, 1, Vec::new())).expect("put");
     cluster.run(put_key("KEY2", None, 2, Vec::new())).expect("put");
     let open = |number| OpenSession { client: "test".to_owned(), owner: Some(SessionOwner::Key(key(number))) };
-    let mut opened = |number| match cluster.run(open(number)) {
+    let mut open_session = |number| match cluster.run(open(number)) {
         Ok(Reply::Session { session }) => session,
-        other => panic!("expected a session, got {other:?}"),
+        other_session => panic!("expected a session, got {other_session:?}"),
     };
-    let first = opened(1);
-    let second = opened(1);
-    let other = opened(2);
+    let first = open_session(1);
+    let second = open_session(1);
+    let other_session = open_session(2);
     assert_eq!(query::owner_of(&cluster.state, first), Ok(Some(SessionOwner::Key(key(1)))));
     let (inode, _) = cluster.create(first, Some(to("/a")));
     invariants::check(&cluster.state);
     cluster.run(RemoveAccessKey { id: "KEY1".to_owned() }).expect("removed");
-    assert_eq!(query::sessions(&cluster.state, None, 9), Ok(vec![other]));
+    assert_eq!(query::sessions(&cluster.state, None, 9), Ok(vec![other_session]));
     assert_eq!(query::writer(&cluster.state, inode), Ok(None), "the lease must be released");
     assert_eq!(code(cluster.run_in(second, mkdir("/d"))), Code::SessionExpired);
     assert_eq!(code(cluster.run(open(1))), Code::NotPermitted);
-    cluster.run_in(other, mkdir("/d")).expect("the other session is unaffected");
+    cluster.run_in(other_session, mkdir("/d")).expect("the other session is unaffected");
     invariants::check(&cluster.state);
 }

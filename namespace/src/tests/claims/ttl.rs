@@ -16,13 +16,13 @@ impl TestNamespace {
     /// Returns the expired files that a full walk finds in steps of `budget`.
     fn expired_files(&self, budget: usize) -> Vec<ExpiredFile> {
         let mut walk = TtlWalk::default();
-        let mut found = Vec::new();
+        let mut expired_files = Vec::new();
         let now = Timestamp::from_nanos(self.clock);
         for _ in 0..10_000 {
-            let step = walk.step(&self.state, now, budget).expect("readable");
-            found.extend(step.expired);
+            let step = walk.step(&self.state, now, budget).expect("the query succeeds");
+            expired_files.extend(step.expired);
             if step.is_done {
-                return found;
+                return expired_files;
             }
         }
         panic!("the walk does not terminate");
@@ -56,21 +56,21 @@ fn nearest_ttl_decides_expiry() {
     for path in files {
         cluster.run(put(to(path), b"x")).expect("put");
     }
-    let existing = |cluster: &TestNamespace| files.map(|path| cluster.exists(path));
+    let existence = |cluster: &TestNamespace| files.map(|path| cluster.exists(path));
     cluster.remove_expired(1);
-    assert_eq!(existing(&cluster), [true; 5]);
+    assert_eq!(existence(&cluster), [true; 5]);
     cluster.wait(5);
     cluster.remove_expired(1);
-    assert_eq!(existing(&cluster), [true, false, false, true, true]);
+    assert_eq!(existence(&cluster), [true, false, false, true, true]);
     cluster.wait(6);
     cluster.remove_expired(2);
-    assert_eq!(existing(&cluster), [false, false, false, true, true]);
+    assert_eq!(existence(&cluster), [false, false, false, true, true]);
     assert!(cluster.exists("/d/short/deep"), "directories must not expire");
-    cluster.run(ttl("/d/long", None)).expect("lifted");
+    cluster.run(ttl("/d/long", None)).expect("the limit is cleared");
     cluster.remove_expired(3);
-    assert_eq!(existing(&cluster), [false, false, false, false, true], "the parent's TTL must apply");
-    cluster.run(ttl("/d", None)).expect("lifted");
-    cluster.run(ttl("/d/short", None)).expect("lifted");
+    assert_eq!(existence(&cluster), [false, false, false, false, true], "the parent's TTL must apply");
+    cluster.run(ttl("/d", None)).expect("the limit is cleared");
+    cluster.run(ttl("/d/short", None)).expect("the limit is cleared");
     assert_eq!(cluster.expired_files(1), []);
     assert!(!invariants::tags(&cluster.state).contains('z'), "TTL index rows leaked");
 }
@@ -95,7 +95,7 @@ fn file_changed_after_scan_is_kept() {
     cluster.run_in(session, Append { place: at("/d/written"), holder: None }).expect("opened");
     cluster.run(ttl("/d/in", Some(100))).expect("set");
     cluster.run(RemoveAged { expired: expired.clone() }).expect("expiry cannot fail");
-    cluster.run(RemoveAged { expired }).expect("idempotent");
+    cluster.run(RemoveAged { expired }).expect("the command is idempotent");
     invariants::check(&cluster.state);
     for path in ["/d/touched", "/moved", "/d/replaced", "/d/written", "/d/in/lifted"] {
         assert!(cluster.exists(path), "{path}");
@@ -114,7 +114,7 @@ fn expiry_keeps_other_hard_links() {
     cluster.run(link).expect("linked");
     cluster.wait(2);
     cluster.remove_expired(1);
-    assert_eq!(cluster.stat("/d").usage.expect("a directory").entries, 0);
+    assert_eq!(cluster.stat("/d").usage.expect("expected a directory").entries, 0);
     assert_eq!((cluster.stat("/f").links, cluster.stat("/f").length), (1, ByteSize::new(5)));
 }
 
@@ -195,8 +195,8 @@ fn ttl_requires_permission_to_remove_subtree() {
     assert_eq!(code(run_as_user(ttl("/mine", Some(9)))), Code::Denied);
     assert_eq!(code(run_as_user(ttl("/none", Some(9)))), Code::NotFound);
     assert_eq!(code(run_as_user(ttl("/f", Some(9)))), Code::NotPermitted);
-    let short = run_as_user(Command::SetTtl(SetTtl { place: at("/mine"), ttl_nanos: Some(SECOND - 1) }));
-    assert_eq!(code(short), Code::InvalidArgument);
+    let short_ttl_result = run_as_user(Command::SetTtl(SetTtl { place: at("/mine"), ttl_nanos: Some(SECOND - 1) }));
+    assert_eq!(code(short_ttl_result), Code::InvalidArgument);
     assert_eq!(cluster.state, before);
     assert_eq!(code(cluster.run(ttl("/f", Some(9)))), Code::NotDirectory);
     cluster.run(SetTtl { place: at("/mine"), ttl_nanos: Some(u64::MAX) }).expect("the maximum TTL is accepted");
@@ -220,13 +220,13 @@ fn walk_result_is_independent_of_step_size() {
     cluster.run(ttl("/a/b", Some(1))).expect("set");
     cluster.run(ttl("/e", Some(1))).expect("set");
     cluster.wait(2);
-    let sorted = |mut aged: Vec<ExpiredFile>| {
-        aged.sort_by_key(|aged| aged.inode);
-        aged
+    let sorted = |mut files: Vec<ExpiredFile>| {
+        files.sort_by_key(|file| file.inode);
+        files
     };
-    let whole = sorted(cluster.expired_files(1000));
-    assert_eq!(whole.len(), 35);
+    let expected = sorted(cluster.expired_files(1000));
+    assert_eq!(expected.len(), 35);
     for budget in [0, 1, 2, 3, 7, 8, 50] {
-        assert_eq!(sorted(cluster.expired_files(budget)), whole, "{budget}");
+        assert_eq!(sorted(cluster.expired_files(budget)), expected, "{budget}");
     }
 }

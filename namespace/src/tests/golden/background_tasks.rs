@@ -16,8 +16,8 @@ fn paused_tasks_keep_their_bytes() {
     let batch = LogEntryBatch { requests: BackgroundTask::ALL.map(pause).map(request).into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let tasks = vec![PausedTask { task: BackgroundTask::Trash, since: Timestamp::from_nanos(9), by: "r".to_owned() }];
-    let found = [hex(&batch.encode()), hex(&codec::encode(&PausedTasksRow { tasks })), hex(key::PAUSED_TASKS)];
-    assert_eq!(found, GOLDEN);
+    let actual = [hex(&batch.encode()), hex(&codec::encode(&PausedTasksRow { tasks })), hex(key::PAUSED_TASKS)];
+    assert_eq!(actual, GOLDEN);
 }
 
 const GOLDEN: [&str; 3] = [

@@ -32,7 +32,7 @@ fn delegations_keep_their_bytes() {
     let ancestors = vec![InodeId::ROOT];
     let refusal = Some(Error::DelegationLost { directory });
     let reservation = Reservation { time, inodes: inodes.clone() };
-    let found = [
+    let actual = [
         batch.encode(),
         codec::encode(&DelegationRow { session, granted: time, ancestors, layout: LAYOUT, inline_max }),
         codec::encode(&HolderRow { directories: [directory].into(), inodes }),
@@ -41,7 +41,7 @@ fn delegations_keep_their_bytes() {
         key::delegation_below(InodeId::ROOT, directory),
         key::holder(session),
     ];
-    assert_eq!(found.map(|bytes| hex(&bytes)), GOLDEN);
+    assert_eq!(actual.map(|bytes| hex(&bytes)), GOLDEN);
 }
 
 const GOLDEN: [&str; 7] = [

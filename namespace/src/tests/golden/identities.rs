@@ -42,7 +42,7 @@ fn identities_keep_their_bytes() {
     let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None };
     let access_key = AccessKeyRow { principal, sealed: Vec::new(), created, user: None, key_pair };
     let invitation = InvitationRow { key: KEY, expires: created, replaces: false, used_for: Some(OTHER) };
-    let found = [
+    let actual = [
         batch.encode(),
         codec::encode(&access_key),
         codec::encode(&KeyHolder::AccessKey { id: "AKIA".to_owned() }),
@@ -54,7 +54,7 @@ fn identities_keep_their_bytes() {
         key::node_key("dn5"),
         key::invitation("dn5"),
     ];
-    assert_eq!(found.map(|bytes| abbreviated_hex(&bytes)), GOLDEN);
+    assert_eq!(actual.map(|bytes| abbreviated_hex(&bytes)), GOLDEN);
     assert_eq!(key::public_key_of(&key::identity(&KEY)), Ok(KEY));
     assert!(key::public_key_of(b"I").is_err() && key::public_key_of(&[b'I'; 34]).is_err());
 }

@@ -71,8 +71,8 @@ impl ReferenceModel {
     pub(crate) fn names_of(&self, inode: InodeId) -> Vec<Name> {
         let names_in = |parent: &InodeId| {
             let children = self.children(*parent).into_iter().flatten();
-            let named = children.filter(|(_, child)| **child == inode);
-            named.map(|(name, _)| (*parent, name.clone())).collect::<Vec<_>>()
+            let matching_entries = children.filter(|(_, child)| **child == inode);
+            matching_entries.map(|(name, _)| (*parent, name.clone())).collect::<Vec<_>>()
         };
         self.objects.keys().flat_map(names_in).collect()
     }
@@ -80,8 +80,8 @@ impl ReferenceModel {
     /// Resolves an inode number to its counting name, or else to any name that the caller can reach.
     pub(super) fn resolve_inode(&self, inode: InodeId) -> Outcome<Name> {
         let mut names = self.names_of(inode);
-        if let Some(counted) = self.names.counted.get(&inode) {
-            names.insert(0, counted.clone());
+        if let Some(counting_name) = self.names.counted.get(&inode) {
+            names.insert(0, counting_name.clone());
         }
         let first = names.first().ok_or(Code::NotFound)?;
         let reachable = names.iter().find(|(parent, _)| self.require_ancestors(*parent).is_ok());
@@ -100,7 +100,12 @@ impl ReferenceModel {
 
     /// Clears the counting name if it is this entry. The caller assigns the new one.
     pub(super) fn clear_counting_name(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
-        if self.names.counted.get(&inode).is_some_and(|counted| (counted.0, counted.1.as_slice()) == (parent, name)) {
+        if self
+            .names
+            .counted
+            .get(&inode)
+            .is_some_and(|counting_name| (counting_name.0, counting_name.1.as_slice()) == (parent, name))
+        {
             self.names.counted.remove(&inode);
         }
     }
@@ -117,14 +122,14 @@ impl ReferenceModel {
             return;
         }
         let now = self.now;
-        let remaining = self.names_of(inode);
-        let Some(successor) = remaining.first() else {
+        let remaining_names = self.names_of(inode);
+        let Some(successor) = remaining_names.first() else {
             self.names.counted.remove(&inode);
             return self.doom(inode);
         };
         self.object_mut(inode).ctime = now;
-        let counted = self.names.counted.get(&inode).is_some_and(|entry| *entry == (parent, name.to_vec()));
-        if counted {
+        let is_counting_name = self.names.counted.get(&inode).is_some_and(|entry| *entry == (parent, name.to_vec()));
+        if is_counting_name {
             self.names.counted.insert(inode, successor.clone());
             if self.objects.contains_key(&parent) {
                 self.names.transferred.push((inode, parent, successor.0));

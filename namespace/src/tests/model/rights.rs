@@ -50,16 +50,16 @@ impl ReferenceModel {
         self.require_not_sticky(parent, inode)
     }
 
-    pub(super) fn require_removable_below(&self, top: InodeId) -> Outcome<()> {
-        let mut pending = vec![top];
-        while let Some(inode) = pending.pop() {
+    pub(super) fn require_removable_below(&self, root: InodeId) -> Outcome<()> {
+        let mut stack = vec![root];
+        while let Some(inode) = stack.pop() {
             let Some(children) = self.children(inode).filter(|children| !children.is_empty()) else { continue };
             for bit in [4, 2, 1] {
                 self.require(inode, bit)?;
             }
             for child in children.values() {
                 self.require_not_sticky(inode, *child)?;
-                pending.push(*child);
+                stack.push(*child);
             }
         }
         Ok(())
@@ -67,8 +67,8 @@ impl ReferenceModel {
 
     pub(super) fn require_xattr_change(&self, inode: InodeId, name: &[u8]) -> Outcome<()> {
         if name.starts_with(b"user.") {
-            let other = matches!(self.objects[&inode].body, ModelBody::Other(_));
-            if other { Err(Code::NotPermitted) } else { self.require(inode, 2) }
+            let is_special = matches!(self.objects[&inode].body, ModelBody::Other(_));
+            if is_special { Err(Code::NotPermitted) } else { self.require(inode, 2) }
         } else if !name.starts_with(b"trusted.") && !name.starts_with(b"security.") {
             Err(Code::NotSupported)
         } else if self.restricted().is_some() {

@@ -164,15 +164,15 @@ impl ReferenceModel {
             ModelBody::File(file) => Some(file),
             ModelBody::Directory(_) | ModelBody::Other(_) => None,
         };
-        let (kind, links, other) = match &object.body {
+        let (kind, links, special) = match &object.body {
             ModelBody::File(_) => (InodeKind::File, self.names_of(inode).len(), None),
             ModelBody::Directory(children) => {
                 let subdirectories = children.values().filter(|child| self.is_directory(**child)).count();
                 (InodeKind::Directory, 2 + subdirectories, None)
             }
-            ModelBody::Other(other) => (other.kind, self.names_of(inode).len(), Some(other)),
+            ModelBody::Other(special) => (special.kind, self.names_of(inode).len(), Some(special)),
         };
-        let target = other.and_then(|other| other.target.clone());
+        let target = special.and_then(|special| special.target.clone());
         let length = target.as_ref().map_or(file.map_or(0, ModelFile::length), |target| target.len() as u64);
         Attributes {
             inode,
@@ -189,7 +189,7 @@ impl ReferenceModel {
             block_size: file.map_or(ByteSize::ZERO, |file| file.block_size),
             writing: file.is_some_and(|file| file.writer.is_some()),
             usage: (kind == InodeKind::Directory).then(|| self.usage(inode)),
-            device: other.map(|other| other.device).filter(|device| *device != 0),
+            device: special.map(|special| special.device).filter(|device| *device != 0),
             target,
             ttl_nanos: None,
             spread: file.and_then(|file| file.spread),

@@ -124,8 +124,8 @@ proptest! {
         for (index, step) in (0..).zip(steps.iter().chain([&last])) {
             let change = DeferredChange { command: step.command(&directories), ..single.mkdir(InodeId::NONE, "", index) };
             refusal = single.try_commit(vec![change.clone()]).1;
-            let created = single.cluster.state.directory(single.reserved(index)).expect("readable");
-            directories.extend(created.map(|_| single.reserved(index)));
+            let created = single.cluster.state.directory(single.reserved_inode(index)).expect("readable");
+            directories.extend(created.map(|_| single.reserved_inode(index)));
             if refusal.is_none() || index == steps.len() as u64 {
                 changes.push(change);
             }
@@ -185,7 +185,7 @@ impl View for CountingView<'_> {
 fn chain_of_directories_takes_linear_work() {
     const DEPTH: u64 = 300;
     let mut holder = DelegationFixture::new();
-    let parent = |index: u64| index.checked_sub(1).map_or(holder.directory(), |above| holder.reserved(above));
+    let parent = |index: u64| index.checked_sub(1).map_or(holder.directory(), |above| holder.reserved_inode(above));
     let chain: Vec<_> = (0..2 * DEPTH).map(|index| holder.mkdir(parent(index), "a", index)).collect();
     let (upper, lower) = chain.split_at(DEPTH as usize);
     assert_eq!(holder.try_commit(upper.to_vec()), (upper.len(), None));
@@ -201,7 +201,7 @@ fn chain_of_directories_takes_linear_work() {
     let principal = user(OWNER.uid);
     for index in 0..DEPTH {
         let view = CachingView { view: &view, ancestry: &ancestry };
-        query::may_watch(&view, AccessContext::from(Some(&principal)), holder.reserved(index)).expect("allowed");
+        query::may_watch(&view, AccessContext::from(Some(&principal)), holder.reserved_inode(index)).expect("allowed");
     }
     assert!(view.reads.get() < 20 * DEPTH);
 }
