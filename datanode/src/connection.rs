@@ -59,7 +59,7 @@ impl ConnectionError {
             Self::TimedOut { .. } => Code::TimedOut,
             Self::Unexpected { .. } => Code::Incompatible,
             Self::DataWithoutRequest => Code::InvalidArgument,
-            Self::Refused(failed) => failed.code,
+            Self::Refused(failure) => failure.code,
             // A TLS record that fails to decrypt was corrupted in transit, like a frame with a wrong checksum.
             Self::Io(error) if tls::is_damage(error) => Code::Corrupt,
             Self::Io(_) | Self::Connect(_) | Self::Accept(_) | Self::Closed => Code::Io,
@@ -77,8 +77,8 @@ pub(crate) struct TransferConnection {
 impl TransferConnection {
     pub(crate) fn new(stream: DataStream, buffers: &Buffers) -> io::Result<Self> {
         let socket = match &stream {
-            Either::Left(encrypted) => encrypted.get_ref().0,
-            Either::Right(plain) => plain,
+            Either::Left(tls_stream) => tls_stream.get_ref().0,
+            Either::Right(tcp_stream) => tcp_stream,
         };
         socket.set_nodelay(true)?;
         // A host that has died does not close its connections, so the kernel has to probe it.
@@ -86,12 +86,12 @@ impl TransferConnection {
             socket2::TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(10));
         socket2::SockRef::from(socket).set_tcp_keepalive(&keepalive)?;
         let (reader, writer) = match stream {
-            Either::Left(encrypted) => {
-                let (reader, writer) = tokio::io::split(encrypted);
+            Either::Left(tls_stream) => {
+                let (reader, writer) = tokio::io::split(tls_stream);
                 (Either::Left(reader), Either::Left(writer))
             }
-            Either::Right(plain) => {
-                let (reader, writer) = plain.into_split();
+            Either::Right(tcp_stream) => {
+                let (reader, writer) = tcp_stream.into_split();
                 (Either::Right(reader), Either::Right(writer))
             }
         };
@@ -113,18 +113,20 @@ impl TransferConnection {
         cluster: ClusterId,
         buffers: &Buffers,
     ) -> Result<Self, ConnectionError> {
-        let opening = async {
+        let handshake = async {
             let stream = connector.connect_to_datanode(peer.address, peer.key).await?;
             let mut connection = Self::new(stream, buffers)?;
             connection.writer.send(&Control::Hello(Hello::new(cluster))).await?;
             match connection.reader.next().await? {
                 Some(Frame::Control(Control::HelloAck(ack))) if ack.version == VERSION => Ok(connection),
-                Some(Frame::Control(Control::Failed(failed))) => Err(ConnectionError::Refused(failed)),
+                Some(Frame::Control(Control::Failed(failure))) => Err(ConnectionError::Refused(failure)),
                 Some(_) => Err(ConnectionError::Unexpected { description: "no reply to the hello" }),
                 None => Err(ConnectionError::Closed),
             }
         };
-        timeout(CONNECT_DEADLINE, opening).await.map_err(|_| ConnectionError::TimedOut { description: "connecting" })?
+        timeout(CONNECT_DEADLINE, handshake)
+            .await
+            .map_err(|_| ConnectionError::TimedOut { description: "connecting" })?
     }
 
     /// Discards incoming bytes until the peer closes the connection or `DRAIN_DEADLINE` expires.
@@ -226,13 +228,13 @@ impl FrameReader {
     async fn next_frame(&mut self, accepts_data: bool) -> Result<Option<Frame>, ConnectionError> {
         loop {
             let deadline = self.frame_started.map(|frame_started| frame_started + FRAME_DEADLINE);
-            let received = match deadline {
+            let bytes_read = match deadline {
                 None => self.receive().await?,
                 Some(deadline) => timeout_at(deadline, self.receive())
                     .await
                     .map_err(|_| ConnectionError::TimedOut { description: "receiving a frame" })??,
             };
-            if received == 0 {
+            if bytes_read == 0 {
                 return if self.frame_started.is_none() { Ok(None) } else { Err(ConnectionError::Closed) };
             }
             self.frame_started.get_or_insert_with(Instant::now);
@@ -263,8 +265,8 @@ impl FrameReader {
                 Ok(count)
             }
             Some((header, body)) => {
-                let missing = header.length - body.len();
-                self.stream.read_buf(&mut body.bytes_mut().limit(missing)).await
+                let missing_bytes = header.length - body.len();
+                self.stream.read_buf(&mut body.bytes_mut().limit(missing_bytes)).await
             }
         }
     }
@@ -295,13 +297,13 @@ impl FrameWriter {
     /// Sends the head, the checksums and the data of a frame without copying them.
     pub(crate) async fn send_parts(&mut self, parts: [&[u8]; 3]) -> Result<(), ConnectionError> {
         let mut parts = parts.map(IoSlice::new);
-        let mut remaining = &mut parts[..];
-        while !remaining.is_empty() {
-            let sent = with_send_timeout(self.stream.write_vectored(remaining)).await?;
-            if sent == 0 {
+        let mut unsent_parts = &mut parts[..];
+        while !unsent_parts.is_empty() {
+            let bytes_sent = with_send_timeout(self.stream.write_vectored(unsent_parts)).await?;
+            if bytes_sent == 0 {
                 return Err(ConnectionError::Closed);
             }
-            IoSlice::advance_slices(&mut remaining, sent);
+            IoSlice::advance_slices(&mut unsent_parts, bytes_sent);
         }
         with_send_timeout(self.stream.flush()).await
     }
@@ -310,15 +312,15 @@ impl FrameWriter {
     pub(crate) fn unencrypted_socket(&self) -> Option<&TcpStream> {
         match &self.stream {
             Either::Left(_) => None,
-            Either::Right(plain) => Some(plain.as_ref()),
+            Either::Right(write_half) => Some(write_half.as_ref()),
         }
     }
 }
 
-async fn with_send_timeout<T>(sending: impl Future<Output = io::Result<T>>) -> Result<T, ConnectionError> {
-    let sent =
-        timeout(SEND_DEADLINE, sending).await.map_err(|_| ConnectionError::TimedOut { description: "sending" })?;
-    Ok(sent?)
+async fn with_send_timeout<T>(send: impl Future<Output = io::Result<T>>) -> Result<T, ConnectionError> {
+    let result =
+        timeout(SEND_DEADLINE, send).await.map_err(|_| ConnectionError::TimedOut { description: "sending" })?;
+    Ok(result?)
 }
 
 /// The address of another datanode and the public key that identifies it.
@@ -348,7 +350,7 @@ pub(crate) struct PeerPool {
 #[derive(Debug)]
 struct IdleConnection {
     peer: DatanodePeer,
-    since: Instant,
+    idle_since: Instant,
     connection: TransferConnection,
 }
 
@@ -371,17 +373,17 @@ impl PeerPool {
     /// Takes an idle connection to `peer` from the pool, if there is one. The peer may have closed it.
     pub(crate) fn reuse(&self, peer: DatanodePeer) -> Option<TransferConnection> {
         let mut idle = self.lock();
-        idle.retain(|idle| idle.since.elapsed() < MAX_IDLE_TIME);
+        idle.retain(|idle| idle.idle_since.elapsed() < MAX_IDLE_TIME);
         let index = idle.iter().rposition(|idle| idle.peer == peer)?;
         Some(idle.swap_remove(index).connection)
     }
 
     pub(crate) async fn open(&self, peer: DatanodePeer) -> Result<TransferConnection, ConnectionError> {
-        let opened = TransferConnection::open(&self.connector, peer, self.cluster, &self.buffers).await;
-        if let Err(ConnectionError::Connect(ConnectError::Io(_)) | ConnectionError::TimedOut { .. }) = &opened {
+        let result = TransferConnection::open(&self.connector, peer, self.cluster, &self.buffers).await;
+        if let Err(ConnectionError::Connect(ConnectError::Io(_)) | ConnectionError::TimedOut { .. }) = &result {
             self.unreachable.suspect(peer.address);
         }
-        opened
+        result
     }
 
     /// Checks in the background whether the host at `address` responds, and lists it as unreachable until it does.
@@ -398,7 +400,7 @@ impl PeerPool {
     pub(crate) fn release(&self, peer: DatanodePeer, connection: TransferConnection) {
         let mut idle = self.lock();
         if idle.len() < MAX_IDLE {
-            idle.push(IdleConnection { peer, since: Instant::now(), connection });
+            idle.push(IdleConnection { peer, idle_since: Instant::now(), connection });
         }
     }
 
@@ -417,24 +419,25 @@ mod tests {
 
     #[tokio::test]
     async fn data_before_a_request_is_refused_at_its_header() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let mut peer = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
         peer.write_all(&ReadPiece::head(BlockOffset::new(0), frame::MAX_DATA)).await.expect("sent");
         let (stream, _) = listener.accept().await.expect("accepted");
-        let mut connection =
-            TransferConnection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1)).expect("a socket");
+        let mut connection = TransferConnection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1))
+            .expect("the socket options are set");
         assert!(matches!(connection.reader.next_request().await, Err(ConnectionError::DataWithoutRequest)));
         assert!(connection.reader.body.is_none());
     }
 
     #[tokio::test]
     async fn large_packets_are_aligned_for_direct_writes() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let connected = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
-        let (accepted, _) = listener.accept().await.expect("accepted");
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+        let client_stream = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
+        let (server_stream, _) = listener.accept().await.expect("accepted");
         let buffers = Buffers::new(BUFFER_SIZE, 1);
-        let [mut sender, mut receiver] = [connected, accepted]
-            .map(|stream| TransferConnection::new(Either::Right(stream), &buffers).expect("a socket"));
+        let [mut sender, mut receiver] = [client_stream, server_stream].map(|stream| {
+            TransferConnection::new(Either::Right(stream), &buffers).expect("the socket options are set")
+        });
         for length in [direct::MIN_LENGTH, frame::MAX_DATA] {
             let checksums = vec![1; length / 1024].into();
             let data = vec![2; length].into();
@@ -445,8 +448,8 @@ mod tests {
                 words: checksums,
                 data,
             };
-            let (sent, received) = tokio::join!(sender.writer.send_packet(&packet), receiver.reader.next());
-            sent.expect("sent");
+            let (send_result, received) = tokio::join!(sender.writer.send_packet(&packet), receiver.reader.next());
+            send_result.expect("sent");
             let Ok(Some(Frame::Packet(received))) = received else { panic!("expected a packet") };
             assert!(received == packet && direct::is_suitable(&received.data));
         }

@@ -69,11 +69,11 @@ impl DiskPool {
     /// Starts `threads` threads, at least one, with a queue for `capacity` jobs.
     pub(crate) fn new(name: &str, threads: usize, capacity: usize) -> std::io::Result<Self> {
         let queue = Arc::new(JobQueue::default());
-        let start = |_| {
+        let spawn_thread = |_| {
             let queue = Arc::clone(&queue);
-            std::thread::Builder::new().name(format!("disk-{name}")).spawn(move || queue.work())
+            std::thread::Builder::new().name(format!("disk-{name}")).spawn(move || queue.run_worker())
         };
-        let threads = (0..threads.max(1)).map(start).collect::<Result<_, _>>()?;
+        let threads = (0..threads.max(1)).map(spawn_thread).collect::<Result<_, _>>()?;
         let capacity = Arc::new(Semaphore::new(capacity));
         let idle_capacity = Arc::new(Semaphore::new(1));
         let waiting = Arc::default();
@@ -92,13 +92,13 @@ impl DiskPool {
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, DiskStopped> {
         let longest_wait = Arc::clone(&self.longest_wait);
-        let submitted = Instant::now();
+        let submitted_at = Instant::now();
         let job = move || {
-            longest_wait.record(submitted.elapsed());
+            longest_wait.record(submitted_at.elapsed());
             job()
         };
         let ticket = Some(self.waiting.enter());
-        self.add(&self.capacity, ticket, job, |jobs, waiting| jobs.waiting.push_back(waiting)).await
+        self.submit(&self.capacity, ticket, job, |jobs, queued_job| jobs.waiting.push_back(queued_job)).await
     }
 
     /// Runs a job when no regular job is queued, or ahead of them once `max_delay` has passed.
@@ -107,16 +107,16 @@ impl DiskPool {
         max_delay: Duration,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, DiskStopped> {
-        let due = Instant::now() + max_delay;
-        self.add(&self.idle_capacity, None, job, |jobs, waiting| jobs.idle = Some((due, waiting))).await
+        let deadline = Instant::now() + max_delay;
+        self.submit(&self.idle_capacity, None, job, |jobs, queued_job| jobs.idle = Some((deadline, queued_job))).await
     }
 
-    async fn add<T: Send + 'static>(
+    async fn submit<T: Send + 'static>(
         &self,
         capacity: &Arc<Semaphore>,
         ticket: Option<QueueTicket>,
         job: impl FnOnce() -> T + Send + 'static,
-        add: impl FnOnce(&mut PendingJobs, QueuedJob),
+        insert: impl FnOnce(&mut PendingJobs, QueuedJob),
     ) -> Result<T, DiskStopped> {
         let capacity = Arc::clone(capacity).acquire_owned().await.map_err(|_| DiskStopped)?;
         let (result_sender, result) = oneshot::channel();
@@ -128,7 +128,7 @@ impl DiskPool {
             if jobs.closed {
                 return Err(DiskStopped);
             }
-            add(&mut jobs, QueuedJob { job, ticket, capacity });
+            insert(&mut jobs, QueuedJob { job, ticket, capacity });
         }
         self.queue.changed.notify_one();
         result.await.map_err(|_| DiskStopped)
@@ -163,8 +163,8 @@ impl Drop for DiskPool {
 impl PendingJobs {
     fn next(&mut self) -> Option<QueuedJob> {
         let is_urgent = self.idle.as_ref().is_some_and(|(due, _)| *due <= Instant::now());
-        let waiting = if is_urgent { None } else { self.waiting.pop_front() };
-        waiting.or_else(|| self.idle.take().map(|(_, idle)| idle))
+        let regular_job = if is_urgent { None } else { self.waiting.pop_front() };
+        regular_job.or_else(|| self.idle.take().map(|(_, idle)| idle))
     }
 }
 
@@ -173,7 +173,7 @@ impl JobQueue {
         self.jobs.lock()
     }
 
-    fn work(&self) {
+    fn run_worker(&self) {
         loop {
             let mut jobs = self.jobs();
             let QueuedJob { job, ticket, capacity } = loop {
@@ -199,7 +199,7 @@ mod tests {
 
     #[tokio::test]
     async fn panicking_job_fails_only_its_caller() {
-        let disk = DiskPool::new("test", 1, 2).expect("a thread");
+        let disk = DiskPool::new("test", 1, 2).expect("the disk thread starts");
         let caller_thread = std::thread::current().id();
         assert_ne!(disk.run(|| std::thread::current().id()).await, Ok(caller_thread));
         assert_eq!(disk.run(|| panic!("broken")).await, Err::<(), _>(DiskStopped));
@@ -211,26 +211,26 @@ mod tests {
 
     /// Returns the order in which a single thread runs an idle job with `max_delay` and two regular jobs that were
     /// submitted after it.
-    async fn order(max_delay: Duration) -> String {
-        let disk = DiskPool::new("test", 1, 9).expect("a thread");
+    async fn execution_order(max_delay: Duration) -> String {
+        let disk = DiskPool::new("test", 1, 9).expect("the disk thread starts");
         let (sender, order) = std::sync::mpsc::channel();
-        let (started, wait_started) = oneshot::channel();
-        let (resume, wait) = std::sync::mpsc::channel::<()>();
+        let (start_sender, start_receiver) = oneshot::channel();
+        let (resume_sender, resume_receiver) = std::sync::mpsc::channel::<()>();
         let record = |text: &'static str| {
             let sender = sender.clone();
             move || sender.send(text).expect("the receiver is open")
         };
         let blocker = disk.run(move || {
-            started.send(()).expect("the receiver is open");
-            wait.recv().expect("the test resumes the job");
+            start_sender.send(()).expect("the receiver is open");
+            resume_receiver.recv().expect("the test resumes the job");
         });
         let idle = disk.run_idle(max_delay, record("idle "));
         let first = disk.run(record("a "));
         let second = disk.run(record("b "));
         let release = async {
-            wait_started.await.expect("the blocking job starts");
+            start_receiver.await.expect("the blocking job starts");
             // The other jobs were polled before this future, so they are queued.
-            resume.send(()).expect("the blocking job is waiting");
+            resume_sender.send(()).expect("the blocking job is waiting");
         };
         let (blocker, idle, first, second, ()) = tokio::join!(biased; blocker, idle, first, second, release);
         assert_eq!([blocker, idle, first, second], [Ok(()); 4]);
@@ -241,28 +241,28 @@ mod tests {
 
     #[tokio::test]
     async fn idle_job_yields_until_its_maximum_delay() {
-        assert_eq!(order(Duration::from_secs(3600)).await, "a b idle ");
-        assert_eq!(order(Duration::ZERO).await, "idle a b ");
+        assert_eq!(execution_order(Duration::from_secs(3600)).await, "a b idle ");
+        assert_eq!(execution_order(Duration::ZERO).await, "idle a b ");
     }
 
     #[tokio::test]
     async fn stop_drops_queued_idle_job() {
-        let disk = Arc::new(DiskPool::new("test", 1, 9).expect("a thread"));
-        let (started, wait_started) = oneshot::channel();
-        let (resume, wait) = std::sync::mpsc::channel::<()>();
+        let disk = Arc::new(DiskPool::new("test", 1, 9).expect("the disk thread starts"));
+        let (start_sender, start_receiver) = oneshot::channel();
+        let (resume_sender, resume_receiver) = std::sync::mpsc::channel::<()>();
         let blocker = disk.run(move || {
-            started.send(()).expect("the receiver is open");
-            wait.recv().expect("the test resumes the job");
+            start_sender.send(()).expect("the receiver is open");
+            resume_receiver.recv().expect("the test resumes the job");
         });
         let idle = disk.run_idle(Duration::from_secs(3600), || 7);
         let stop = async {
-            wait_started.await.expect("the blocking job starts");
-            let stopping = Arc::clone(&disk);
-            let stopped = tokio::task::spawn_blocking(move || stopping.stop());
+            start_receiver.await.expect("the blocking job starts");
+            let shared_disk = Arc::clone(&disk);
+            let stop_task = tokio::task::spawn_blocking(move || shared_disk.stop());
             // The first job holds one of the nine permits, so this returns only when the disk is closed.
             disk.capacity.acquire_many(9).await.expect_err("the disk is closed");
-            resume.send(()).expect("the blocking job is waiting");
-            stopped.await.expect("no panic");
+            resume_sender.send(()).expect("the blocking job is waiting");
+            stop_task.await.expect("no panic");
         };
         let (blocker, idle, ()) = tokio::join!(biased; blocker, idle, stop);
         assert_eq!((blocker, idle), (Ok(()), Err(DiskStopped)));

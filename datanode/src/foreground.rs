@@ -40,10 +40,10 @@ mod tests {
 
     #[test]
     fn bytes_are_rounded_up_to_whole_pieces() {
-        let served = LatencyCounters::default();
-        served.record_bytes(1, Duration::from_millis(1));
-        served.record_bytes(0, Duration::from_millis(1));
-        served.record_bytes(3 * MAX_DATA as u64 + 1, Duration::from_millis(8));
-        assert_eq!(served.to_wire(), v1::Served { pieces: 6, micros: 10_000 });
+        let counters = LatencyCounters::default();
+        counters.record_bytes(1, Duration::from_millis(1));
+        counters.record_bytes(0, Duration::from_millis(1));
+        counters.record_bytes(3 * MAX_DATA as u64 + 1, Duration::from_millis(8));
+        assert_eq!(counters.to_wire(), v1::Served { pieces: 6, micros: 10_000 });
     }
 }

@@ -19,6 +19,7 @@ fn with_checksum(input: &[u8], length: usize) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
+/// Returns whether the input is a valid container index. Panics if it does not round-trip.
 pub fn container_index(input: &[u8]) -> bool {
     let bytes = with_checksum(input, input.len() + 4).expect("the input fits");
     let Some(entries) = container::decode_index(&bytes, 9) else { return false };
@@ -26,6 +27,7 @@ pub fn container_index(input: &[u8]) -> bool {
     true
 }
 
+/// Returns whether the input is a valid replica header. Panics if it does not round-trip.
 pub fn replica_header(input: &[u8]) -> bool {
     let Some(bytes) = with_checksum(input, ReplicaHeader::READ) else { return false };
     // The same header in a container, whose id and offset are zeros.
@@ -41,6 +43,7 @@ pub fn replica_header(input: &[u8]) -> bool {
     true
 }
 
+/// Returns whether the input is a valid replica file name. Panics if it does not round-trip.
 pub fn replica_name(input: &[u8]) -> bool {
     let Ok(name) = str::from_utf8(input) else { return false };
     let Some((block, generation)) = parse_name(name) else { return false };
@@ -48,6 +51,7 @@ pub fn replica_name(input: &[u8]) -> bool {
     true
 }
 
+/// Returns whether the input is a valid scrub record. Panics if it does not round-trip.
 pub fn scrub_record(input: &[u8]) -> bool {
     let length = ScrubRecord::new(StorageId::from_bytes([0; 16]), Timestamp::EPOCH).encode().len();
     let Some(bytes) = with_checksum(input, length) else { return false };
@@ -57,13 +61,17 @@ pub fn scrub_record(input: &[u8]) -> bool {
     true
 }
 
+/// Returns whether the input is a valid stripe layout. Panics if the parsed layout is inconsistent.
 pub fn stripe_layout(input: &[u8]) -> bool {
     let Ok(wire) = v1::StripeLayout::decode(input) else { return false };
     let Ok(layout) = StripeLayout::read(&wire) else { return false };
-    let whole = 0..layout.column_length;
+    let column_range = 0..layout.column_length;
     for (column, blocks) in wire.data.iter().enumerate() {
-        assert_eq!(layout.stored_bytes(column, &whole), blocks.blocks.iter().map(|block| block.length).sum::<u64>());
-        for (block, _) in layout.blocks_in(column, &whole) {
+        assert_eq!(
+            layout.stored_bytes(column, &column_range),
+            blocks.blocks.iter().map(|block| block.length).sum::<u64>()
+        );
+        for (block, _) in layout.blocks_in(column, &column_range) {
             assert_eq!(layout.member(block.id).map(|member| member.extent()), Some(block.extent()));
         }
     }

@@ -90,20 +90,20 @@ pub(crate) async fn run(node: &NodeContext, gather: &GatherTask) -> GatherOutcom
         }
         Err(error) => return without_bad_sources(Err(error)),
     };
-    let mut bad = Vec::new();
+    let mut bad_sources = Vec::new();
     for part in parts {
-        let pulled = pull(node, part, *rate, &mut builder).await;
-        bad.extend(pulled.bad_sources.iter().map(|storage| v1::BadReplica {
+        let outcome = pull(node, part, *rate, &mut builder).await;
+        bad_sources.extend(outcome.bad_sources.iter().map(|storage| v1::BadReplica {
             storage: storage.as_bytes().to_vec(),
             block: Some(part.block.into()),
             generation: part.generation.get(),
         }));
-        if let Err(error) = pulled.result {
+        if let Err(error) = outcome.result {
             builder.abandon().await;
-            return GatherOutcome { result: Err(error), bad };
+            return GatherOutcome { result: Err(error), bad: bad_sources };
         }
     }
-    GatherOutcome { result: builder.finish().await, bad }
+    GatherOutcome { result: builder.finish().await, bad: bad_sources }
 }
 
 #[cfg(test)]
@@ -127,7 +127,7 @@ mod tests {
         let read = |pieces| GatherTask::read(&task(pieces)).map(|gather| gather.length.get());
         assert_eq!(read(vec![piece(5, 10), piece(0, 3)]), Ok(13));
         let max_length = transfer::message::MAX_BLOCK.get();
-        for bad in [
+        for invalid_pieces in [
             vec![],
             vec![piece(0, 0)],
             vec![piece(u64::MAX, 2)],
@@ -136,7 +136,7 @@ mod tests {
             vec![piece(0, 1); MAX_PARTS + 1],
             vec![v1::GatherPiece { block: None, ..piece(0, 1) }],
         ] {
-            assert!(read(bad.clone()).is_err(), "{:?}", bad.first());
+            assert!(read(invalid_pieces.clone()).is_err(), "{:?}", invalid_pieces.first());
         }
         let remote = v1::Location { transfer: "192.0.2.1:1".to_owned(), ..v1::Location::default() };
         assert!(read(vec![v1::GatherPiece { sources: vec![remote], ..piece(0, 1) }]).is_err());

@@ -54,9 +54,9 @@ pub(crate) async fn probe(node: Arc<NodeContext>, mut monitor: VolumeMonitor, st
 /// wakeup costs less CPU than one for each.
 fn next_tick(started: Instant, interval: Duration) -> Instant {
     static FIRST: OnceLock<Instant> = OnceLock::new();
-    let since = started.saturating_duration_since(*FIRST.get_or_init(|| started));
-    let passed = since.as_nanos() % interval.as_nanos().max(1);
-    started + interval.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or_default()))
+    let elapsed = started.saturating_duration_since(*FIRST.get_or_init(|| started));
+    let phase_nanos = elapsed.as_nanos() % interval.as_nanos().max(1);
+    started + interval.saturating_sub(Duration::from_nanos(u64::try_from(phase_nanos).unwrap_or_default()))
 }
 
 /// Reports to all namenodes that are configured or members, until `stop`.
@@ -68,11 +68,11 @@ pub(crate) async fn report_to_all(
 ) {
     let mut members = namenodes.members();
     let mut reporters = JoinSet::new();
-    let mut reported: BTreeMap<NodeAddress, CancellationToken> = BTreeMap::new();
+    let mut stop_tokens: BTreeMap<NodeAddress, CancellationToken> = BTreeMap::new();
     loop {
-        let known = members.borrow_and_update().clone();
-        let contacts = namenodes.contacts(&known);
-        reported.retain(|address, reporter| {
+        let current_members = members.borrow_and_update().clone();
+        let contacts = namenodes.contacts(&current_members);
+        stop_tokens.retain(|address, reporter| {
             let is_contact = contacts.contains(address);
             if !is_contact {
                 info!(namenode = %address, "namenode is no longer a member");
@@ -81,25 +81,31 @@ pub(crate) async fn report_to_all(
             is_contact
         });
         for address in contacts {
-            reported.entry(address.clone()).or_insert_with(|| {
+            stop_tokens.entry(address.clone()).or_insert_with(|| {
                 let reporter_stop = stop.child_token();
                 let stops = (reporter_stop.clone(), stop.clone());
-                reporters.spawn(report(Arc::clone(&node), address, tasks.clone(), Arc::clone(&namenodes), stops));
+                reporters.spawn(run_heartbeats(
+                    Arc::clone(&node),
+                    address,
+                    tasks.clone(),
+                    Arc::clone(&namenodes),
+                    stops,
+                ));
                 reporter_stop
             });
         }
         tokio::select! {
             () = stop.cancelled() => break,
-            changed = members.changed() => changed.expect("the sender is held by `namenodes`"),
+            result = members.changed() => result.expect("the sender is held by `namenodes`"),
         }
-        let known = members.borrow().clone();
-        namenodes::record(node.volumes.values(), &known).await;
+        let current_members = members.borrow().clone();
+        namenodes::record(node.volumes.values(), &current_members).await;
     }
     while reporters.join_next().await.is_some() {}
 }
 
 /// Sends heartbeats to one namenode until `stop` is cancelled. `node_stop` is cancelled when the whole node stops.
-async fn report(
+async fn run_heartbeats(
     node: Arc<NodeContext>,
     namenode: NodeAddress,
     tasks: TaskSenders,
@@ -116,10 +122,10 @@ async fn report(
         tasks,
         namenodes,
         reachable: true,
-        refused: None,
+        last_refusal: None,
         is_leader: false,
         digests: Vec::new(),
-        neighbor_checked: Instant::now(),
+        last_neighbor_check: Instant::now(),
     };
     let mut wakeups = reporter.node.heartbeat_trigger.subscribe();
     loop {
@@ -127,7 +133,7 @@ async fn report(
         let started = Instant::now();
         let interval = reporter.node.settings.heartbeat;
         let node = Arc::clone(&reporter.node);
-        let interrupted = async {
+        let interruption = async {
             stop.cancelled().await;
             // Let the call finish: the namenode could handle an abandoned heartbeat after the final one, and consider
             // the volumes healthy again.
@@ -136,14 +142,14 @@ async fn report(
             }
         };
         let interval = tokio::select! {
-            () = interrupted => break,
+            () = interruption => break,
             () = reporter.send_heartbeat() => if reporter.node.is_ready() { interval } else { interval.min(REGISTER_INTERVAL) },
         };
         tokio::select! {
             () = stop.cancelled() => break,
             () = sleep_until(next_tick(started, interval)) => {}
-            changed = wakeups.changed() => {
-                changed.expect("the node holds the sender");
+            result = wakeups.changed() => {
+                result.expect("the node holds the sender");
                 sleep_until(started + MIN_INTERVAL).await;
             }
         }
@@ -161,22 +167,22 @@ struct HeartbeatSender {
     /// Whether the last call got a response. Only changes are logged above debug level.
     reachable: bool,
     /// The reason for the last refused registration, so that it is logged only once.
-    refused: Option<String>,
+    last_refusal: Option<String>,
     /// Whether the namenode was the leader at its last reply. Only the leader is sent inventory changes.
     is_leader: bool,
     /// The storages whose digests the namenode has requested.
     digests: Vec<StorageId>,
-    neighbor_checked: Instant,
+    last_neighbor_check: Instant,
 }
 
 impl HeartbeatSender {
     /// Checks periodically that the neighbor is reachable. Otherwise a blocked port would go unnoticed until a pipeline
     /// or a copy uses it.
     fn check_neighbor(&mut self, address: &str) {
-        if self.neighbor_checked.elapsed() >= NEIGHBOR_CHECK_INTERVAL
+        if self.last_neighbor_check.elapsed() >= NEIGHBOR_CHECK_INTERVAL
             && let Ok(address) = address.parse()
         {
-            self.neighbor_checked = Instant::now();
+            self.last_neighbor_check = Instant::now();
             self.node.peers.check_reachability(address);
         }
     }
@@ -188,13 +194,14 @@ impl HeartbeatSender {
             self.node.set_reports(self.node.volumes.values().map(|volume| volume.report_failed()).collect());
             self.send_heartbeat().await;
         } else if let Some(id) = self.node.id().filter(|_| node_stops && self.reachable) {
-            let notice = v1::HeartbeatRequest { stopping: true, ..self.request(id, &self.node.heartbeat_content()) };
+            let notice =
+                v1::HeartbeatRequest { stopping: true, ..self.build_request(id, &self.node.heartbeat_content()) };
             // A namenode that misses the notice detects the missing heartbeats later.
             let _ = timeout(NOTICE_DEADLINE, self.client.heartbeat(notice)).await;
         }
     }
 
-    fn request(&mut self, id: NodeId, content: &HeartbeatContent) -> v1::HeartbeatRequest {
+    fn build_request(&mut self, id: NodeId, content: &HeartbeatContent) -> v1::HeartbeatRequest {
         let storages = self.node.reports().into_iter().map(storage_report).collect();
         v1::HeartbeatRequest {
             cluster: self.node.cluster.as_bytes().to_vec(),
@@ -213,7 +220,7 @@ impl HeartbeatSender {
             version: crate::VERSION.to_owned(),
             level: ClusterLevel::HIGHEST.get(),
             volumes: self.node.volume_details(),
-            unreachable: unreachable(&self.node),
+            unreachable: unreachable_peers(&self.node),
             reads: Some(self.node.client_reads.to_wire()),
             writes: Some(self.node.client_writes.to_wire()),
             stopping: false,
@@ -227,7 +234,7 @@ impl HeartbeatSender {
             return self.register().await;
         };
         let content = self.node.heartbeat_content();
-        let request = self.request(id, &content);
+        let request = self.build_request(id, &content);
         let response = self.client.heartbeat(request).await;
         let sent_to_leader = self.is_leader;
         self.is_leader = false;
@@ -270,7 +277,7 @@ impl HeartbeatSender {
         inventory::read_pages(&self.node, &reply.want_pages);
         for task in reply.tasks {
             match task.kind {
-                Some(v1::task::Kind::Scrub(scrub)) => self.scrub(scrub),
+                Some(v1::task::Kind::Scrub(scrub)) => self.handle_scrub(scrub),
                 kind => {
                     if !self.tasks.add(term, v1::Task { kind }) {
                         self.node.metrics.dropped_tasks.inc();
@@ -293,7 +300,7 @@ impl HeartbeatSender {
 
     /// Starts or cancels a scrub pass. A start succeeds at once: the pass runs in the background, and heartbeats report
     /// its progress.
-    fn scrub(&self, scrub: v1::Scrub) {
+    fn handle_scrub(&self, scrub: v1::Scrub) {
         if scrub.cancel {
             return self.node.volumes.values().for_each(|volume| volume.cancel_scrub(scrub.pass));
         }
@@ -321,27 +328,29 @@ impl HeartbeatSender {
                 self.node.metrics.count_heartbeat(None);
                 self.node.record_leader_reply();
                 self.node.mark_registered();
-                self.refused = None;
+                self.last_refusal = None;
                 self.store_node_id(NodeId::new(id)).await;
             }
-            Some(v1::register_reply::Result::Error(refused)) if is_transient(refused.typed_code()) => {
+            Some(v1::register_reply::Result::Error(refusal)) if is_transient(refusal.typed_code()) => {
                 self.handle_follower_members(&reply.namenodes);
                 // Registration is refused for as long as another process runs with this identity.
-                if refused.typed_code() == Code::Busy && self.refused.as_ref() != Some(&refused.message) {
-                    warn!(namenode = %self.namenode, reason = refused.message, "registration not accepted yet");
-                    self.node.record_refusal(&refused.message);
-                    self.refused = Some(refused.message);
+                if refusal.typed_code() == Code::Busy && self.last_refusal.as_ref() != Some(&refusal.message) {
+                    warn!(namenode = %self.namenode, reason = refusal.message, "registration not accepted yet");
+                    self.node.record_refusal(&refusal.message);
+                    self.last_refusal = Some(refusal.message);
                 } else {
-                    debug!(namenode = %self.namenode, reason = refused.message, "not registered yet");
+                    debug!(namenode = %self.namenode, reason = refusal.message, "not registered yet");
                 }
             }
-            Some(v1::register_reply::Result::Error(refused)) if self.refused.as_ref() != Some(&refused.message) => {
+            Some(v1::register_reply::Result::Error(refusal))
+                if self.last_refusal.as_ref() != Some(&refusal.message) =>
+            {
                 error!(
-                    namenode = %self.namenode, code = %refused.typed_code(), reason = refused.message,
+                    namenode = %self.namenode, code = %refusal.typed_code(), reason = refusal.message,
                     "registration refused"
                 );
-                self.node.record_refusal(&refused.message);
-                self.refused = Some(refused.message);
+                self.node.record_refusal(&refusal.message);
+                self.last_refusal = Some(refusal.message);
             }
             Some(v1::register_reply::Result::Error(_)) => {}
             Some(v1::register_reply::Result::Node(_)) | None => {
@@ -357,8 +366,8 @@ impl HeartbeatSender {
         info!(node = %id, "registered");
         for volume in self.node.volumes.values() {
             let job_volume = Arc::clone(volume);
-            let recorded = volume.disk.run(move || record_node_id(&job_volume, id)).await;
-            if let Ok(Err(error)) = recorded {
+            let result = volume.disk.run(move || record_node_id(&job_volume, id)).await;
+            if let Ok(Err(error)) = result {
                 volume.fail(&format!("recording the node id: {error}"));
             }
         }
@@ -382,15 +391,15 @@ impl HeartbeatSender {
     }
 }
 
-fn unreachable(node: &NodeContext) -> Vec<v1::UnreachablePeer> {
+fn unreachable_peers(node: &NodeContext) -> Vec<v1::UnreachablePeer> {
     let peer = |(address, reason): (SocketAddr, String)| v1::UnreachablePeer { address: address.to_string(), reason };
     node.peers.unreachable().into_iter().map(peer).collect()
 }
 
 /// Returns the system time in nanoseconds since the Unix epoch.
 fn wall_clock() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Returns whether a refusal is temporary, as when the leader is missing or overloaded.

@@ -126,18 +126,20 @@ pub(crate) struct VolumeIdentity {
 /// Formats a directory as a volume of `cluster`, creating it if necessary, and returns its new storage id. Fails if it
 /// is a volume already.
 pub fn format(volume: &Path, cluster: ClusterId) -> Result<StorageId, IdentityError> {
-    let io = |reason| IdentityError::Io { path: volume.to_owned(), reason };
-    make_directory(volume, VOLUME_MODE).map_err(io)?;
+    let io_error = |reason| IdentityError::Io { path: volume.to_owned(), reason };
+    make_directory(volume, VOLUME_MODE).map_err(io_error)?;
     match read_volume(volume) {
         Err(IdentityError::Missing { .. }) => {}
-        Ok(found) => return Err(IdentityError::Formatted { path: volume.to_owned(), cluster: found.cluster }),
+        Ok(existing_file) => {
+            return Err(IdentityError::Formatted { path: volume.to_owned(), cluster: existing_file.cluster });
+        }
         Err(error) => return Err(error),
     }
-    make_replica_directories(volume).map_err(io)?;
-    let storage = new_storage_id().map_err(io)?;
+    make_replica_directories(volume).map_err(io_error)?;
+    let storage = new_storage_id().map_err(io_error)?;
     let file = VolumeFile { format: FORMAT, cluster, storage };
     // The identity is written last, so that a volume that has one is complete.
-    replace(volume, VOLUME_FILE, &file).map_err(io)?;
+    write_toml(volume, VOLUME_FILE, &file).map_err(io_error)?;
     Ok(storage)
 }
 
@@ -145,10 +147,10 @@ pub fn format(volume: &Path, cluster: ClusterId) -> Result<StorageId, IdentityEr
 ///
 /// The volume gets a new storage id. The cluster finds its replicas there and verifies them, and those under the old id count as lost.
 pub fn adopt(volume: &Path, cluster: ClusterId, own: &[PathBuf]) -> Result<StorageId, IdentityError> {
-    let io = |reason| IdentityError::Io { path: volume.to_owned(), reason };
+    let io_error = |reason| IdentityError::Io { path: volume.to_owned(), reason };
     let identity = VolumeIdentity::open(volume, cluster)?;
-    let others = own.iter().filter(|other| *other != volume);
-    let mut owners = others.filter_map(|other| read::<NodeFile>(other, NODE_FILE).ok().flatten());
+    let other_volumes = own.iter().filter(|other| *other != volume);
+    let mut owners = other_volumes.filter_map(|other| read::<NodeFile>(other, NODE_FILE).ok().flatten());
     if let Some(node) =
         identity.node.filter(|node| owners.all(|owner| owner.node == *node) && own.iter().any(|path| path == volume))
     {
@@ -156,18 +158,18 @@ pub fn adopt(volume: &Path, cluster: ClusterId, own: &[PathBuf]) -> Result<Stora
     }
     // The storage id changes first: without its node file, the volume would identify the new datanode as the old one.
     // An interrupted command can be repeated.
-    let storage = new_storage_id().map_err(io)?;
-    let owner = fs::metadata(volume.join(VOLUME_FILE)).map_err(io)?;
-    replace(volume, VOLUME_FILE, &VolumeFile { storage, ..read_volume(volume)? }).map_err(io)?;
+    let storage = new_storage_id().map_err(io_error)?;
+    let owner = fs::metadata(volume.join(VOLUME_FILE)).map_err(io_error)?;
+    write_toml(volume, VOLUME_FILE, &VolumeFile { storage, ..read_volume(volume)? }).map_err(io_error)?;
     // This fails unless the caller is root or the owner; in that case the datanode runs as the caller.
     let _ = std::os::unix::fs::chown(volume.join(VOLUME_FILE), Some(owner.uid()), Some(owner.gid()));
     for name in [SCRUB_FILE, NODE_FILE] {
         match fs::remove_file(volume.join(name)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_error(error)),
             Ok(()) | Err(_) => {}
         }
     }
-    File::open(volume).and_then(|directory| directory.sync_all()).map_err(io)?;
+    File::open(volume).and_then(|directory| directory.sync_all()).map_err(io_error)?;
     Ok(storage)
 }
 
@@ -179,9 +181,13 @@ fn new_storage_id() -> io::Result<StorageId> {
 
 /// Checks that a directory is a volume of `cluster`, without locking it.
 pub(crate) fn check(volume: &Path, cluster: ClusterId) -> Result<(), IdentityError> {
-    let found = read_volume(volume)?.cluster;
+    let actual_cluster = read_volume(volume)?.cluster;
     let path = || volume.to_owned();
-    if found == cluster { Ok(()) } else { Err(IdentityError::OtherCluster { path: path(), found, expected: cluster }) }
+    if actual_cluster == cluster {
+        Ok(())
+    } else {
+        Err(IdentityError::OtherCluster { path: path(), found: actual_cluster, expected: cluster })
+    }
 }
 
 fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
@@ -209,10 +215,10 @@ pub(crate) fn restrict_permissions(volume: &Path) {
 /// operator's choice and is kept. A directory of another user is not changed.
 fn restrict_directory(path: &Path, mode: u32) -> io::Result<()> {
     let directory = File::open(path)?;
-    let found = directory.metadata()?;
-    let old = found.mode() & 0o7777;
-    let new = found.mode() & (0o7000 | mode);
-    if old & !mode & 0o007 != 0 && found.uid() == rustix::process::geteuid().as_raw() {
+    let metadata = directory.metadata()?;
+    let old = metadata.mode() & 0o7777;
+    let new = metadata.mode() & (0o7000 | mode);
+    if old & !mode & 0o007 != 0 && metadata.uid() == rustix::process::geteuid().as_raw() {
         directory.set_permissions(Permissions::from_mode(new))?;
         info!(path = %path.display(), old = format!("{old:04o}"), new = format!("{new:04o}"), "restricted the permissions of a directory");
     }
@@ -222,19 +228,19 @@ fn restrict_directory(path: &Path, mode: u32) -> io::Result<()> {
 impl VolumeIdentity {
     /// Opens a volume of `cluster` and locks it.
     pub(crate) fn open(volume: &Path, cluster: ClusterId) -> Result<Self, IdentityError> {
-        let found = read_volume(volume)?;
-        if found.cluster != cluster {
+        let volume_file = read_volume(volume)?;
+        if volume_file.cluster != cluster {
             let path = volume.to_owned();
-            return Err(IdentityError::OtherCluster { path, found: found.cluster, expected: cluster });
+            return Err(IdentityError::OtherCluster { path, found: volume_file.cluster, expected: cluster });
         }
-        let io = |reason| IdentityError::Io { path: volume.to_owned(), reason };
-        let lock = File::open(volume.join(VOLUME_FILE)).map_err(io)?;
+        let io_error = |reason| IdentityError::Io { path: volume.to_owned(), reason };
+        let lock = File::open(volume.join(VOLUME_FILE)).map_err(io_error)?;
         rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|errno| match errno {
             rustix::io::Errno::WOULDBLOCK => IdentityError::InUse { path: volume.to_owned() },
-            _ => io(errno.into()),
+            _ => io_error(errno.into()),
         })?;
         let node = read::<NodeFile>(volume, NODE_FILE)?.map(|file| file.node);
-        Ok(Self { storage: found.storage, node, lock })
+        Ok(Self { storage: volume_file.storage, node, lock })
     }
 }
 
@@ -248,11 +254,14 @@ impl Drop for VolumeIdentity {
 
 /// Checks that the volume is still mounted and still has the id `storage`.
 pub(crate) fn check_present(volume: &Path, storage: StorageId) -> Result<(), IdentityError> {
-    let found = read_volume(volume)?.storage;
-    if found == storage {
+    let actual_storage = read_volume(volume)?.storage;
+    if actual_storage == storage {
         Ok(())
     } else {
-        Err(IdentityError::Unreadable { path: volume.to_owned(), reason: format!("it is now storage {found}") })
+        Err(IdentityError::Unreadable {
+            path: volume.to_owned(),
+            reason: format!("it is now storage {actual_storage}"),
+        })
     }
 }
 
@@ -267,28 +276,28 @@ pub(crate) fn upgrade_format_for_containers(volume: &Path) -> io::Result<()> {
     let FormatField { format } =
         toml::from_str(&io::read_to_string((&mut file).take(MAX_FILE))?).map_err(io::Error::other)?;
     if *format.get_ref() == FORMAT {
-        let formatted = file.metadata()?.modified()?;
+        let format_time = file.metadata()?.modified()?;
         file.write_all_at(CONTAINER_FORMAT.to_string().as_bytes(), format.span().end as u64 - 1)?;
         // Only the owner may set the time. A failure is harmless: the scrubber uses it only to bound the age of
         // unverified replicas.
-        let _ = file.set_modified(formatted);
+        let _ = file.set_modified(format_time);
     }
     file.sync_all()
 }
 
 /// Records the datanode under which the volume is registered.
 pub(crate) fn record_node(volume: &Path, node: NodeId) -> io::Result<()> {
-    replace(volume, NODE_FILE, &NodeFile { node })
+    write_toml(volume, NODE_FILE, &NodeFile { node })
 }
 
 /// Records the usage of the volume.
 pub(crate) fn record_usage(volume: &Path, VolumeUsage { replicas, bytes }: VolumeUsage) -> io::Result<()> {
-    replace(volume, USAGE_FILE, &UsageFile { replicas, bytes })
+    write_toml(volume, USAGE_FILE, &UsageFile { replicas, bytes })
 }
 
 /// Records where the namenodes listen.
 pub(crate) fn record_namenodes(volume: &Path, addresses: BTreeSet<NodeAddress>) -> io::Result<()> {
-    replace(volume, NAMENODES_FILE, &NamenodesFile { addresses })
+    write_toml(volume, NAMENODES_FILE, &NamenodesFile { addresses })
 }
 
 /// Returns the recorded addresses of the namenodes, or an empty set if there is no record.
@@ -303,17 +312,17 @@ pub(crate) fn formatted_at(volume: &Path) -> io::Result<std::time::SystemTime> {
 
 /// Returns the last recorded usage, if any. It is only an estimate to display until the inventory has finished.
 pub(crate) fn read_usage(volume: &Path) -> Result<Option<VolumeUsage>, IdentityError> {
-    let found = read::<UsageFile>(volume, USAGE_FILE)?;
-    Ok(found.map(|UsageFile { replicas, bytes }| VolumeUsage { replicas, bytes }))
+    let usage_file = read::<UsageFile>(volume, USAGE_FILE)?;
+    Ok(usage_file.map(|UsageFile { replicas, bytes }| VolumeUsage { replicas, bytes }))
 }
 
 fn read_volume(volume: &Path) -> Result<VolumeFile, IdentityError> {
-    let found: VolumeFile =
+    let volume_file: VolumeFile =
         read(volume, VOLUME_FILE)?.ok_or_else(|| IdentityError::Missing { path: volume.to_owned() })?;
-    if [FORMAT, CONTAINER_FORMAT].contains(&found.format) {
-        Ok(found)
+    if [FORMAT, CONTAINER_FORMAT].contains(&volume_file.format) {
+        Ok(volume_file)
     } else {
-        Err(IdentityError::Format { path: volume.to_owned(), found: found.format })
+        Err(IdentityError::Format { path: volume.to_owned(), found: volume_file.format })
     }
 }
 
@@ -330,7 +339,7 @@ fn read<T: serde::de::DeserializeOwned>(volume: &Path, name: &str) -> Result<Opt
     toml::from_str(&text).map(Some).map_err(|error| unreadable(error.message().to_owned()))
 }
 
-fn replace(volume: &Path, name: &str, content: &impl Serialize) -> io::Result<()> {
+fn write_toml(volume: &Path, name: &str, content: &impl Serialize) -> io::Result<()> {
     let text = toml::to_string(content).map_err(io::Error::other)?;
     replace_file(volume, name, text.as_bytes())
 }
@@ -377,14 +386,14 @@ mod tests {
         }
         let [own, moved] = &volumes;
         assert!(matches!(adopt(own, CLUSTER, &volumes[..1]), Err(IdentityError::OwnVolume { .. })));
-        let before = VolumeIdentity::open(moved, CLUSTER).expect("opens");
+        let old_identity = VolumeIdentity::open(moved, CLUSTER).expect("opens");
         assert!(matches!(adopt(moved, CLUSTER, &volumes), Err(IdentityError::InUse { .. })));
-        let old = before.storage;
-        drop(before);
-        let new = adopt(moved, CLUSTER, &volumes).expect("adopts");
-        let after = VolumeIdentity::open(moved, CLUSTER).expect("opens");
-        assert_eq!((after.storage, after.node), (new, None));
-        assert_ne!(new, old);
+        let old_storage = old_identity.storage;
+        drop(old_identity);
+        let new_storage = adopt(moved, CLUSTER, &volumes).expect("adopts");
+        let new_identity = VolumeIdentity::open(moved, CLUSTER).expect("opens");
+        assert_eq!((new_identity.storage, new_identity.node), (new_storage, None));
+        assert_ne!(new_storage, old_storage);
     }
 
     #[test]
@@ -401,10 +410,10 @@ mod tests {
         fs::set_permissions(volume.join(FINAL), Permissions::from_mode(0o755)).expect("sets the mode");
         restrict_permissions(&volume);
         assert_eq!(modes(), [0o2711, 0o700, 0o700]);
-        for chosen in [0o700, 0o750] {
-            fs::set_permissions(&volume, Permissions::from_mode(chosen)).expect("sets the mode");
+        for custom_mode in [0o700, 0o750] {
+            fs::set_permissions(&volume, Permissions::from_mode(custom_mode)).expect("sets the mode");
             restrict_permissions(&volume);
-            assert_eq!(modes(), [chosen, 0o700, 0o700], "the operator's mode is kept");
+            assert_eq!(modes(), [custom_mode, 0o700, 0o700], "the operator's mode is kept");
         }
     }
 

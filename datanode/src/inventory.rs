@@ -28,8 +28,8 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Walks a volume repeatedly, until `stop` is cancelled or the volume fails.
 pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: CancellationToken) {
     let mut is_first_walk = true;
-    let mut pace = interval(node.settings.inventory_interval.div_f64(BUCKETS as f64).max(Duration::from_micros(1)));
-    pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticker = interval(node.settings.inventory_interval.div_f64(BUCKETS as f64).max(Duration::from_micros(1)));
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last_saved = Instant::now();
     let started = Instant::now();
     loop {
@@ -38,11 +38,11 @@ pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: Canc
             tokio::select! {
                 biased;
                 () = stop.cancelled() => return save_usage(&volume).await,
-                _ = pace.tick(), if !is_first_walk => {}
+                _ = ticker.tick(), if !is_first_walk => {}
                 () = tokio::task::yield_now(), if is_first_walk => {}
             }
             match count(&node, &volume, bucket).await {
-                Ok(counted) => unsettled += usize::from(counted.unsettled),
+                Ok(bucket_count) => unsettled += usize::from(bucket_count.unsettled),
                 Err(error) if volume.has_failed() => {
                     return debug!(storage = %volume.storage, %error, "skipping the inventory of a failed volume");
                 }
@@ -60,8 +60,8 @@ pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: Canc
             info!(storage = %volume.storage, replicas = usage.replicas, took = ?started.elapsed(), "inventory finished");
         } else if is_first_walk {
             debug!(storage = %volume.storage, unsettled, "volume inventory incomplete");
-            pace.reset();
-            pace.tick().await;
+            ticker.reset();
+            ticker.tick().await;
         }
     }
 }
@@ -69,19 +69,19 @@ pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: Canc
 /// Recounts a bucket and reports any difference from its known contents to the leader.
 pub(crate) async fn count(node: &NodeContext, volume: &Arc<Volume>, bucket: Bucket) -> Result<BucketCount, StoreError> {
     let job_volume = Arc::clone(volume);
-    let counted = on_disk(volume, move || job_volume.count(bucket)).await?;
+    let bucket_count = on_disk(volume, move || job_volume.count(bucket)).await?;
     if volume.report_abandoned(bucket) {
         node.trigger_heartbeat();
     }
-    for (block, generation, reason) in &counted.bad {
+    for (block, generation, reason) in &bucket_count.bad {
         warn!(%block, %generation, storage = %volume.storage, reason, "replica file does not match its name");
         node.report_damaged_replica(volume.storage, *block, *generation);
     }
-    if counted.mismatched {
+    if bucket_count.mismatched {
         warn!(storage = %volume.storage, bucket = bucket.number(), "replicas added or removed externally");
         node.trigger_heartbeat();
     }
-    Ok(counted)
+    Ok(bucket_count)
 }
 
 async fn save_usage(volume: &Arc<Volume>) {
@@ -142,16 +142,16 @@ pub(crate) fn acknowledge(node: &NodeContext, ack: &[v1::StorageHeard]) {
     }
 }
 
-pub(crate) fn requested_digests(requested: &[Vec<u8>]) -> Vec<StorageId> {
-    requested.iter().filter_map(|storage| proto::storage_id(storage, "HeartbeatReply.want_digests").ok()).collect()
+pub(crate) fn requested_digests(storages: &[Vec<u8>]) -> Vec<StorageId> {
+    storages.iter().filter_map(|storage| proto::storage_id(storage, "HeartbeatReply.want_digests").ok()).collect()
 }
 
 /// Returns the digests of the requested storages. A volume whose first walk is unfinished is omitted, and the leader
 /// requests it again.
-pub(crate) fn digests(node: &NodeContext, requested: &[StorageId]) -> Vec<v1::StorageDigests> {
-    let volumes = requested.iter().filter_map(|storage| node.volumes.get(storage));
-    let counted = volumes.filter_map(|volume| Some((volume.storage, volume.digests()?)));
-    counted
+pub(crate) fn digests(node: &NodeContext, storages: &[StorageId]) -> Vec<v1::StorageDigests> {
+    let volumes = storages.iter().filter_map(|storage| node.volumes.get(storage));
+    let volume_digests = volumes.filter_map(|volume| Some((volume.storage, volume.digests()?)));
+    volume_digests
         .map(|(storage, digests)| v1::StorageDigests {
             storage: storage.as_bytes().to_vec(),
             digests: digests.iter().flat_map(|digest| digest.get().to_le_bytes()).collect(),
@@ -160,8 +160,8 @@ pub(crate) fn digests(node: &NodeContext, requested: &[StorageId]) -> Vec<v1::St
 }
 
 /// Reads the requested pages in the background and queues them for a heartbeat.
-pub(crate) fn read_pages(node: &Arc<NodeContext>, requested: &[v1::PageRequest]) {
-    for request in requested {
+pub(crate) fn read_pages(node: &Arc<NodeContext>, requests: &[v1::PageRequest]) {
+    for request in requests {
         let Some((key, volume)) = page_key(node, request) else {
             debug!(?request, "invalid inventory page request");
             continue;
@@ -172,11 +172,11 @@ pub(crate) fn read_pages(node: &Arc<NodeContext>, requested: &[v1::PageRequest])
         let node = Arc::clone(node);
         tokio::spawn(async move {
             let job_volume = Arc::clone(&volume);
-            let read = on_disk(&volume, move || read_page(&job_volume, key)).await;
-            if let Err(error) = &read {
+            let result = on_disk(&volume, move || read_page(&job_volume, key)).await;
+            if let Err(error) = &result {
                 warn!(storage = %volume.storage, %error, "cannot list a part of the volume");
             }
-            node.end_page(&key, read.ok());
+            node.end_page(&key, result.ok());
         });
     }
 }

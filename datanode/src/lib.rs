@@ -123,11 +123,11 @@ impl Datanode {
         let volumes = Volumes::open(&config, &volume_failed)?;
         let DatanodeConfig { cluster, namenodes, credentials, settings } = config;
         let addresses = resolve(&settings.listen).await?;
-        let listen = |(address, reason)| DatanodeStartError::Listen { address, reason };
-        let listener = tls::Listener::bind(&addresses).await.map_err(listen)?;
+        let listen_error = |(address, reason)| DatanodeStartError::Listen { address, reason };
+        let listener = tls::Listener::bind(&addresses).await.map_err(listen_error)?;
         let address = match &settings.advertise {
             Some(advertise) => resolve(advertise).await?[0],
-            None => listener.local_addr().map_err(|reason| listen((addresses[0], reason)))?,
+            None => listener.local_addr().map_err(|reason| listen_error((addresses[0], reason)))?,
         };
         let metrics = DatanodeMetrics::new(registry, volumes.opened.values());
         let namenodes = Arc::new(KnownNamenodes::new(
@@ -158,15 +158,15 @@ impl Datanode {
         }
         tasks.spawn(advertise::refresh_periodically(Arc::clone(&node), stop.clone()));
         tasks.spawn(heartbeat::probe(Arc::clone(&node), monitor, stop.clone()));
-        let (queues, work) = tasks::queues();
-        tasks.spawn(tasks::run(Arc::clone(&node), work, stop.clone()));
+        let (queues, receivers) = tasks::queues();
+        tasks.spawn(tasks::run(Arc::clone(&node), receivers, stop.clone()));
         tasks.spawn(heartbeat::report_to_all(Arc::clone(&node), namenodes, queues, stop.clone()));
         for volume in node.volumes.values() {
             tasks.spawn(inventory::walk(Arc::clone(&node), Arc::clone(volume), stop.clone()));
             tasks.spawn(scrub::run(Arc::clone(&node), Arc::clone(volume), stop.clone()));
         }
-        let (failed, failure) = watch::channel(None);
-        tasks.spawn(watch_volumes(Arc::clone(&node), volume_failed, failed, stop.clone()));
+        let (failure_sender, failure) = watch::channel(None);
+        tasks.spawn(watch_volumes(Arc::clone(&node), volume_failed, failure_sender, stop.clone()));
         info!(%address, volumes = node.volumes.len(), "datanode started");
         Ok(Self { node, stop, tasks, failure })
     }
@@ -195,9 +195,9 @@ impl Datanode {
     pub fn failed(&self) -> impl Future<Output = DatanodeFailure> + Send + 'static {
         let mut failure = self.failure.clone();
         async move {
-            let found = failure.wait_for(Option::is_some).await.map(|found| found.clone());
-            match found {
-                Ok(found) => found.expect("wait_for returned a failure"),
+            let result = failure.wait_for(Option::is_some).await.map(|result| result.clone());
+            match result {
+                Ok(result) => result.expect("wait_for returned a failure"),
                 // An orderly shutdown is not a failure.
                 Err(_) => std::future::pending().await,
             }
@@ -209,8 +209,8 @@ impl Datanode {
         self.stop.cancel();
         let volumes: Vec<_> = self.node.volumes.values().map(Arc::clone).collect();
         while self.tasks.join_next().await.is_some() {}
-        let stopped = tokio::task::spawn_blocking(move || volumes.iter().for_each(|volume| volume.stop()));
-        stopped.await.expect("stopping a volume does not panic");
+        let stop_task = tokio::task::spawn_blocking(move || volumes.iter().for_each(|volume| volume.stop()));
+        stop_task.await.expect("stopping a volume does not panic");
     }
 }
 
@@ -223,18 +223,18 @@ impl Drop for Datanode {
 /// Publishes a failure once every volume has failed (invariant 3).
 async fn watch_volumes(
     node: Arc<NodeContext>,
-    changed: Arc<Notify>,
-    failed: watch::Sender<Option<DatanodeFailure>>,
+    volume_failed: Arc<Notify>,
+    failure_sender: watch::Sender<Option<DatanodeFailure>>,
     stop: CancellationToken,
 ) {
     loop {
         if node.has_failed() {
-            failed
+            failure_sender
                 .send_replace(Some(DatanodeFailure { part: "volumes", reason: "every volume has failed".to_owned() }));
         }
         tokio::select! {
             () = stop.cancelled() => return,
-            () = changed.notified() => {}
+            () = volume_failed.notified() => {}
         }
     }
 }

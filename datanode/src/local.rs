@@ -41,8 +41,8 @@ impl LocalListener {
     ) -> Result<Option<Self>, DatanodeStartError> {
         if !settings.local_socket.as_os_str().is_empty() {
             let path = settings.local_socket.clone();
-            let failed = |reason| DatanodeStartError::ListenLocal { path, reason };
-            return Self::bind_at(&settings.local_socket).await.map(Some).map_err(failed);
+            let listen_error = |reason| DatanodeStartError::ListenLocal { path, reason };
+            return Self::bind_at(&settings.local_socket).await.map(Some).map_err(listen_error);
         }
         let is_open = |path: &&PathBuf| volumes.opened.values().any(|volume| volume.root == **path);
         let Some(volume) = settings.volumes.iter().map(|volume| &volume.path).find(is_open) else { return Ok(None) };
@@ -96,7 +96,7 @@ async fn bind(path: &Path) -> io::Result<UnixListener> {
 /// Sends a frame, and passes the descriptor of `file` with its first byte.
 pub(crate) async fn send_with_descriptor(stream: &UnixStream, frame: &[u8], file: &File) -> io::Result<()> {
     let fds = [file.as_fd()];
-    let sent = stream
+    let bytes_sent = stream
         .async_io(Interest::WRITABLE, || {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
             let mut ancillary = SendAncillaryBuffer::new(&mut space);
@@ -107,11 +107,11 @@ pub(crate) async fn send_with_descriptor(stream: &UnixStream, frame: &[u8], file
             Ok(sendmsg(stream, &[io::IoSlice::new(frame)], &mut ancillary, flags)?)
         })
         .await?;
-    let mut rest = &frame[sent..];
+    let mut rest = &frame[bytes_sent..];
     while !rest.is_empty() {
         stream.writable().await?;
         match stream.try_write(rest) {
-            Ok(sent) => rest = &rest[sent..],
+            Ok(bytes_sent) => rest = &rest[bytes_sent..],
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }

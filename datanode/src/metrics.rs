@@ -145,24 +145,24 @@ impl DatanodeMetrics {
     }
 
     pub(crate) fn count_write(&self, error_code: Option<Code>) {
-        self.writes.get_or_create(&outcome(error_code)).inc();
+        self.writes.get_or_create(&result_labels(error_code)).inc();
     }
 
     pub(crate) fn count_read(&self, error_code: Option<Code>) {
-        self.reads.get_or_create(&outcome(error_code)).inc();
+        self.reads.get_or_create(&result_labels(error_code)).inc();
     }
 
     pub(crate) fn count_decoded_read(&self, error_code: Option<Code>) {
-        self.decodes.get_or_create(&outcome(error_code)).inc();
+        self.decodes.get_or_create(&result_labels(error_code)).inc();
     }
 
     pub(crate) fn count_local_open(&self, error_code: Option<Code>) {
-        self.local_opens.get_or_create(&outcome(error_code)).inc();
+        self.local_opens.get_or_create(&result_labels(error_code)).inc();
     }
 
     /// Counts a heartbeat or a registration. `Code::Io` stands for an unreachable namenode.
     pub(crate) fn count_heartbeat(&self, error_code: Option<Code>) {
-        self.heartbeats.get_or_create(&outcome(error_code)).inc();
+        self.heartbeats.get_or_create(&result_labels(error_code)).inc();
     }
 
     pub(crate) fn count_task(&self, result: &v1::TaskResult) {
@@ -179,12 +179,12 @@ impl DatanodeMetrics {
             Some(v1::task::Kind::DescribeStripe(_) | v1::task::Kind::ListDescriptions(_)) => "describe",
             None => return,
         };
-        let ResultLabels { result } = outcome(result.error.as_ref().map(v1::Error::typed_code));
+        let ResultLabels { result } = result_labels(result.error.as_ref().map(v1::Error::typed_code));
         self.tasks.get_or_create(&TaskLabels { kind, result }).inc();
     }
 }
 
-fn outcome(error_code: Option<Code>) -> ResultLabels {
+fn result_labels(error_code: Option<Code>) -> ResultLabels {
     ResultLabels { result: error_code.map_or("ok", Code::name) }
 }
 
@@ -202,8 +202,11 @@ mod tests {
 
     /// Returns the metrics with `prefix` that the documentation mentions and `exported` lacks.
     fn undefined_metrics<'a>(exported: &str, prefix: &str) -> Vec<&'a str> {
-        let known = telemetry::names_in(exported, prefix);
-        DOCS.iter().flat_map(|text| telemetry::names_in(text, prefix)).filter(|name| !known.contains(name)).collect()
+        let exported_names = telemetry::names_in(exported, prefix);
+        DOCS.iter()
+            .flat_map(|text| telemetry::names_in(text, prefix))
+            .filter(|name| !exported_names.contains(name))
+            .collect()
     }
 
     #[test]
@@ -243,7 +246,7 @@ mod tests {
             "ashlar_datanode_reads_total{result=\"NoSuchBlock\"} 1",
             "ashlar_datanode_tasks_total{kind=\"delete\",result=\"ok\"} 1",
         ] {
-            assert!(text.lines().any(|found| found == line), "{line} is missing from {text}");
+            assert!(text.lines().any(|actual| actual == line), "{line} is missing from {text}");
         }
     }
 }

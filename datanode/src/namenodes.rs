@@ -47,20 +47,21 @@ impl KnownNamenodes {
     pub(crate) fn learn_from_leader(&self, addresses: &[String]) {
         let members = self.parse(addresses);
         if !members.is_empty() {
-            self.members.send_if_modified(|known| std::mem::replace(known, members.clone()) != members);
+            self.members
+                .send_if_modified(|current_members| std::mem::replace(current_members, members.clone()) != members);
         }
     }
 
     /// Adds the members that a follower lists. None are removed, because the follower may be lagging.
     pub(crate) fn learn_from_follower(&self, addresses: &[String]) {
-        let reported = self.parse(addresses);
-        self.members.send_if_modified(|known| {
-            let before = known.len();
-            known.extend(reported);
-            while known.len() > MAX_NAMENODES {
-                known.pop_last();
+        let reported_members = self.parse(addresses);
+        self.members.send_if_modified(|current_members| {
+            let old_count = current_members.len();
+            current_members.extend(reported_members);
+            while current_members.len() > MAX_NAMENODES {
+                current_members.pop_last();
             }
-            known.len() > before
+            current_members.len() > old_count
         });
     }
 
@@ -101,8 +102,8 @@ pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members:
     for volume in volumes.filter(|volume| !volume.has_failed()) {
         let job_volume = Arc::clone(volume);
         let members = members.clone();
-        let written = volume.disk.run(move || identity::record_namenodes(&job_volume.root, members)).await;
-        if let Ok(Err(error)) = written {
+        let result = volume.disk.run(move || identity::record_namenodes(&job_volume.root, members)).await;
+        if let Ok(Err(error)) = result {
             // The volume stays in service: a full disk still serves its replicas, and the next probe detects a broken
             // one.
             warn!(storage = %volume.storage, %error, "cannot record the list of namenodes");

@@ -65,7 +65,7 @@ pub(crate) struct NodeContext {
     started: Instant,
     throttle: Mutex<Throttle>,
     /// Limits all copies to the rate of `throttle`.
-    copies: ByteRateLimiter,
+    copy_limiter: ByteRateLimiter,
     contact: Mutex<LeaderContact>,
 }
 
@@ -86,7 +86,7 @@ struct LeaderContact {
     results: ReportQueue<v1::TaskResult>,
     pages: ReportQueue<v1::BucketPage>,
     /// The inventory pages that are being read.
-    reading: BTreeSet<PageKey>,
+    pages_in_progress: BTreeSet<PageKey>,
 }
 
 /// Identifies an inventory page by its storage, its bucket and the block after which it starts.
@@ -95,13 +95,13 @@ pub(crate) type PageKey = (StorageId, Bucket, Option<BlockId>);
 /// Numbered items that are sent until a leader acknowledges them, oldest first.
 #[derive(Debug)]
 struct ReportQueue<T> {
-    waiting: VecDeque<(u64, T)>,
+    items: VecDeque<(u64, T)>,
     next: u64,
 }
 
 impl<T> Default for ReportQueue<T> {
     fn default() -> Self {
-        Self { waiting: VecDeque::new(), next: 0 }
+        Self { items: VecDeque::new(), next: 0 }
     }
 }
 
@@ -110,31 +110,31 @@ const RESULTS_PER_HEARTBEAT: usize = 512;
 /// The maximum number of inventory pages in one heartbeat. Pages are larger than results.
 const PAGES_PER_HEARTBEAT: usize = 16;
 /// The capacity of a report queue.
-const MAX_WAITING: usize = 32 * RESULTS_PER_HEARTBEAT;
+const REPORT_QUEUE_CAPACITY: usize = 32 * RESULTS_PER_HEARTBEAT;
 
 impl<T: Clone> ReportQueue<T> {
     /// Appends an item. If the queue is full, drops the oldest and returns `true`; a later scan finds whatever that
     /// item reported.
     fn push(&mut self, item: T) -> bool {
-        let full = self.waiting.len() >= MAX_WAITING;
-        if full {
-            self.waiting.pop_front();
+        let is_full = self.items.len() >= REPORT_QUEUE_CAPACITY;
+        if is_full {
+            self.items.pop_front();
         }
-        self.waiting.push_back((self.next, item));
+        self.items.push_back((self.next, item));
         self.next += 1;
-        full
+        is_full
     }
 
-    /// Returns up to `limit` of the oldest items, and the number with which to acknowledge them.
-    fn first(&self, limit: usize) -> (Vec<T>, u64) {
-        let first = self.waiting.iter().take(limit);
-        let until = first.clone().last().map_or(0, |(number, _)| number + 1);
-        (first.map(|(_, item)| item.clone()).collect(), until)
+    /// Returns up to `limit` of the oldest items, and the sequence number with which to acknowledge them.
+    fn oldest(&self, limit: usize) -> (Vec<T>, u64) {
+        let batch = self.items.iter().take(limit);
+        let end_sequence = batch.clone().last().map_or(0, |(sequence, _)| sequence + 1);
+        (batch.map(|(_, item)| item.clone()).collect(), end_sequence)
     }
 
-    fn acknowledge(&mut self, until: u64) {
-        while self.waiting.front().is_some_and(|(number, _)| *number < until) {
-            self.waiting.pop_front();
+    fn acknowledge(&mut self, end_sequence: u64) {
+        while self.items.front().is_some_and(|(sequence, _)| *sequence < end_sequence) {
+            self.items.pop_front();
         }
     }
 }
@@ -172,7 +172,7 @@ impl NodeContext {
             reports: Vec::new(),
             results: ReportQueue::default(),
             pages: ReportQueue::default(),
-            reading: BTreeSet::new(),
+            pages_in_progress: BTreeSet::new(),
         });
         let instance = RandomState::new().hash_one(std::process::id());
         let throttle = Mutex::new(Throttle::new(settings.copy_rate.get(), settings.copy_patience));
@@ -199,7 +199,7 @@ impl NodeContext {
             client_writes: LatencyCounters::default(),
             started: Instant::now(),
             throttle,
-            copies: ByteRateLimiter::new(),
+            copy_limiter: ByteRateLimiter::new(),
             contact,
         }
     }
@@ -222,7 +222,7 @@ impl NodeContext {
             let mut throttle = self.throttle.lock();
             throttle.rate(self.started.elapsed(), longest_wait)
         };
-        self.copies.wait(bytes, rate).await;
+        self.copy_limiter.wait(bytes, rate).await;
     }
 
     pub(crate) fn id(&self) -> Option<NodeId> {
@@ -258,7 +258,7 @@ impl NodeContext {
     pub(crate) fn volume_details(&self) -> Vec<v1::VolumeDetails> {
         let path = |path: &Path| path.as_os_str().as_bytes().to_vec();
         let reports = self.reports();
-        let opened = self.volumes.values().map(|volume| {
+        let open_volumes = self.volumes.values().map(|volume| {
             let report = reports.iter().find(|report| report.storage == volume.storage);
             v1::VolumeDetails {
                 storage: volume.storage.as_bytes().to_vec(),
@@ -278,7 +278,7 @@ impl NodeContext {
             medium: self.medium(&volume.path).into(),
             ..Default::default()
         });
-        opened.chain(unavailable).collect()
+        open_volumes.chain(unavailable).collect()
     }
 
     fn medium(&self, path: &Path) -> v1::Medium {
@@ -339,7 +339,7 @@ impl NodeContext {
 
     /// Returns the number of task results that no leader has acknowledged.
     pub(crate) fn waiting_results(&self) -> usize {
-        self.contact().results.waiting.len()
+        self.contact().results.items.len()
     }
 
     pub(crate) fn writers(&self) -> u32 {
@@ -365,27 +365,27 @@ impl NodeContext {
     /// Marks a page as being read. Returns `false` if it is marked already, or if too many pages are.
     pub(crate) fn begin_page(&self, page: PageKey) -> bool {
         let mut contact = self.contact();
-        contact.reading.len() < PAGES_PER_HEARTBEAT && contact.reading.insert(page)
+        contact.pages_in_progress.len() < PAGES_PER_HEARTBEAT && contact.pages_in_progress.insert(page)
     }
 
     /// Ends the read of a page and queues it for a heartbeat. `page` is `None` if the read failed.
     pub(crate) fn end_page(&self, key: &PageKey, page: Option<v1::BucketPage>) {
         let mut contact = self.contact();
-        contact.reading.remove(key);
-        let read = page.is_some();
+        contact.pages_in_progress.remove(key);
+        let has_page = page.is_some();
         if let Some(page) = page {
             contact.pages.push(page);
         }
         drop(contact);
-        if read {
+        if has_page {
             self.trigger_heartbeat();
         }
     }
 
     pub(crate) fn heartbeat_content(&self) -> HeartbeatContent {
         let contact = self.contact();
-        let (results, results_until) = contact.results.first(RESULTS_PER_HEARTBEAT);
-        let (pages, pages_until) = contact.pages.first(PAGES_PER_HEARTBEAT);
+        let (results, results_until) = contact.results.oldest(RESULTS_PER_HEARTBEAT);
+        let (pages, pages_until) = contact.pages.oldest(PAGES_PER_HEARTBEAT);
         HeartbeatContent { results, pages, suspects: self.suspects.list(), until: (results_until, pages_until) }
     }
 
@@ -417,10 +417,10 @@ mod tests {
         for item in 0..RESULTS_PER_HEARTBEAT + 1 {
             queue.push(item);
         }
-        let (first, until) = queue.first(RESULTS_PER_HEARTBEAT);
-        assert_eq!(first.len(), RESULTS_PER_HEARTBEAT);
+        let (batch, end_sequence) = queue.oldest(RESULTS_PER_HEARTBEAT);
+        assert_eq!(batch.len(), RESULTS_PER_HEARTBEAT);
         queue.push(7777);
-        queue.acknowledge(until);
-        assert_eq!(queue.first(RESULTS_PER_HEARTBEAT).0, [RESULTS_PER_HEARTBEAT, 7777]);
+        queue.acknowledge(end_sequence);
+        assert_eq!(queue.oldest(RESULTS_PER_HEARTBEAT).0, [RESULTS_PER_HEARTBEAT, 7777]);
     }
 }

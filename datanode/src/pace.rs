@@ -49,21 +49,22 @@ mod tests {
 
     #[test]
     fn reservations_are_sequential_and_idle_time_is_lost() {
-        let pace = ByteRateLimiter::new();
+        let limiter = ByteRateLimiter::new();
         let start = Instant::now() + Duration::from_secs(1);
         let after = |millis| start + Duration::from_millis(millis);
-        let starts = [(0, 1000), (0, 500), (100, 500)].map(|(millis, bytes)| pace.reserve(after(millis), bytes, 1000));
+        let starts =
+            [(0, 1000), (0, 500), (100, 500)].map(|(millis, bytes)| limiter.reserve(after(millis), bytes, 1000));
         assert_eq!(starts, [after(0), after(1000), after(1500)]);
-        assert_eq!(pace.reserve(after(9000), 1, 1000), after(9000));
-        assert_eq!(pace.reserve(after(9000), 1, 1000), after(9001));
+        assert_eq!(limiter.reserve(after(9000), 1, 1000), after(9000));
+        assert_eq!(limiter.reserve(after(9000), 1, 1000), after(9001));
     }
 
     #[tokio::test(start_paused = true)]
     async fn small_transfers_reach_the_rate_and_do_not_exceed_it() {
-        let pace = ByteRateLimiter::new();
+        let limiter = ByteRateLimiter::new();
         let start = Instant::now();
         for _ in 0..8192 {
-            pace.wait(4096, 32 << 20).await;
+            limiter.wait(4096, 32 << 20).await;
         }
         assert!((990..=1000).contains(&start.elapsed().as_millis()), "{:?}", start.elapsed());
     }

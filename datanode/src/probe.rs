@@ -31,7 +31,7 @@ impl Probe {
         metrics.writers.set(i64::from(node.writers()));
         metrics.waiting_results.set(node.waiting_results() as i64);
         metrics.leader_reply_age.set(node.time_since_leader_reply().as_secs_f64());
-        for (volume, report) in volumes(&node) {
+        for (volume, report) in volume_reports(&node) {
             metrics.set_volume(volume, &report);
         }
     }
@@ -43,14 +43,14 @@ impl Probe {
                 node.id().is_some(),
                 (node.time_since_leader_reply(), node.call_error()),
                 node.refusal(),
-                &volumes(&node),
+                &volume_reports(&node),
             ),
             None => (false, vec!["this process is stopping".to_owned()]),
         }
     }
 }
 
-fn volumes(node: &NodeContext) -> Vec<(String, VolumeReport)> {
+fn volume_reports(node: &NodeContext) -> Vec<(String, VolumeReport)> {
     let name =
         |report: &VolumeReport| node.volumes.get(&report.storage).map(|volume| volume.root.display().to_string());
     node.reports().into_iter().map(|report| (name(&report).unwrap_or_default(), report)).collect()
@@ -58,7 +58,7 @@ fn volumes(node: &NodeContext) -> Vec<(String, VolumeReport)> {
 
 /// Returns whether a datanode in the given state can serve requests, and its problems.
 fn assess_health(
-    registered: bool,
+    is_registered: bool,
     (leader_reply_age, call_error): (Duration, Option<String>),
     refusal: Option<String>,
     volumes: &[(String, VolumeReport)],
@@ -71,7 +71,7 @@ fn assess_health(
     let cause = call_error.map_or_else(String::new, |error| format!(": {error}"));
     if let Some(refusal) = refusal {
         reasons.push(format!("the leader refuses this datanode: {refusal}"));
-    } else if !registered {
+    } else if !is_registered {
         reasons.push(format!("no leader has registered this datanode yet{cause}"));
     } else if leader_reply_age > LEADER_REPLY_TIMEOUT {
         reasons.push(format!("no leader has answered for {} s{cause}", leader_reply_age.as_secs()));
@@ -114,8 +114,8 @@ mod tests {
         );
         assert!(can_serve, "one volume works");
         assert_eq!(reasons, ["no leader has answered for 60 s", "volume /d has only 5B left", "volume /d has failed"]);
-        let refused = assess_health(true, (recent, None), Some("a copy".to_owned()), &[sample_report(500, false)]);
-        assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
+        let health = assess_health(true, (recent, None), Some("a copy".to_owned()), &[sample_report(500, false)]);
+        assert_eq!(health, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
         let (can_serve, reasons) = assess_health(false, (recent, None), None, &[sample_report(500, true)]);
         assert!(!can_serve);
         assert_eq!(reasons[..2], ["no working volume", "no leader has registered this datanode yet"]);

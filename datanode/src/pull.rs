@@ -1,4 +1,4 @@
-//! Appends a part of an existing block to a new replica.
+//! Appends a range of an existing block to a new replica.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +17,9 @@ use crate::store::{StoreError, Volume};
 
 /// The time after which a source that sends nothing is abandoned.
 const SOURCE_DEADLINE: Duration = Duration::from_secs(30);
-/// A part of at most this length is read from a local replica if there is one. A connection would cost more than the read.
-const MAX_LOCAL_PART: ByteSize = ByteSize::kib(256);
+/// The maximum length of a range that is read from a local replica, if there is one. A connection would cost more than
+/// such a read.
+const MAX_LOCAL_RANGE: ByteSize = ByteSize::kib(256);
 
 /// A byte range of a block, with the replicas from which it can be read.
 #[derive(Debug, Clone)]
@@ -61,8 +62,8 @@ impl From<ReadError> for PullError {
         let (is_bad, code) = match &error {
             ReadError::Corrupt(_) => (true, Code::Corrupt),
             ReadError::Short { .. } => (true, Code::NoSuchBlock),
-            ReadError::Failed(failed) => {
-                (matches!(failed.code.kind(), ErrorKind::Corrupt | ErrorKind::NotFound), failed.code)
+            ReadError::Failed(failure) => {
+                (matches!(failure.code.kind(), ErrorKind::Corrupt | ErrorKind::NotFound), failure.code)
             }
             ReadError::Protocol { .. } => (false, Code::Incompatible),
         };
@@ -73,27 +74,34 @@ impl From<ReadError> for PullError {
 /// Appends a range from the first source that has it; the next source resumes where one fails. If all are damaged,
 /// their intact chunks are combined. `rate` limits all rate-limited pulls together, in bytes per second; 0 is
 /// unlimited.
-pub(crate) async fn pull(node: &NodeContext, part: &PullRange, rate: u64, builder: &mut ReplicaBuilder) -> PullOutcome {
+pub(crate) async fn pull(
+    node: &NodeContext,
+    range: &PullRange,
+    rate: u64,
+    builder: &mut ReplicaBuilder,
+) -> PullOutcome {
     let mut bad_sources = Vec::new();
-    let mut damaged = DamagedChunks::default();
-    let mut pulled = 0;
-    let mut last_error = (Code::NoSuchBlock, format!("no source is specified for {}", part.block));
-    let mut sources: Vec<_> = part.sources.iter().collect();
-    sources.sort_by_key(|source| local_volume(node, part, source).is_none());
-    let mut untried = sources.iter().map(|source| (source.storage, u64::MAX));
-    while let Some((storage, end)) = untried.next().or_else(|| damaged.longest_intact(part.offset + pulled)) {
+    let mut damaged_chunks = DamagedChunks::default();
+    let mut bytes_pulled = 0;
+    let mut last_error = (Code::NoSuchBlock, format!("no source is specified for {}", range.block));
+    let mut sources: Vec<_> = range.sources.iter().collect();
+    sources.sort_by_key(|source| local_volume(node, range, source).is_none());
+    let mut untried_sources = sources.iter().map(|source| (source.storage, u64::MAX));
+    while let Some((storage, end)) =
+        untried_sources.next().or_else(|| damaged_chunks.longest_intact(range.offset + bytes_pulled))
+    {
         let source = sources.iter().find(|source| source.storage == storage).expect("only sources are recorded");
-        let length = part.length.get().min(end - part.offset);
-        match pull_from(node, part, (**source, length), rate, &mut pulled, builder).await {
-            Ok(()) if pulled == part.length.get() => return PullOutcome { result: Ok(()), bad_sources },
+        let length = range.length.get().min(end - range.offset);
+        match pull_from(node, range, (**source, length), rate, &mut bytes_pulled, builder).await {
+            Ok(()) if bytes_pulled == range.length.get() => return PullOutcome { result: Ok(()), bad_sources },
             Ok(()) => {}
             Err(PullError::Local(code, reason)) => {
                 last_error = (code, reason);
                 break;
             }
             Err(PullError::Source { is_bad, code, reason, error }) => {
-                tracing::info!(block = %part.block, source = %storage, reason, "copy source failed");
-                damaged.record(storage, error.as_ref());
+                tracing::info!(block = %range.block, source = %storage, reason, "copy source failed");
+                damaged_chunks.record(storage, error.as_ref());
                 if is_bad && !bad_sources.contains(&storage) {
                     bad_sources.push(storage);
                 }
@@ -104,38 +112,38 @@ pub(crate) async fn pull(node: &NodeContext, part: &PullRange, rate: u64, builde
     PullOutcome { result: Err(last_error), bad_sources }
 }
 
-/// Appends the rest of the first `length` bytes of a part.
+/// Appends the remainder of the first `length` bytes of a range from one source, and advances `bytes_pulled`.
 async fn pull_from(
     node: &NodeContext,
-    part: &PullRange,
+    range: &PullRange,
     (source, length): (ReplicaSource, u64),
     rate: u64,
-    pulled: &mut u64,
+    bytes_pulled: &mut u64,
     builder: &mut ReplicaBuilder,
 ) -> Result<(), PullError> {
-    if *pulled == length {
+    if *bytes_pulled == length {
         return Ok(());
     }
     let request = Read {
-        block: part.block,
-        generation: part.generation,
+        block: range.block,
+        generation: range.generation,
         storage: source.storage,
-        offset: BlockOffset::new(part.offset + *pulled),
-        length: ByteSize::new(length - *pulled),
-        token: part.token.clone(),
+        offset: BlockOffset::new(range.offset + *bytes_pulled),
+        length: ByteSize::new(length - *bytes_pulled),
+        token: range.token.clone(),
     };
     let mut reader = ReadMachine::new(request.clone());
-    if let Some(volume) = local_volume(node, part, &source) {
+    if let Some(volume) = local_volume(node, range, &source) {
         for frame in read_local(volume, request).await? {
-            *pulled += append(node, part, rate, &mut reader, frame, builder).await?;
+            *bytes_pulled += append(node, range, rate, &mut reader, frame, builder).await?;
         }
         return Ok(());
     }
     let mut connection = node.peers.open(source.peer).await?;
     connection.writer.send(&reader.request()).await?;
     while !reader.is_done() {
-        let frame = next(&mut connection).await?;
-        *pulled += append(node, part, rate, &mut reader, frame, builder).await?;
+        let frame = next_frame(&mut connection).await?;
+        *bytes_pulled += append(node, range, rate, &mut reader, frame, builder).await?;
     }
     node.peers.release(source.peer, connection);
     Ok(())
@@ -144,7 +152,7 @@ async fn pull_from(
 /// Verifies a frame, appends its data, and returns the number of bytes appended.
 async fn append(
     node: &NodeContext,
-    part: &PullRange,
+    range: &PullRange,
     rate: u64,
     reader: &mut ReadMachine,
     frame: Frame,
@@ -156,17 +164,17 @@ async fn append(
     node.pace.wait(length, rate).await;
     node.throttle(length).await;
     // Checksums depend on the block, so compaction cannot keep them.
-    let appended = match piece.filter(|(_, length)| builder.block() == part.block && *length == bytes.len()) {
+    let result = match piece.filter(|(_, length)| builder.block() == range.block && *length == bytes.len()) {
         Some((checksums, _)) => builder.append_with_checksums(bytes, checksums).await,
         None => builder.append(bytes).await,
     };
-    appended.map_err(|(code, reason)| PullError::Local(code, reason))?;
+    result.map_err(|(code, reason)| PullError::Local(code, reason))?;
     node.metrics.copied.inc_by(length);
     Ok(length)
 }
 
-fn local_volume<'a>(node: &'a NodeContext, part: &PullRange, source: &ReplicaSource) -> Option<&'a Arc<Volume>> {
-    node.volumes.get(&source.storage).filter(|_| part.length <= MAX_LOCAL_PART)
+fn local_volume<'a>(node: &'a NodeContext, range: &PullRange, source: &ReplicaSource) -> Option<&'a Arc<Volume>> {
+    node.volumes.get(&source.storage).filter(|_| range.length <= MAX_LOCAL_RANGE)
 }
 
 /// Returns the frames that this node would send for a request.
@@ -182,11 +190,11 @@ async fn read_local(volume: &Arc<Volume>, request: Read) -> Result<[Frame; 2], P
     let read = timeout(SOURCE_DEADLINE, read)
         .await
         .map_err(|_| ConnectionError::TimedOut { description: "reading a replica" })?;
-    let frames = read.map_err(|stopped| ReadError::Failed(Failed::new(storage, Code::Io, stopped)))?;
+    let frames = read.map_err(|error| ReadError::Failed(Failed::new(storage, Code::Io, error)))?;
     Ok(frames.map_err(|error| error.into_read_error(storage))?)
 }
 
-async fn next(connection: &mut TransferConnection) -> Result<Frame, ConnectionError> {
+async fn next_frame(connection: &mut TransferConnection) -> Result<Frame, ConnectionError> {
     let frame = timeout(SOURCE_DEADLINE, connection.reader.next()).await;
     frame
         .map_err(|_| ConnectionError::TimedOut { description: "reading from a source" })??

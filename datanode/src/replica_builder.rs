@@ -73,14 +73,14 @@ impl ReplicaBuilder {
     }
 
     pub(crate) async fn append(&mut self, bytes: Bytes) -> Result<(), (Code, String)> {
-        let is_whole = bytes.len().is_multiple_of(CHUNK) && bytes.len() <= MAX_DATA;
-        if self.buffered.is_empty() && is_whole && bytes.len() >= WRITE_SIZE {
+        let is_aligned = bytes.len().is_multiple_of(CHUNK) && bytes.len() <= MAX_DATA;
+        if self.buffered.is_empty() && is_aligned && bytes.len() >= WRITE_SIZE {
             return self.write(bytes).await;
         }
         self.buffered.extend_from_slice(&bytes);
         while self.buffered.len() >= WRITE_SIZE {
-            let whole = self.buffered.split_to(WRITE_SIZE).freeze();
-            self.write(whole).await?;
+            let data = self.buffered.split_to(WRITE_SIZE).freeze();
+            self.write(data).await?;
         }
         Ok(())
     }
@@ -97,16 +97,16 @@ impl ReplicaBuilder {
     pub(crate) async fn finish(mut self) -> Result<u32, (Code, String)> {
         while !self.buffered.is_empty() {
             let length = self.buffered.len().min(MAX_DATA);
-            let last = self.buffered.split_to(length).freeze();
-            self.write(last).await?;
+            let data = self.buffered.split_to(length).freeze();
+            self.write(data).await?;
         }
         let Self { block, generation, length, written, checksum, .. } = self;
         if written != length.get() {
             return Err((Code::Corrupt, format!("{block} has {written} bytes, expected {length}")));
         }
         on_disk(&self.volume, move |volume| {
-            let end = Packet { flags: Flags::FINISH, ..packet(block, written, Bytes::new()) };
-            volume.append(block, generation, &[end])?;
+            let final_packet = Packet { flags: Flags::FINISH, ..packet(block, written, Bytes::new()) };
+            volume.append(block, generation, &[final_packet])?;
             volume.verify(block, generation, length)
         })
         .await?;
@@ -148,6 +148,6 @@ async fn on_disk<T: Send + 'static>(
     let job_volume = Arc::clone(volume);
     match volume.disk.run(move || work(&job_volume)).await {
         Ok(result) => result.map_err(|error| (error.code(), error.to_string())),
-        Err(stopped) => Err((Code::Io, stopped.to_string())),
+        Err(error) => Err((Code::Io, error.to_string())),
     }
 }

@@ -36,8 +36,8 @@ enum ScrubExit {
 }
 
 impl From<DiskStopped> for ScrubExit {
-    fn from(stopped: DiskStopped) -> Self {
-        Self::Failed(stopped.to_string())
+    fn from(error: DiskStopped) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 
@@ -88,7 +88,7 @@ impl Scrubber {
             if after.is_some_and(|after| block <= after) {
                 continue;
             }
-            self.check(block, generation).await?;
+            self.verify_replica(block, generation).await?;
             self.volume.advance_scrub(bucket, block);
             self.check_suspects().await?;
             if self.volume.scrub_cursor().started != started {
@@ -100,7 +100,7 @@ impl Scrubber {
         // A requested pass also reports missing replicas.
         if was_requested {
             match inventory::count(&self.node, &self.volume, bucket).await {
-                Ok(counted) => (0..counted.lost).for_each(|_| self.volume.record_scrub_damage()),
+                Ok(bucket_count) => (0..bucket_count.lost).for_each(|_| self.volume.record_scrub_damage()),
                 Err(error) => warn!(storage = %self.volume.storage, %error, "cannot count a part of the volume"),
             }
         }
@@ -117,27 +117,27 @@ impl Scrubber {
     /// Verifies all suspect replicas (invariant 3).
     async fn check_suspects(&mut self) -> Result<(), ScrubExit> {
         while let Some((block, generation)) = self.volume.next_suspect() {
-            self.check(block, generation).await?;
+            self.verify_replica(block, generation).await?;
         }
         Ok(())
     }
 
-    async fn check(&mut self, block: BlockId, generation: GenStamp) -> Result<(), ScrubExit> {
-        let opened = self.run_idle(Duration::ZERO, move |volume| volume.begin_verify(block, generation)).await?;
-        let mut verifier = match opened {
+    async fn verify_replica(&mut self, block: BlockId, generation: GenStamp) -> Result<(), ScrubExit> {
+        let open_result = self.run_idle(Duration::ZERO, move |volume| volume.begin_verify(block, generation)).await?;
+        let mut verifier = match open_result {
             Ok(Some(verifier)) => verifier,
             Ok(None) => return Ok(()),
             Err(error) => return self.confirm_damage(block, generation, 0, error).await,
         };
         loop {
             let max_delay = self.read_budget(transfer::frame::MAX_DATA as u64);
-            let (returned, piece) = self.verify_piece(max_delay, verifier).await?;
-            verifier = returned;
-            match piece {
+            let (same_verifier, result) = self.verify_piece(max_delay, verifier).await?;
+            verifier = same_verifier;
+            match result {
                 Ok(0) => return self.pace(Duration::ZERO, Duration::MAX).await,
-                Ok(read) => {
-                    self.node.metrics.scrubbed.inc_by(read);
-                    self.pace(self.read_budget(read), MAX_PAUSE_IN_REPLICA).await?;
+                Ok(bytes_read) => {
+                    self.node.metrics.scrubbed.inc_by(bytes_read);
+                    self.pace(self.read_budget(bytes_read), MAX_PAUSE_IN_REPLICA).await?;
                 }
                 Err(error) => return self.confirm_damage(block, generation, verifier.position(), error).await,
             }
@@ -150,8 +150,8 @@ impl Scrubber {
         mut verifier: ReplicaVerifier,
     ) -> Result<(ReplicaVerifier, Result<u64, StoreError>), ScrubExit> {
         self.run_idle(max_delay, move |_| {
-            let piece = verifier.next_piece();
-            (verifier, piece)
+            let result = verifier.next_piece();
+            (verifier, result)
         })
         .await
     }

@@ -102,8 +102,8 @@ impl Default for DatanodeSettings {
 impl DatanodeConfig {
     /// Returns an error message for each configured directory that is not a volume of this cluster.
     pub fn check_files(&self) -> Vec<String> {
-        let checked = self.settings.volumes.iter().map(|volume| identity::check(&volume.path, self.cluster));
-        checked.filter_map(Result::err).map(|error| error.to_string()).collect()
+        let results = self.settings.volumes.iter().map(|volume| identity::check(&volume.path, self.cluster));
+        results.filter_map(Result::err).map(|error| error.to_string()).collect()
     }
 
     /// Validates the configuration without accessing the disks. The error describes the first problem.
@@ -144,9 +144,9 @@ impl DatanodeConfig {
         if !rack.starts_with('/') {
             return Err(format!("the rack {rack:?} does not begin with a slash"));
         }
-        let times =
+        let intervals =
             [("heartbeat", heartbeat), ("inventory_interval", inventory_interval), ("scrub_interval", scrub_interval)];
-        for (name, value) in times {
+        for (name, value) in intervals {
             if value.is_zero() {
                 return Err(format!("{name} must not be zero"));
             }
@@ -185,15 +185,16 @@ mod tests {
 
     fn config(text: &str) -> DatanodeConfig {
         let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into()];
-        let settings = toml::from_str(text).expect("settings");
+        let settings = toml::from_str(text).expect("the settings parse");
         DatanodeConfig { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, settings }
     }
 
     #[test]
     fn non_loopback_address_requires_keys() {
         assert_eq!(config("volumes = [\"/d\"]").check(), Ok(()));
-        let refused = config("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").check().expect_err("refused");
-        assert!(refused.contains("without keys is limited to one machine"), "{refused}");
+        let error =
+            config("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").check().expect_err("the address is not loopback");
+        assert!(error.contains("without keys is limited to one machine"), "{error}");
         assert!(config("volumes = [\"/d\"]\nadvertise = \"10.0.0.1:9\"").check().is_err());
 
         let cluster_key = tls::KeyPair::generate().public();
@@ -201,9 +202,8 @@ mod tests {
         let credentials = Some(Credentials { cluster_key, key_pair });
         let with_keys = |text| DatanodeConfig { credentials: credentials.clone(), ..config(text) }.check();
         assert_eq!(with_keys("volumes = [\"/d\"]\nlisten = \"10.0.0.1:9866\""), Ok(()));
-        let refused =
-            with_keys("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").expect_err("the address is unspecified");
-        assert!(refused.contains("advertise"), "{refused}");
+        let error = with_keys("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").expect_err("the address is unspecified");
+        assert!(error.contains("advertise"), "{error}");
         let advertised = "volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"\nadvertise = \"10.0.0.1:9866\"";
         assert_eq!(with_keys(advertised), Ok(()));
         assert!(config("").check().is_err());

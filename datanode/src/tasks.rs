@@ -34,7 +34,7 @@ pub(crate) struct TaskSenders {
     /// The queue of tasks that read whole replicas, such as copies and checks.
     copies: mpsc::Sender<QueuedTask>,
     short_tasks: mpsc::Sender<QueuedTask>,
-    active: RunningTasks,
+    active_keys: RunningTasks,
 }
 
 /// The keys of the queued and running tasks.
@@ -69,21 +69,21 @@ pub(crate) struct TaskReceivers {
     deletes: mpsc::Receiver<QueuedTask>,
     copies: mpsc::Receiver<QueuedTask>,
     short_tasks: mpsc::Receiver<QueuedTask>,
-    active: RunningTasks,
+    active_keys: RunningTasks,
 }
 
 pub(crate) fn queues() -> (TaskSenders, TaskReceivers) {
     let (deletes, delete_receiver) = mpsc::channel(QUEUE_CAPACITY);
     let (copies, copy_receiver) = mpsc::channel(QUEUE_CAPACITY);
     let (short_tasks, short_receiver) = mpsc::channel(QUEUE_CAPACITY);
-    let active = RunningTasks::default();
-    let work = TaskReceivers {
+    let active_keys = RunningTasks::default();
+    let receivers = TaskReceivers {
         deletes: delete_receiver,
         copies: copy_receiver,
         short_tasks: short_receiver,
-        active: Arc::clone(&active),
+        active_keys: Arc::clone(&active_keys),
     };
-    (TaskSenders { deletes, copies, short_tasks, active }, work)
+    (TaskSenders { deletes, copies, short_tasks, active_keys }, receivers)
 }
 
 impl TaskSenders {
@@ -114,19 +114,19 @@ impl TaskSenders {
                 &self.short_tasks
             }
         };
-        if !self.active.lock().insert(key.clone()) {
+        if !self.active_keys.lock().insert(key.clone()) {
             return true;
         }
-        if let Err(refused) = queue.try_send(QueuedTask { term, key, task }) {
-            release_key(&self.active, &refused.into_inner().key);
+        if let Err(error) = queue.try_send(QueuedTask { term, key, task }) {
+            release_key(&self.active_keys, &error.into_inner().key);
             return false;
         }
         true
     }
 }
 
-fn release_key(active: &RunningTasks, key: &TaskKey) {
-    active.lock().remove(key);
+fn release_key(active_keys: &RunningTasks, key: &TaskKey) {
+    active_keys.lock().remove(key);
 }
 
 fn task_key(task: &v1::Task) -> Result<TaskKey, String> {
@@ -163,37 +163,37 @@ fn task_key(task: &v1::Task) -> Result<TaskKey, String> {
 }
 
 /// Executes tasks until `stop` is cancelled: deletions sequentially, the others with limited concurrency.
-pub(crate) async fn run(node: Arc<NodeContext>, work: TaskReceivers, stop: CancellationToken) {
-    let TaskReceivers { mut deletes, mut copies, mut short_tasks, active } = work;
+pub(crate) async fn run(node: Arc<NodeContext>, receivers: TaskReceivers, stop: CancellationToken) {
+    let TaskReceivers { mut deletes, mut copies, mut short_tasks, active_keys } = receivers;
     let copy_permits = Arc::new(Semaphore::new(node.settings.max_copies));
     let short_permits = Arc::new(Semaphore::new(SHORT_TASKS));
-    let mut running = JoinSet::new();
+    let mut running_tasks = JoinSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
-            Some(queued) = deletes.recv() => {
-                if node.is_current(queued.term) {
-                    let error = delete(&node, &queued.key).await.err();
-                    node.add_result(v1::TaskResult { task: Some(queued.task), error, ..v1::TaskResult::default() });
+            Some(queued_task) = deletes.recv() => {
+                if node.is_current(queued_task.term) {
+                    let error = delete(&node, &queued_task.key).await.err();
+                    node.add_result(v1::TaskResult { task: Some(queued_task.task), error, ..v1::TaskResult::default() });
                 }
-                release_key(&active, &queued.key);
+                release_key(&active_keys, &queued_task.key);
             }
-            Some(_) = running.join_next() => {}
-            Some((queued, permit)) = async {
+            Some(_) = running_tasks.join_next() => {}
+            Some((queued_task, permit)) = async {
                 let permit = Arc::clone(&copy_permits).acquire_owned().await.expect("the semaphore is never closed");
                 Some((copies.recv().await?, permit))
             } => {
                 let node = Arc::clone(&node);
-                let active = Arc::clone(&active);
-                running.spawn(async move {
-                    match &queued.task.kind {
-                        Some(v1::task::Kind::Check(check)) => check_task(&node, &queued, check).await,
-                        Some(v1::task::Kind::Gather(gather)) => gather_task(&node, &queued, gather).await,
+                let active_keys = Arc::clone(&active_keys);
+                running_tasks.spawn(async move {
+                    match &queued_task.task.kind {
+                        Some(v1::task::Kind::Check(check)) => check_task(&node, &queued_task, check).await,
+                        Some(v1::task::Kind::Gather(gather)) => gather_task(&node, &queued_task, gather).await,
                         Some(v1::task::Kind::EncodeStripe(task)) => {
-                            stripe_task(&node, queued.term, coding::run_encode(&node, task)).await;
+                            stripe_task(&node, queued_task.term, coding::run_encode(&node, task)).await;
                         }
                         Some(v1::task::Kind::CheckStripe(task)) => {
-                            stripe_task(&node, queued.term, coding::run_check(&node, task)).await;
+                            stripe_task(&node, queued_task.term, coding::run_check(&node, task)).await;
                         }
                         Some(
                             v1::task::Kind::Copy(_)
@@ -204,26 +204,26 @@ pub(crate) async fn run(node: Arc<NodeContext>, work: TaskReceivers, stop: Cance
                             | v1::task::Kind::End(_)
                             | v1::task::Kind::Scrub(_),
                         )
-                        | None => copy_task(&node, &queued).await,
+                        | None => copy_task(&node, &queued_task).await,
                     }
-                    release_key(&active, &queued.key);
+                    release_key(&active_keys, &queued_task.key);
                     drop(permit);
                 });
             }
-            Some((queued, permit)) = async {
+            Some((queued_task, permit)) = async {
                 let permit = Arc::clone(&short_permits).acquire_owned().await.expect("the semaphore is never closed");
                 Some((short_tasks.recv().await?, permit))
             } => {
                 let node = Arc::clone(&node);
-                let active = Arc::clone(&active);
-                running.spawn(async move {
-                    short_task(&node, queued, &active).await;
+                let active_keys = Arc::clone(&active_keys);
+                running_tasks.spawn(async move {
+                    short_task(&node, queued_task, &active_keys).await;
                     drop(permit);
                 });
             }
         }
     }
-    running.shutdown().await;
+    running_tasks.shutdown().await;
 }
 
 async fn delete(node: &NodeContext, key: &TaskKey) -> Result<(), v1::Error> {
@@ -240,16 +240,16 @@ async fn delete(node: &NodeContext, key: &TaskKey) -> Result<(), v1::Error> {
             Ok(())
         }
         Ok(Err(error)) => Err(proto::error(error.code(), error)),
-        Err(stopped) => Err(proto::error(Code::Io, stopped)),
+        Err(error) => Err(proto::error(Code::Io, error)),
     }
 }
 
 /// Verifies a whole replica and reports the result. The leader decides how to handle a failure.
-async fn check_task(node: &NodeContext, queued: &QueuedTask, check: &v1::CheckReplica) {
-    let TaskKey::Check(storage, block, generation) = queued.key else {
+async fn check_task(node: &NodeContext, queued_task: &QueuedTask, check: &v1::CheckReplica) {
+    let TaskKey::Check(storage, block, generation) = queued_task.key else {
         unreachable!("a check task has a check key");
     };
-    if !node.is_current(queued.term) {
+    if !node.is_current(queued_task.term) {
         return;
     }
     let length = ByteSize::new(check.length);
@@ -261,7 +261,7 @@ async fn check_task(node: &NodeContext, queued: &QueuedTask, check: &v1::CheckRe
                 Ok(Ok(())) => None,
                 Ok(Err(error)) if error.is_damage() => Some(proto::error(Code::Corrupt, error)),
                 Ok(Err(error)) => Some(proto::error(error.code(), error)),
-                Err(stopped) => Some(proto::error(Code::Io, stopped)),
+                Err(error) => Some(proto::error(Code::Io, error)),
             }
         }
     };
@@ -274,14 +274,14 @@ async fn check_task(node: &NodeContext, queued: &QueuedTask, check: &v1::CheckRe
             warn!(%storage, %error, "cannot count the replicas of a bucket");
         }
     }
-    node.add_result(v1::TaskResult { task: Some(queued.task.clone()), error, ..v1::TaskResult::default() });
+    node.add_result(v1::TaskResult { task: Some(queued_task.task.clone()), error, ..v1::TaskResult::default() });
 }
 
-async fn copy_task(node: &NodeContext, queued: &QueuedTask) {
-    let Some(v1::task::Kind::Copy(task)) = &queued.task.kind else {
+async fn copy_task(node: &NodeContext, queued_task: &QueuedTask) {
+    let Some(v1::task::Kind::Copy(task)) = &queued_task.task.kind else {
         unreachable!("expected a copy task");
     };
-    if !node.is_current(queued.term) {
+    if !node.is_current(queued_task.term) {
         return;
     }
     let (error, bad_sources) = match CopyTask::read(task) {
@@ -298,19 +298,19 @@ async fn copy_task(node: &NodeContext, queued: &QueuedTask) {
             let error = outcome.result.err().map(|(code, reason)| proto::error(code, reason));
             (error, outcome.bad_sources)
         }
-        Err(invalid) => (Some(proto::error(Code::InvalidArgument, invalid)), Vec::new()),
+        Err(error) => (Some(proto::error(Code::InvalidArgument, error)), Vec::new()),
     };
     let bad_sources = bad_sources.iter().map(|storage| storage.as_bytes().to_vec()).collect();
     node.add_result(v1::TaskResult {
-        task: Some(queued.task.clone()),
+        task: Some(queued_task.task.clone()),
         error,
         bad_sources,
         ..v1::TaskResult::default()
     });
 }
 
-async fn gather_task(node: &NodeContext, queued: &QueuedTask, task: &v1::GatherReplica) {
-    if !node.is_current(queued.term) {
+async fn gather_task(node: &NodeContext, queued_task: &QueuedTask, task: &v1::GatherReplica) {
+    if !node.is_current(queued_task.term) {
         return;
     }
     let (error, gathered) = match GatherTask::read(task) {
@@ -325,7 +325,7 @@ async fn gather_task(node: &NodeContext, queued: &QueuedTask, task: &v1::GatherR
             let checksum = *result.as_ref().unwrap_or(&0);
             (result.err().map(|(code, reason)| proto::error(code, reason)), v1::Gathered { checksum, bad })
         }
-        Err(invalid) => (Some(proto::error(Code::InvalidArgument, invalid)), v1::Gathered::default()),
+        Err(error) => (Some(proto::error(Code::InvalidArgument, error)), v1::Gathered::default()),
     };
     let task = v1::GatherReplica { pieces: Vec::new(), ..task.clone() };
     let task = Some(v1::Task { kind: Some(v1::task::Kind::Gather(task)) });
@@ -339,26 +339,26 @@ async fn stripe_task(node: &NodeContext, term: Term, work: impl Future<Output = 
 }
 
 /// Runs a step of the recovery of a replica whose writer is lost, or a task on descriptions.
-async fn short_task(node: &NodeContext, queued: QueuedTask, active: &RunningTasks) {
-    let QueuedTask { term, key, mut task } = queued;
+async fn short_task(node: &NodeContext, queued_task: QueuedTask, active_keys: &RunningTasks) {
+    let QueuedTask { term, key, mut task } = queued_task;
     if !node.is_current(term) {
-        return release_key(active, &key);
+        return release_key(active_keys, &key);
     }
     let mut result = v1::TaskResult::default();
     let outcome = match (&key, &mut task.kind) {
         (&TaskKey::Offer(storage, block, generation), _) => {
-            let offered = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
-            offered.map(|TakeoverOffer { length, intact, reaches_sync_mark, has_all_syncs }| {
+            let offer = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
+            offer.map(|TakeoverOffer { length, intact, reaches_sync_mark, has_all_syncs }| {
                 result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark, has_all_syncs });
             })
         }
         (&TaskKey::End(storage, block, generation, length), Some(v1::task::Kind::End(end))) => {
             let checkpoint = end.journal_checkpoint;
-            let ended = on_volume(node, storage, move |volume| {
+            let finalization = on_volume(node, storage, move |volume| {
                 volume.end(block, generation, length)?;
                 checkpoint.map(|checkpoint| volume.journal_records(block, generation, checkpoint)).transpose()
             });
-            ended.await.map(|records| result.records = records.as_deref().map(journal_records))
+            finalization.await.map(|records| result.records = records.as_deref().map(journal_records))
         }
         (&TaskKey::Describe(storage, block, generation), Some(v1::task::Kind::DescribeStripe(describe))) => {
             match describe.description.take() {
@@ -382,7 +382,7 @@ async fn short_task(node: &NodeContext, queued: QueuedTask, active: &RunningTask
         }
     }
     // Release the key first, because the leader may order the next step as soon as it has the result.
-    release_key(active, &key);
+    release_key(active_keys, &key);
     node.add_result(v1::TaskResult { task: Some(task), ..result });
 }
 
@@ -402,6 +402,6 @@ async fn on_volume<T: Send + 'static>(
     let job_volume = Arc::clone(volume);
     match volume.disk.run(move || work(&job_volume)).await {
         Ok(result) => result.map_err(|error| (error.code(), error.to_string())),
-        Err(stopped) => Err((Code::Io, stopped.to_string())),
+        Err(error) => Err((Code::Io, error.to_string())),
     }
 }

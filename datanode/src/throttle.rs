@@ -17,8 +17,8 @@ const ADJUST_INTERVAL: Duration = Duration::from_millis(250);
 pub(crate) struct LongestWait(AtomicU64);
 
 impl LongestWait {
-    pub(crate) fn record(&self, waited: Duration) {
-        self.0.fetch_max(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    pub(crate) fn record(&self, wait: Duration) {
+        self.0.fetch_max(u64::try_from(wait.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     pub(crate) fn take(&self) -> Duration {
@@ -70,16 +70,16 @@ mod tests {
     fn rate_drops_under_load_and_recovers() {
         let mut throttle = Throttle::new(64 * MIB, THRESHOLD);
         let mut now = Duration::ZERO;
-        let mut after = |waited: Duration| {
+        let mut rate_after = |wait: Duration| {
             now += ADJUST_INTERVAL;
-            throttle.rate(now, || waited) / MIB
+            throttle.rate(now, || wait) / MIB
         };
-        assert_eq!(after(THRESHOLD), 64, "the threshold is not exceeded");
-        let slower = [THRESHOLD * 2; 5].map(&mut after);
-        assert_eq!(slower, [32, 16, 8, 8, 8], "the rate must halve down to the minimum (invariant 1)");
-        let faster = [Duration::ZERO; 12].map(&mut after);
+        assert_eq!(rate_after(THRESHOLD), 64, "the threshold is not exceeded");
+        let falling_rates = [THRESHOLD * 2; 5].map(&mut rate_after);
+        assert_eq!(falling_rates, [32, 16, 8, 8, 8], "the rate must halve down to the minimum (invariant 1)");
+        let rising_rates = [Duration::ZERO; 12].map(&mut rate_after);
         assert_eq!(
-            faster,
+            rising_rates,
             [10, 12, 15, 19, 24, 30, 38, 47, 59, 64, 64, 64],
             "the rate must grow by a quarter up to the maximum (invariant 2)"
         );
@@ -97,10 +97,10 @@ mod tests {
 
     #[test]
     fn take_returns_longest_wait_and_resets_it() {
-        let waits = LongestWait::default();
+        let longest_wait = LongestWait::default();
         for millis in [3, 9, 5] {
-            waits.record(Duration::from_millis(millis));
+            longest_wait.record(Duration::from_millis(millis));
         }
-        assert_eq!((waits.take(), waits.take()), (Duration::from_millis(9), Duration::ZERO));
+        assert_eq!((longest_wait.take(), longest_wait.take()), (Duration::from_millis(9), Duration::ZERO));
     }
 }

@@ -17,7 +17,7 @@ use types::{BlockId, ClusterId, GenStamp, NodeId, Timestamp};
 #[derive(Debug)]
 pub(crate) struct TokenVerifier {
     cluster: ClusterId,
-    received: RwLock<Option<ReceivedKeys>>,
+    received_keys: RwLock<Option<ReceivedKeys>>,
 }
 
 #[derive(Debug)]
@@ -29,25 +29,25 @@ struct ReceivedKeys {
 
 impl TokenVerifier {
     pub(crate) fn new(cluster: ClusterId) -> Self {
-        Self { cluster, received: RwLock::default() }
+        Self { cluster, received_keys: RwLock::default() }
     }
 
     /// Stores the keys and the time from a leader's reply to the datanode `node`. A reply without valid keys is
     /// ignored.
     pub(crate) fn update_keys(&self, node: NodeId, reply: &v1::HeartbeatReply) {
-        let read = |keys: &[v1::TokenKey]| keys.iter().map(proto::token_key).collect::<Result<Keys, _>>();
-        let keys = match (read(&reply.own_keys), read(&reply.keys)) {
-            (Ok(own), _) if !own.is_empty() => DatanodeKeys::own(node, own),
-            (Ok(_), Ok(shared)) if !shared.is_empty() => DatanodeKeys::shared(node, shared),
+        let parse_keys = |keys: &[v1::TokenKey]| keys.iter().map(proto::token_key).collect::<Result<Keys, _>>();
+        let keys = match (parse_keys(&reply.own_keys), parse_keys(&reply.keys)) {
+            (Ok(own_keys), _) if !own_keys.is_empty() => DatanodeKeys::own(node, own_keys),
+            (Ok(_), Ok(shared_keys)) if !shared_keys.is_empty() => DatanodeKeys::shared(node, shared_keys),
             (Ok(_), Ok(_)) => return,
             (Err(error), _) | (_, Err(error)) => return warn!(%error, "cannot read the block token keys"),
         };
-        let received = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), received_at: Instant::now() };
-        *self.received.write() = Some(received);
+        let received_keys = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), received_at: Instant::now() };
+        *self.received_keys.write() = Some(received_keys);
     }
 
     pub(crate) fn has_keys(&self) -> bool {
-        self.received.read().is_some()
+        self.received_keys.read().is_some()
     }
 
     /// Checks that the token grants one of `rights` on this generation of the block.
@@ -75,8 +75,10 @@ impl TokenVerifier {
     }
 
     fn check_subject(&self, token: &Token, subject: &impl TokenSubject, rights: &[Right]) -> Result<(), TokenRefusal> {
-        let received = self.received.read();
-        let Some(ReceivedKeys { keys, now, received_at }) = &*received else { return Err(TokenError::NoKeys.into()) };
+        let received_keys = self.received_keys.read();
+        let Some(ReceivedKeys { keys, now, received_at }) = &*received_keys else {
+            return Err(TokenError::NoKeys.into());
+        };
         keys.check(token, subject, rights, now.saturating_add(received_at.elapsed()))
     }
 }
@@ -125,19 +127,19 @@ mod tests {
     fn keys_and_time_come_from_leader() {
         let tokens = TokenVerifier::new(CLUSTER);
         let check = |token: &Token| tokens.check(token, BLOCK, GenStamp::FIRST, &[Right::Read]);
-        let good = token(1, expiry());
-        assert_eq!(check(&good), Err(TokenError::NoKeys.into()));
+        let valid_token = token(1, expiry());
+        assert_eq!(check(&valid_token), Err(TokenError::NoKeys.into()));
         update_keys(&tokens, &[], &[]);
-        assert_eq!(check(&good), Err(TokenError::NoKeys.into()));
+        assert_eq!(check(&valid_token), Err(TokenError::NoKeys.into()));
         update_keys(&tokens, &[key(1)], &[]);
-        assert_eq!(check(&good), Ok(()));
+        assert_eq!(check(&valid_token), Ok(()));
         assert_eq!(check(&token(1, LEADER_TIME)), Err(TokenError::Expired.into()));
-        let garbage = v1::TokenKey { id: 2, secret: vec![2; 31] };
-        update_keys(&tokens, &[key(1), garbage.clone()], &[]);
-        update_keys(&tokens, &[], &[garbage]);
-        assert_eq!(check(&good), Ok(()), "invalid keys are ignored");
+        let invalid_key = v1::TokenKey { id: 2, secret: vec![2; 31] };
+        update_keys(&tokens, &[key(1), invalid_key.clone()], &[]);
+        update_keys(&tokens, &[], &[invalid_key]);
+        assert_eq!(check(&valid_token), Ok(()), "invalid keys are ignored");
         update_keys(&tokens, &[key(2)], &[]);
-        assert_eq!(check(&good), Err(TokenError::UnknownKey { key: 1 }.into()));
+        assert_eq!(check(&valid_token), Err(TokenError::UnknownKey { key: 1 }.into()));
         assert_eq!(check(&token(2, expiry())), Ok(()));
     }
 
@@ -145,12 +147,12 @@ mod tests {
     fn datanode_with_own_keys_accepts_only_its_tokens() {
         let tokens = TokenVerifier::new(CLUSTER);
         let subject = Subject { cluster: CLUSTER, block: BLOCK, generation: GenStamp::FIRST };
-        let own = |node, id| signer(1).sign_for(&subject, Right::Read, expiry(), [(node, &signer(id))]);
+        let token_for = |node, id| signer(1).sign_for(&subject, Right::Read, expiry(), [(node, &signer(id))]);
         update_keys(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
         let check = |token: &Token| tokens.check(token, BLOCK, GenStamp::FIRST, &[Right::Read]);
-        assert_eq!(check(&own(NODE, 5)), Ok(()));
-        assert_eq!(check(&own(NODE, 6)), Err(TokenError::Forged.into()));
-        assert_eq!(check(&own(NodeId::new(5), 5)), Err(TokenRefusal::ForOthers));
+        assert_eq!(check(&token_for(NODE, 5)), Ok(()));
+        assert_eq!(check(&token_for(NODE, 6)), Err(TokenError::Forged.into()));
+        assert_eq!(check(&token_for(NodeId::new(5), 5)), Err(TokenRefusal::ForOthers));
         assert_eq!(check(&token(1, expiry())), Err(TokenRefusal::ForOthers));
     }
 
@@ -171,10 +173,10 @@ mod tests {
         assert_eq!(tokens.check_peer(&Hop { peer_token: None, ..hop.clone() }), Err(TokenError::Missing.into()));
         // A datanode with its own keys requires a token that was issued for it.
         update_keys(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
-        let own = |node| signer(1).sign_for(&peer, Right::Write, expiry(), [(node, &signer(5))]);
+        let token_for = |node| signer(1).sign_for(&peer, Right::Write, expiry(), [(node, &signer(5))]);
         assert_eq!(tokens.check_peer(&hop), Err(TokenRefusal::ForOthers));
-        assert_eq!(tokens.check_peer(&Hop { peer_token: Some(own(NODE)), ..hop.clone() }), Ok(()));
-        let for_next = Some(own(NodeId::new(5)));
-        assert_eq!(tokens.check_peer(&Hop { peer_token: for_next, ..hop }), Err(TokenRefusal::ForOthers));
+        assert_eq!(tokens.check_peer(&Hop { peer_token: Some(token_for(NODE)), ..hop.clone() }), Ok(()));
+        let other_token = Some(token_for(NodeId::new(5)));
+        assert_eq!(tokens.check_peer(&Hop { peer_token: other_token, ..hop }), Err(TokenRefusal::ForOthers));
     }
 }

@@ -39,20 +39,20 @@ impl UnreachablePeers {
             return;
         }
         let started = Instant::now();
-        let shared = Arc::downgrade(&self.suspects);
+        let shared_suspects = Arc::downgrade(&self.suspects);
         let retries = async move {
             while started.elapsed() < MAX_CHECK_TIME
                 && let Err(error) = reachability::check(address).await
             {
-                let Some(shared) = shared.upgrade() else { return };
-                if let Some(peer) = shared.lock().get_mut(&address) {
+                let Some(shared_suspects) = shared_suspects.upgrade() else { return };
+                if let Some(peer) = shared_suspects.lock().get_mut(&address) {
                     peer.reason = Some(error.to_string());
                 }
-                drop(shared);
+                drop(shared_suspects);
                 sleep(RETRY_INTERVAL).await;
             }
-            if let Some(shared) = shared.upgrade() {
-                shared.lock().remove(&address);
+            if let Some(shared_suspects) = shared_suspects.upgrade() {
+                shared_suspects.lock().remove(&address);
             }
         };
         suspects
@@ -83,16 +83,16 @@ mod tests {
         while let Ok(Ok(stream)) = timeout(Duration::from_millis(200), TcpStream::connect(address)).await {
             backlog.push(stream);
         }
-        let unreachable = UnreachablePeers::default();
+        let peers = UnreachablePeers::default();
         let wait_for_count = async |count: usize| {
-            while unreachable.list().len() != count {
+            while peers.list().len() != count {
                 sleep(Duration::from_millis(50)).await;
             }
         };
-        unreachable.suspect(address);
-        unreachable.suspect(address);
+        peers.suspect(address);
+        peers.suspect(address);
         timeout(Duration::from_secs(30), wait_for_count(1)).await.expect("the address is listed as unreachable");
-        assert_eq!(unreachable.list()[0].0, address);
+        assert_eq!(peers.list()[0].0, address);
         drop(listener);
         timeout(Duration::from_secs(30), wait_for_count(0)).await.expect("a refused connection counts as a response");
     }

@@ -31,12 +31,12 @@ pub(crate) struct UnavailableVolume {
 impl Volumes {
     /// Opens all volumes. Fails if the configuration is wrong, or if a volume is unavailable and no other one records
     /// the datanode id.
-    pub(crate) fn open(config: &DatanodeConfig, failed: &Arc<Notify>) -> Result<Self, IdentityError> {
+    pub(crate) fn open(config: &DatanodeConfig, failure_signal: &Arc<Notify>) -> Result<Self, IdentityError> {
         let DatanodeSettings { threads_per_volume, reserve, ref volumes, .. } = config.settings;
         let mut result = Self::default();
         let mut first_error = None;
         for VolumeSetting { path, .. } in volumes {
-            match Volume::open(path, config.cluster, threads_per_volume, reserve, Arc::clone(failed)) {
+            match Volume::open(path, config.cluster, threads_per_volume, reserve, Arc::clone(failure_signal)) {
                 Ok(volume) => result.add(volume)?,
                 Err(reason) if reason.is_disk_fault() => {
                     result.unavailable.push(UnavailableVolume { path: path.clone(), reason: reason.to_string() });
@@ -67,7 +67,7 @@ impl Volumes {
             (Some(expected), Some(found)) if expected != found => {
                 return Err(IdentityError::OtherNode { path, found, expected });
             }
-            (None, found) => self.node = found,
+            (None, node) => self.node = node,
             (Some(_), _) => {}
         }
         let storage = volume.storage;
@@ -112,10 +112,10 @@ mod tests {
             "an unregistered datanode requires all volumes"
         );
         record_node(&good, NodeId::new(5)).expect("writes");
-        let found = open(&[empty.clone(), good, absent.clone()]).expect("one volume is enough");
-        assert_eq!(found.opened.keys().collect::<Vec<_>>(), [&storage]);
-        assert_eq!(found.unavailable.iter().map(|volume| &volume.path).collect::<Vec<_>>(), [&empty, &absent]);
-        assert!(found.unavailable[0].reason.contains("format "), "{:?}", found.unavailable);
+        let volumes = open(&[empty.clone(), good, absent.clone()]).expect("one volume is enough");
+        assert_eq!(volumes.opened.keys().collect::<Vec<_>>(), [&storage]);
+        assert_eq!(volumes.unavailable.iter().map(|volume| &volume.path).collect::<Vec<_>>(), [&empty, &absent]);
+        assert!(volumes.unavailable[0].reason.contains("format "), "{:?}", volumes.unavailable);
         assert_eq!(std::fs::read_dir(&empty).expect("reads").count(), 0, "an unformatted directory must stay empty");
         assert!(matches!(open(&[empty, absent]), Err(IdentityError::Missing { .. })));
     }

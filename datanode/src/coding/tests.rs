@@ -112,7 +112,7 @@ impl LocalStripe {
         let mut stripe = Self::unencoded().await;
         let result = run_encode(&stripe.node, &stripe.encode_task(&[0, 1])).await;
         assert_eq!(result.error, None);
-        stripe.wire.parity_checksums = result.stripe.expect("an outcome").checksums;
+        stripe.wire.parity_checksums = result.stripe.expect("the result has a stripe outcome").checksums;
         stripe
     }
 
@@ -149,8 +149,9 @@ impl LocalStripe {
     /// Returns the sources that the layout lists for a block.
     fn sources(&mut self, block: TestBlock) -> &mut Vec<v1::Location> {
         let members = self.wire.data.iter_mut().flat_map(|column| &mut column.blocks);
-        let listed = members.chain(&mut self.wire.parity).find(|listed| listed.block == Some(block.id.into()));
-        &mut listed.expect("a block of the stripe").sources
+        let stripe_block =
+            members.chain(&mut self.wire.parity).find(|stripe_block| stripe_block.block == Some(block.id.into()));
+        &mut stripe_block.expect("the block belongs to the stripe").sources
     }
 
     async fn store(&self, volume: usize, block: TestBlock, content: Vec<u8>) {

@@ -155,9 +155,9 @@ mod tests {
     fn every_flipped_bit_is_detected() {
         let bytes = first_sector(&header().encode());
         for bit in 0..8 * bytes.len() {
-            let mut bad = bytes;
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(ReplicaHeader::decode(&bad).is_err(), "bit {bit}");
+            let mut corrupt_bytes = bytes;
+            corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(ReplicaHeader::decode(&corrupt_bytes).is_err(), "bit {bit}");
         }
     }
 

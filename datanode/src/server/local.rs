@@ -35,18 +35,18 @@ pub(crate) async fn serve(node: Arc<NodeContext>, local: LocalListener, stop: Ca
     let capacity = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
-        let accepted = async {
+        let accept = async {
             let capacity = Arc::clone(&capacity).acquire_owned().await.expect("the semaphore is never closed");
             (local.listener.accept().await, capacity)
         };
         tokio::select! {
             () = stop.cancelled() => break,
             Some(_) = connections.join_next() => {}
-            (accepted, capacity) = accepted => match accepted {
+            (accept, capacity) = accept => match accept {
                 Ok((stream, _)) => {
                     let node = Arc::clone(&node);
                     connections.spawn(async move {
-                        match timeout(DEADLINE, exchange(&node, stream)).await {
+                        match timeout(DEADLINE, serve_connection(&node, stream)).await {
                             Ok(Ok(())) => {}
                             Ok(Err(error)) => debug!(%error, "local connection closed"),
                             Err(_) => debug!("local connection timed out"),
@@ -65,46 +65,49 @@ pub(crate) async fn serve(node: Arc<NodeContext>, local: LocalListener, stop: Ca
 }
 
 /// Serves the handshake and one request.
-async fn exchange(node: &Arc<NodeContext>, mut stream: UnixStream) -> io::Result<()> {
-    let mut received = BytesMut::new();
-    let Some(Control::Hello(hello)) = next(&mut stream, &mut received).await? else {
-        return fail(&mut stream, Failed::new(NO_STORAGE, Code::InvalidArgument, "the first message must be a hello"))
-            .await;
+async fn serve_connection(node: &Arc<NodeContext>, mut stream: UnixStream) -> io::Result<()> {
+    let mut buffer = BytesMut::new();
+    let Some(Control::Hello(hello)) = next_control(&mut stream, &mut buffer).await? else {
+        return send_failure(
+            &mut stream,
+            Failed::new(NO_STORAGE, Code::InvalidArgument, "the first message must be a hello"),
+        )
+        .await;
     };
     if let Err(reason) = hello.check(node.cluster) {
-        return fail(&mut stream, Failed::new(NO_STORAGE, Code::Incompatible, reason)).await;
+        return send_failure(&mut stream, Failed::new(NO_STORAGE, Code::Incompatible, reason)).await;
     }
     stream.write_all(&Control::HelloAck(HelloAck { version: VERSION }).to_frame()).await?;
-    let Some(Control::OpenLocal(request)) = next(&mut stream, &mut received).await? else {
-        return fail(
+    let Some(Control::OpenLocal(request)) = next_control(&mut stream, &mut buffer).await? else {
+        return send_failure(
             &mut stream,
             Failed::new(NO_STORAGE, Code::InvalidArgument, "this socket accepts only requests to open replica files"),
         )
         .await;
     };
-    let opened = open(node, &request).await;
-    node.metrics.count_local_open(opened.as_ref().err().map(|failed| failed.code));
-    match opened {
+    let result = open(node, &request).await;
+    node.metrics.count_local_open(result.as_ref().err().map(|failure| failure.code));
+    match result {
         Ok(replica) => {
             let length = ByteSize::new(replica.extent.length);
             let data = replica.data(0);
             let checksums = replica.checksum_offset(0);
-            let opened = Control::OpenedLocal(OpenedLocal { length, data, words: checksums });
-            send_with_descriptor(&stream, &opened.to_frame(), &replica.file).await
+            let reply = Control::OpenedLocal(OpenedLocal { length, data, words: checksums });
+            send_with_descriptor(&stream, &reply.to_frame(), &replica.file).await
         }
-        Err(failed) => fail(&mut stream, failed).await,
+        Err(failure) => send_failure(&mut stream, failure).await,
     }
 }
 
 /// Opens the requested replica. Fails unless the token permits reading and the replica is complete.
 async fn open(node: &Arc<NodeContext>, request: &OpenLocal) -> Result<ReadableReplica, Failed> {
     let OpenLocal { block, generation, storage, ref token } = *request;
-    let failed = |code, reason: String| Failed::new(storage, code, reason);
+    let failure = |code, reason: String| Failed::new(storage, code, reason);
     if let Err(error) = node.tokens.check(token, block, generation, &[Right::Read]) {
-        return Err(failed(error.code(), error.to_string()));
+        return Err(failure(error.code(), error.to_string()));
     }
     let Some(volume) = node.volumes.get(&storage) else {
-        return Err(failed(Code::NoSuchBlock, "the storage is not on this node".to_owned()));
+        return Err(failure(Code::NoSuchBlock, "the storage is not on this node".to_owned()));
     };
     let job_volume = Arc::clone(volume);
     let replica = match volume.disk.run(move || job_volume.open_replica(block, generation)).await {
@@ -118,32 +121,32 @@ async fn open(node: &Arc<NodeContext>, request: &OpenLocal) -> Result<ReadableRe
             } else if matches!(error, StoreError::Io { .. }) {
                 volume.suspect(block, generation);
             }
-            return Err(failed(error.code(), error.to_string()));
+            return Err(failure(error.code(), error.to_string()));
         }
-        Err(stopped) => return Err(failed(Code::Io, stopped.to_string())),
+        Err(error) => return Err(failure(Code::Io, error.to_string())),
     };
     if !replica.complete {
-        return Err(failed(Code::Busy, "it is being written; read it over the network".to_owned()));
+        return Err(failure(Code::Busy, "it is being written; read it over the network".to_owned()));
     }
     Ok(replica)
 }
 
-async fn fail(stream: &mut UnixStream, failed: Failed) -> io::Result<()> {
-    stream.write_all(&Control::Failed(failed).to_frame()).await
+async fn send_failure(stream: &mut UnixStream, failure: Failed) -> io::Result<()> {
+    stream.write_all(&Control::Failed(failure).to_frame()).await
 }
 
 /// Returns the next control frame, or `None` if the reader disconnects, sends data, or exceeds `MAX_REQUEST`.
-async fn next(stream: &mut UnixStream, received: &mut BytesMut) -> io::Result<Option<Control>> {
+async fn next_control(stream: &mut UnixStream, buffer: &mut BytesMut) -> io::Result<Option<Control>> {
     loop {
-        match transfer::frame::decode(received) {
+        match transfer::frame::decode(buffer) {
             Ok(Some(Frame::Control(control))) => return Ok(Some(control)),
             Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => return Ok(None),
-            Ok(None) if received.len() > MAX_REQUEST => return Ok(None),
+            Ok(None) if buffer.len() > MAX_REQUEST => return Ok(None),
             Ok(None) => {}
             Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
         }
-        received.reserve(READ_SIZE);
-        if stream.read_buf(received).await? == 0 {
+        buffer.reserve(READ_SIZE);
+        if stream.read_buf(buffer).await? == 0 {
             return Ok(None);
         }
     }

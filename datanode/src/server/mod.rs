@@ -53,7 +53,7 @@ pub(crate) async fn serve(
     let at_limit = Arc::new(Notify::new());
     let mut connections = JoinSet::new();
     loop {
-        let accepted = async {
+        let accept = async {
             if capacity.available_permits() == 0 {
                 at_limit.notify_one();
             }
@@ -63,7 +63,7 @@ pub(crate) async fn serve(
         tokio::select! {
             () = stop.cancelled() => break,
             Some(_) = connections.join_next() => {}
-            (accepted, capacity) = accepted => match accepted {
+            (accept, capacity) = accept => match accept {
                 Ok((stream, peer)) => {
                     let node = Arc::clone(&node);
                     let acceptor = acceptor.clone();
@@ -94,21 +94,21 @@ async fn serve_connection(
     acceptor: Option<Acceptor>,
     at_limit: &Notify,
 ) -> Result<(), ConnectionError> {
-    let accepted = match acceptor {
+    let accepted_stream = match acceptor {
         Some(acceptor) => acceptor.accept(stream, peer).await?,
         None => AcceptedStream::Plain(stream),
     };
-    let is_exposed = matches!(accepted, AcceptedStream::Plain(_)) && !peer.ip().to_canonical().is_loopback();
-    let mut connection = TransferConnection::new(accepted.into(), &node.buffers)?;
+    let is_exposed = matches!(accepted_stream, AcceptedStream::Plain(_)) && !peer.ip().to_canonical().is_loopback();
+    let mut connection = TransferConnection::new(accepted_stream.into(), &node.buffers)?;
     if is_exposed {
-        let failed = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines must be encrypted");
-        return connection.writer.send(&Control::Failed(failed)).await;
+        let failure = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines must be encrypted");
+        return connection.writer.send(&Control::Failed(failure)).await;
     }
     match serve_requests(node, &mut connection, at_limit).await {
         // Report the error, so that the sender can retry.
         Err(error @ (ConnectionError::Frame(_) | ConnectionError::DataWithoutRequest)) => {
-            let failed = Failed::new(NO_STORAGE, error.code(), &error);
-            connection.writer.send(&Control::Failed(failed)).await?;
+            let failure = Failed::new(NO_STORAGE, error.code(), &error);
+            connection.writer.send(&Control::Failed(failure)).await?;
             connection.drain().await;
             Err(error)
         }
@@ -127,15 +127,15 @@ async fn serve_requests(
     connection: &mut TransferConnection,
     at_limit: &Notify,
 ) -> Result<(), ConnectionError> {
-    let first = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
-    let hello = match first.map_err(|_| ConnectionError::TimedOut { description: "the hello" })?? {
+    let first_frame = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
+    let hello = match first_frame.map_err(|_| ConnectionError::TimedOut { description: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
         Some(_) => return Err(ConnectionError::Unexpected { description: "another frame before its hello" }),
         None => return Ok(()),
     };
     if let Err(reason) = hello.check(node.cluster) {
-        let failed = Failed::new(NO_STORAGE, Code::Incompatible, reason);
-        return connection.writer.send(&Control::Failed(failed)).await;
+        let failure = Failed::new(NO_STORAGE, Code::Incompatible, reason);
+        return connection.writer.send(&Control::Failed(failure)).await;
     }
     connection.writer.send(&Control::HelloAck(HelloAck { version: VERSION })).await?;
     // Peers replace a connection that turns out to be closed only if they have used it before.
@@ -148,17 +148,17 @@ async fn serve_requests(
         };
         let Ok(frame) = frame else { return Ok(()) };
         has_served = true;
-        let next = match frame? {
+        let action = match frame? {
             None => return Ok(()),
             Some(Frame::Control(Control::Setup(setup))) => write::serve(node, connection, setup).await?,
             Some(Frame::Control(Control::Read(request))) => read::serve(node, connection, request).await?,
             Some(Frame::Control(_) | Frame::Packet(_) | Frame::Piece(_)) => {
-                let failed = Failed::new(NO_STORAGE, Code::InvalidArgument, "expected the start of an operation");
-                connection.writer.send(&Control::Failed(failed)).await?;
+                let failure = Failed::new(NO_STORAGE, Code::InvalidArgument, "expected the start of an operation");
+                connection.writer.send(&Control::Failed(failure)).await?;
                 ConnectionAction::Close
             }
         };
-        if next == ConnectionAction::Close {
+        if action == ConnectionAction::Close {
             return Ok(());
         }
     }

@@ -48,12 +48,12 @@ pub(super) async fn serve(
     };
     // The disk threads get their own descriptor, because the connection may be dropped while they send.
     let socket =
-        client.writer.unencrypted_socket().map(|plain| plain.as_fd().try_clone_to_owned()).transpose()?.map(Arc::new);
+        client.writer.unencrypted_socket().map(|stream| stream.as_fd().try_clone_to_owned()).transpose()?.map(Arc::new);
     let job_socket = socket.clone();
     let job_volume = Arc::clone(volume);
     let job_request = request.clone();
-    let mut submitted = Instant::now();
-    let started = volume.disk.run(move || {
+    let mut submitted_at = Instant::now();
+    let first_job = volume.disk.run(move || {
         let mut sender = ReplicaSender::start(
             &job_volume,
             &job_request,
@@ -62,8 +62,8 @@ pub(super) async fn serve(
         let progress = sender.step(job_socket.as_deref());
         Ok::<_, StoreError>((sender, progress))
     });
-    let (mut sender, mut progress) = match started.await {
-        Ok(Ok(started)) => started,
+    let (mut sender, mut progress) = match first_job.await {
+        Ok(Ok(state)) => state,
         Ok(Err(error)) => {
             if error.is_damage() {
                 report(node, &request, &error);
@@ -72,15 +72,15 @@ pub(super) async fn serve(
             }
             return refuse(node, client, request.storage, error.code(), error).await;
         }
-        Err(stopped) => return refuse(node, client, request.storage, Code::Io, stopped).await,
+        Err(error) => return refuse(node, client, request.storage, Code::Io, error).await,
     };
-    let mut counted = sender.first;
+    let mut counted_offset = sender.first;
     loop {
-        node.metrics.sent.inc_by(sender.next - counted);
+        node.metrics.sent.inc_by(sender.next - counted_offset);
         if is_client {
-            node.client_reads.record_bytes(sender.next - counted, submitted.elapsed());
+            node.client_reads.record_bytes(sender.next - counted_offset, submitted_at.elapsed());
         }
-        counted = sender.next;
+        counted_offset = sender.next;
         match progress {
             Ok(SendProgress::Done) => {
                 node.metrics.count_read(None);
@@ -105,13 +105,13 @@ pub(super) async fn serve(
             }
         }
         let job_socket = socket.clone();
-        submitted = Instant::now();
-        let next = volume.disk.run(move || {
+        submitted_at = Instant::now();
+        let step = volume.disk.run(move || {
             let progress = sender.step(job_socket.as_deref());
             (sender, progress)
         });
-        let Ok(next) = next.await else { return Ok(ConnectionAction::Close) };
-        (sender, progress) = next;
+        let Ok(step) = step.await else { return Ok(ConnectionAction::Close) };
+        (sender, progress) = step;
     }
 }
 
@@ -177,11 +177,11 @@ struct ReplicaSender {
     piece_end: u64,
     end: u64,
     /// The maximum number of data bytes in a piece.
-    piece: u64,
+    max_piece_length: u64,
 }
 
 impl ReplicaSender {
-    fn start(volume: &Volume, request: &Read, piece: usize) -> Result<Self, StoreError> {
+    fn start(volume: &Volume, request: &Read, max_piece_length: usize) -> Result<Self, StoreError> {
         let replica = volume.open_replica(request.block, request.generation)?;
         let reply = reply_to(request, replica.extent.length, replica.complete);
         let start = reply.offset.get();
@@ -194,7 +194,7 @@ impl ReplicaSender {
             next: start,
             piece_end: start,
             end,
-            piece: piece as u64,
+            max_piece_length: max_piece_length as u64,
         })
     }
 
@@ -210,10 +210,10 @@ impl ReplicaSender {
                 self.next_piece().map_err(SendError::Replica)?;
             }
             while self.head_sent < self.head.len() {
-                let more = if self.next < self.piece_end { SendFlags::MORE } else { SendFlags::empty() };
-                let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more;
+                let more_flag = if self.next < self.piece_end { SendFlags::MORE } else { SendFlags::empty() };
+                let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more_flag;
                 match rustix::net::send(socket, &self.head[self.head_sent..], flags) {
-                    Ok(sent) => self.head_sent += sent,
+                    Ok(bytes_sent) => self.head_sent += bytes_sent,
                     Err(Errno::WOULDBLOCK) => return Ok(SendProgress::Blocked),
                     Err(Errno::INTR) => {}
                     Err(errno) => return Err(SendError::Peer(errno.into())),
@@ -225,13 +225,13 @@ impl ReplicaSender {
             if budget == 0 {
                 return Ok(SendProgress::Yielded);
             }
-            let mut from = self.replica.data(self.next);
+            let mut position = self.replica.data(self.next);
             let count = (self.piece_end - self.next).min(budget);
-            match rustix::fs::sendfile(socket, &self.replica.file, Some(&mut from), count as usize) {
+            match rustix::fs::sendfile(socket, &self.replica.file, Some(&mut position), count as usize) {
                 Ok(0) => return Err(SendError::Replica(io::ErrorKind::UnexpectedEof.into())),
-                Ok(sent) => {
-                    self.next += sent as u64;
-                    budget -= (sent as u64).min(budget);
+                Ok(bytes_sent) => {
+                    self.next += bytes_sent as u64;
+                    budget -= (bytes_sent as u64).min(budget);
                 }
                 Err(Errno::WOULDBLOCK) => return Ok(SendProgress::Blocked),
                 Err(Errno::INTR) => {}
@@ -245,13 +245,13 @@ impl ReplicaSender {
         if self.next < self.end {
             self.next_piece()?;
         }
-        let data = self.head.len();
-        let end = data + (self.piece_end - self.next) as usize;
-        let from = self.replica.data(self.next);
-        self.head.reserve_exact(end - data);
+        let data_start = self.head.len();
+        let end = data_start + (self.piece_end - self.next) as usize;
+        let file_offset = self.replica.data(self.next);
+        self.head.reserve_exact(end - data_start);
         // Read into the spare capacity to avoid zeroing it first.
         while self.head.len() < end {
-            let position = from + (self.head.len() - data) as u64;
+            let position = file_offset + (self.head.len() - data_start) as u64;
             if retry_on_intr(|| pread(&self.replica.file, spare_capacity(&mut self.head), position))? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
@@ -262,7 +262,7 @@ impl ReplicaSender {
     }
 
     fn next_piece(&mut self) -> io::Result<()> {
-        let length = (self.end - self.next).min(self.piece);
+        let length = (self.end - self.next).min(self.max_piece_length);
         if self.head_sent == self.head.len() {
             self.head.clear();
             self.head_sent = 0;

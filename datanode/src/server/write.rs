@@ -54,8 +54,8 @@ async fn write(
     setup: Setup,
 ) -> Result<ConnectionAction, ConnectionError> {
     let (volume, is_client) = match check(node, &setup) {
-        Ok(checked) => checked,
-        Err(failed) => return refuse(node, upstream, failed).await,
+        Ok(target) => target,
+        Err(failure) => return refuse(node, upstream, failure).await,
     };
     let (local, downstream) = {
         let begin = BeginWrite {
@@ -69,9 +69,9 @@ async fn write(
         let local = async {
             let job_volume = Arc::clone(&volume);
             let begin = move || if is_client { job_volume.begin_for_client(&begin) } else { job_volume.begin(&begin) };
-            let opened = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
+            let result = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
             progress.mark_local_ready();
-            opened
+            result
         };
         let downstream = async {
             let downstream = connect_downstream(node, &setup, &progress).await;
@@ -81,23 +81,23 @@ async fn write(
         with_progress_reports(upstream, &volume, &progress, async { tokio::join!(local, downstream) }).await?
     };
     let (extent, acked) = match local {
-        Ok(Ok(Ok(opened))) => opened,
+        Ok(Ok(Ok(extents))) => extents,
         Ok(Ok(Err(error))) => return refuse(node, upstream, Failed::new(setup.storage, error.code(), error)).await,
-        Ok(Err(stopped)) => return refuse(node, upstream, Failed::new(setup.storage, Code::Io, stopped)).await,
+        Ok(Err(error)) => return refuse(node, upstream, Failed::new(setup.storage, Code::Io, error)).await,
         Err(_) => {
             let reason = format!("the disk took longer than {BEGIN_DEADLINE:?}");
             return refuse(node, upstream, Failed::new(setup.storage, Code::TimedOut, reason)).await;
         }
     };
     volume.count_writer(1);
-    let started = downstream.is_ok();
+    let has_started = downstream.is_ok();
     let result = match downstream {
-        Err(failed) => refuse(node, upstream, failed).await,
+        Err(failure) => refuse(node, upstream, failure).await,
         Ok(downstream) => PipelineHop::new(node, upstream, &volume, &setup, extent, acked, downstream).run().await,
     };
     volume.count_writer(-1);
     // A write that did not start was counted by `refuse`.
-    if started {
+    if has_started {
         let succeeded = matches!(result, Ok(ConnectionAction::Continue));
         node.metrics.count_write((!succeeded).then_some(Code::Io));
     }
@@ -111,28 +111,28 @@ async fn write(
 
 /// Validates a request. Returns its volume, and whether a client has sent it rather than an encoder.
 fn check(node: &NodeContext, setup: &Setup) -> Result<(Arc<Volume>, bool), Failed> {
-    let failed = |code, reason: String| Err(Failed::new(setup.storage, code, reason));
+    let reject = |code, reason: String| Err(Failed::new(setup.storage, code, reason));
     let is_client = match node.tokens.check(&setup.token, setup.block, setup.generation, &[Right::Write]) {
         Ok(()) => true,
         Err(_) if node.tokens.check_parity(&setup.token, setup.block, setup.generation).is_ok() => false,
-        Err(error) => return failed(error.code(), error.to_string()),
+        Err(error) => return reject(error.code(), error.to_string()),
     };
     if setup.downstream.len() >= MAX_HOPS {
-        return failed(Code::InvalidArgument, format!("a pipeline can have at most {MAX_HOPS} hops"));
+        return reject(Code::InvalidArgument, format!("a pipeline can have at most {MAX_HOPS} hops"));
     }
     if setup.max_length == ByteSize::ZERO || setup.max_length > MAX_BLOCK {
-        return failed(Code::TooLarge, format!("the block size limit is {MAX_BLOCK}, not {}", setup.max_length));
+        return reject(Code::TooLarge, format!("the block size limit is {MAX_BLOCK}, not {}", setup.max_length));
     }
     // Require peer tokens, so that a writer cannot make this node connect to an arbitrary host.
     let is_local = |hop: &&Hop| node.address().ip().is_loopback() && hop.address.ip().is_loopback();
     for hop in setup.downstream.iter().filter(|hop| !is_local(hop)) {
         if let Err(error) = node.tokens.check_peer(hop) {
-            return failed(error.code(), format!("not authorized to connect to {}: {error}", hop.address));
+            return reject(error.code(), format!("not authorized to connect to {}: {error}", hop.address));
         }
     }
     match node.volumes.get(&setup.storage) {
         Some(volume) => Ok((Arc::clone(volume), is_client)),
-        None => failed(Code::NotFound, "the storage is not on this node".to_owned()),
+        None => reject(Code::NotFound, "the storage is not on this node".to_owned()),
     }
 }
 
@@ -156,11 +156,11 @@ async fn with_progress_reports<T>(
     work: impl Future<Output = T>,
 ) -> Result<T, ConnectionError> {
     tokio::pin!(work);
-    let mut due = interval_at(Instant::now() + ALIVE_EVERY, ALIVE_EVERY);
+    let mut ticker = interval_at(Instant::now() + ALIVE_EVERY, ALIVE_EVERY);
     loop {
         tokio::select! {
             result = &mut work => return Ok(result),
-            _ = due.tick() => {
+            _ = ticker.tick() => {
                 if progress.waits_for_disk() {
                     volume.request_write_check();
                 }
@@ -181,19 +181,19 @@ async fn connect_downstream(
     };
     let peer = DatanodePeer::from(hop);
     let request = Control::Setup(request);
-    if let Some(mut pooled) = node.peers.reuse(peer) {
-        match set_up(&mut pooled, hop, &request, progress).await {
-            Ok(()) => return Ok(Some((pooled, peer))),
-            Err(SetupError::Failed(failed)) => return Err(failed),
+    if let Some(mut pooled_connection) = node.peers.reuse(peer) {
+        match send_setup(&mut pooled_connection, hop, &request, progress).await {
+            Ok(()) => return Ok(Some((pooled_connection, peer))),
+            Err(SetupError::Failed(failure)) => return Err(failure),
             Err(SetupError::Connection(error)) => debug!(address = %hop.address, %error, "idle connection is dead"),
         }
     }
-    let broken = |error: ConnectionError| Failed::new(hop.storage, error.code(), error);
-    let mut connection = node.peers.open(peer).await.map_err(broken)?;
-    match set_up(&mut connection, hop, &request, progress).await {
+    let to_failure = |error: ConnectionError| Failed::new(hop.storage, error.code(), error);
+    let mut connection = node.peers.open(peer).await.map_err(to_failure)?;
+    match send_setup(&mut connection, hop, &request, progress).await {
         Ok(()) => Ok(Some((connection, peer))),
-        Err(SetupError::Failed(failed)) => Err(failed),
-        Err(SetupError::Connection(error)) => Err(broken(error)),
+        Err(SetupError::Failed(failure)) => Err(failure),
+        Err(SetupError::Connection(error)) => Err(to_failure(error)),
     }
 }
 
@@ -202,7 +202,7 @@ enum SetupError {
     Connection(ConnectionError),
 }
 
-async fn set_up(
+async fn send_setup(
     downstream: &mut TransferConnection,
     hop: &Hop,
     request: &Control,
@@ -220,11 +220,11 @@ async fn set_up(
         match reply.map_err(SetupError::Connection)? {
             Some(Frame::Control(Control::Alive(alive))) => progress.set_downstream(alive.store_times),
             Some(Frame::Control(Control::Ready)) => return Ok(()),
-            Some(Frame::Control(Control::Failed(failed))) => return Err(SetupError::Failed(failed)),
+            Some(Frame::Control(Control::Failed(failure))) => return Err(SetupError::Failed(failure)),
             None => return Err(SetupError::Connection(ConnectionError::Closed)),
             Some(_) => {
-                let failed = Failed::new(hop.storage, Code::Incompatible, "no reply to the pipeline setup");
-                return Err(SetupError::Failed(failed));
+                let failure = Failed::new(hop.storage, Code::Incompatible, "no reply to the pipeline setup");
+                return Err(SetupError::Failed(failure));
             }
         }
     }
@@ -244,9 +244,9 @@ struct PipelineHop<'a> {
     started: Instant,
     downstream: Option<Downstream>,
     /// The packets that have not been submitted to the disk.
-    to_store: Vec<Packet>,
-    storing: Option<(Vec<u64>, StoreJob)>,
-    ending: bool,
+    queued_packets: Vec<Packet>,
+    store_job: Option<(Vec<u64>, StoreJob)>,
+    is_finishing: bool,
 }
 
 /// The connection to the next hop.
@@ -257,7 +257,7 @@ struct Downstream {
     packets: mpsc::Sender<Packet>,
     sender: AbortOnDropHandle<Result<FrameWriter, ConnectionError>>,
     /// The error that has stopped the sending task.
-    broken: Option<ConnectionError>,
+    send_error: Option<ConnectionError>,
 }
 
 impl Downstream {
@@ -272,27 +272,28 @@ impl Downstream {
             Ok(writer)
         });
         let host_watch = PeerWatch::new(peer.address, PROBE_AFTER);
-        Self { peer, host_watch, reader, packets, sender: AbortOnDropHandle::new(sender), broken: None }
+        Self { peer, host_watch, reader, packets, sender: AbortOnDropHandle::new(sender), send_error: None }
     }
 
     /// Returns the next message of the downstream hop, or its loss. Reading continues after a send error, because the
     /// hop may have reported the cause.
     async fn next(&mut self, silent_since: Option<Instant>) -> Input {
-        let lost = |error: ConnectionError| Input::DownstreamLost { code: error.code(), reason: error.to_string() };
+        let loss_input =
+            |error: ConnectionError| Input::DownstreamLost { code: error.code(), reason: error.to_string() };
         loop {
             tokio::select! {
                 frame = self.reader.next() => return match frame {
                     Ok(Some(Frame::Control(control))) => Input::Downstream(control),
-                    Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => lost(ConnectionError::Unexpected { description: "data" }),
-                    Ok(None) => lost(self.broken.take().unwrap_or(ConnectionError::Closed)),
-                    Err(error) if error.code() == Code::Corrupt => lost(error),
-                    Err(error) => lost(self.broken.take().unwrap_or(error)),
+                    Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => loss_input(ConnectionError::Unexpected { description: "data" }),
+                    Ok(None) => loss_input(self.send_error.take().unwrap_or(ConnectionError::Closed)),
+                    Err(error) if error.code() == Code::Corrupt => loss_input(error),
+                    Err(error) => loss_input(self.send_error.take().unwrap_or(error)),
                 },
                 () = self.host_watch.gone(silent_since) => {
                     return Input::DownstreamLost { code: Code::TimedOut, reason: HOST_UNREACHABLE.to_owned() };
                 }
-                sent = &mut self.sender, if self.broken.is_none() => {
-                    self.broken = Some(match sent {
+                result = &mut self.sender, if self.send_error.is_none() => {
+                    self.send_error = Some(match result {
                         Ok(Err(error)) => error,
                         Ok(Ok(_)) | Err(_) => ConnectionError::Closed,
                     });
@@ -327,16 +328,16 @@ impl<'a> PipelineHop<'a> {
             relay: RelayMachine::new(setup, extent),
             started: Instant::now(),
             downstream: downstream.map(|(connection, peer)| Downstream::new(connection, peer)),
-            to_store: Vec::new(),
-            storing: None,
-            ending: false,
+            queued_packets: Vec::new(),
+            store_job: None,
+            is_finishing: false,
         }
     }
 
     async fn run(mut self) -> Result<ConnectionAction, ConnectionError> {
         self.upstream.writer.send(&Control::Ready).await?;
         loop {
-            self.store();
+            self.submit_packets();
             let inputs = match self.next_event().await {
                 HopEvent::Upstream(error) => return Err(error),
                 HopEvent::Input(Input::Stored { .. }) => self.take_stored_inputs(),
@@ -344,8 +345,8 @@ impl<'a> PipelineHop<'a> {
             };
             for input in inputs {
                 for output in self.relay.handle(self.started.elapsed(), input) {
-                    if let Some(next) = self.apply(output).await? {
-                        return Ok(next);
+                    if let Some(action) = self.apply(output).await? {
+                        return Ok(action);
                     }
                 }
             }
@@ -353,39 +354,39 @@ impl<'a> PipelineHop<'a> {
     }
 
     /// Submits the queued packets to the disk. Only one job runs at a time, which keeps the packets in order.
-    fn store(&mut self) {
-        if self.storing.is_some() || self.to_store.is_empty() {
+    fn submit_packets(&mut self) {
+        if self.store_job.is_some() || self.queued_packets.is_empty() {
             return;
         }
-        let packets = std::mem::take(&mut self.to_store);
+        let packets = std::mem::take(&mut self.queued_packets);
         let sequences = packets.iter().map(|packet| packet.sequence).collect();
         let volume = Arc::clone(self.volume);
         let job_volume = Arc::clone(self.volume);
         let Setup { block, generation, .. } = *self.setup;
         let node = Arc::clone(self.node);
         let started = Instant::now();
-        let pieces = packets.len() as u64;
+        let packet_count = packets.len() as u64;
         let job = Box::pin(async move {
-            let stored = volume.disk.run(move || job_volume.append(block, generation, &packets)).await;
+            let result = volume.disk.run(move || job_volume.append(block, generation, &packets)).await;
             node.longest_store_wait.record(started.elapsed());
-            node.client_writes.record(pieces, started.elapsed());
-            stored
+            node.client_writes.record(packet_count, started.elapsed());
+            result
         });
-        self.storing = Some((sequences, job));
+        self.store_job = Some((sequences, job));
     }
 
     /// Returns one input for each packet of the disk job that has just succeeded.
     fn take_stored_inputs(&mut self) -> Vec<Input> {
-        let (sequences, _) = self.storing.take().expect("a store job is pending");
+        let (sequences, _) = self.store_job.take().expect("a store job is pending");
         sequences.into_iter().map(|sequence| Input::Stored { sequence }).collect()
     }
 
     async fn next_event(&mut self) -> HopEvent {
         let window = (MAX_TOTAL_WINDOW / (self.node.writers() as usize).max(1)).clamp(MIN_WINDOW, WINDOW);
-        let can_receive = !self.ending && self.relay.outstanding() < window;
+        let can_receive = !self.is_finishing && self.relay.outstanding() < window;
         let deadline = self.relay.deadline().map(|deadline| self.started + deadline);
-        let storing = async {
-            match &mut self.storing {
+        let store_job = async {
+            match &mut self.store_job {
                 Some((sequences, job)) => (sequences.last().copied(), job.await),
                 None => std::future::pending().await,
             }
@@ -397,23 +398,23 @@ impl<'a> PipelineHop<'a> {
                 None => std::future::pending().await,
             }
         };
-        let due = async {
+        let timer = async {
             match deadline {
                 Some(deadline) => sleep_until(deadline).await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            (last, result) = storing => HopEvent::Input(match result {
-                Ok(Ok(())) => Input::Stored { sequence: last.expect("a job has packets") },
+            (last_sequence, result) = store_job => HopEvent::Input(match result {
+                Ok(Ok(())) => Input::Stored { sequence: last_sequence.expect("a job has packets") },
                 Ok(Err(error)) => Input::StoreFailed { code: error.code(), reason: error.to_string() },
-                Err(stopped) => Input::StoreFailed { code: Code::Io, reason: stopped.to_string() },
+                Err(error) => Input::StoreFailed { code: Code::Io, reason: error.to_string() },
             }),
             input = downstream => HopEvent::Input(input),
-            () = due => HopEvent::Input(Input::Tick),
+            () = timer => HopEvent::Input(Input::Tick),
             frame = self.upstream.reader.next(), if can_receive => match frame {
                 Ok(Some(Frame::Packet(packet))) => {
-                    self.ending = packet.flags.has(Flags::FINISH);
+                    self.is_finishing = packet.flags.has(Flags::FINISH);
                     self.node.metrics.received.inc_by(packet.data.len() as u64);
                     HopEvent::Input(Input::Packet(packet))
                 }
@@ -432,7 +433,7 @@ impl<'a> PipelineHop<'a> {
 
     async fn apply(&mut self, output: Output) -> Result<Option<ConnectionAction>, ConnectionError> {
         match output {
-            Output::Store(packet) => self.to_store.push(packet),
+            Output::Store(packet) => self.queued_packets.push(packet),
             Output::Forward(packet) => {
                 let downstream = self.downstream.as_ref().expect("only a hop with a successor forwards");
                 // The channel holds a whole window, so it is never full. If it is closed, `Downstream::next` reports
@@ -458,7 +459,7 @@ impl<'a> PipelineHop<'a> {
 
     /// Returns the downstream connection to the pool for another pipeline.
     async fn release_downstream(&mut self) {
-        if let Some(Downstream { peer, reader, packets, sender, broken: None, .. }) = self.downstream.take() {
+        if let Some(Downstream { peer, reader, packets, sender, send_error: None, .. }) = self.downstream.take() {
             drop(packets);
             if let Ok(Ok(writer)) = sender.await {
                 self.node.peers.release(peer, TransferConnection { reader, writer });

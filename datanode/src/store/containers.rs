@@ -91,7 +91,7 @@ impl Containers {
     }
 
     pub(super) fn generations(&self, block: BlockId) -> Vec<GenStamp> {
-        let matching_generation = |(found, generation)| (found == block).then_some(generation);
+        let matching_generation = |(record_block, generation)| (record_block == block).then_some(generation);
         self.table().list(Bucket::of(block), Some(block)).map_while(matching_generation).collect()
     }
 
@@ -105,7 +105,7 @@ impl Containers {
         let Some(entry) = self.entry(block, generation) else { return Ok(None) };
         match self.read(entry, SEAL.end) {
             Err(_) if self.entry(block, generation) != Some(entry) => Ok(None),
-            read => Ok(read?.map(|_| entry)),
+            result => Ok(result?.map(|_| entry)),
         }
     }
 
@@ -124,11 +124,11 @@ impl Containers {
 
     /// Reads the first `bytes` of a record. If it has been erased, removes it from the table and returns `None`.
     fn read(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
-        let found = self.read_entry(entry, bytes)?;
-        if found.is_none() {
+        let record = self.read_entry(entry, bytes)?;
+        if record.is_none() {
             self.forget(entry);
         }
-        Ok(found)
+        Ok(record)
     }
 
     fn read_entry(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
@@ -138,14 +138,18 @@ impl Containers {
         match self.files.open(container).and_then(|file| file.read_exact_at(&mut record, offset.into())) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return damaged("its container is truncated"),
-            read => read.map_err(io_context("reading a container"))?,
+            result => result.map_err(io_context("reading a container"))?,
         }
         // A copy of a volume may have zeros for holes.
         if record[..SEAL.end].iter().all(|byte| *byte == 0) {
             return Ok(None);
         }
-        let (header, found) = container::decode_header(&record, container, offset)?;
-        if found == entry { Ok(Some((header, record))) } else { damaged("the record belongs to another replica") }
+        let (header, actual_entry) = container::decode_header(&record, container, offset)?;
+        if actual_entry == entry {
+            Ok(Some((header, record)))
+        } else {
+            damaged("the record belongs to another replica")
+        }
     }
 
     /// Evicts a record from the page cache, so that the next read comes from the disk. Errors are ignored.

@@ -20,7 +20,7 @@ impl RecentDeletions {
     /// Records the deletion of all generations up to and including `generation`.
     pub(super) fn record(&mut self, block: BlockId, generation: GenStamp) {
         match self.newest.get_mut(&block) {
-            Some(known) => *known = generation.max(*known),
+            Some(newest_generation) => *newest_generation = generation.max(*newest_generation),
             None => {
                 self.newest.insert(block, generation);
                 self.order.push_back(block);
@@ -53,14 +53,14 @@ mod tests {
     #[test]
     fn oldest_deletion_is_evicted_at_capacity() {
         let block = |inode| BlockId::new(InodeId::new(inode), 0);
-        let mut deleted = RecentDeletions::default();
-        deleted.record(block(0), GenStamp::new(3));
-        deleted.record(block(0), GenStamp::new(2));
-        assert!(deleted.contains(block(0), GenStamp::new(3)) && !deleted.contains(block(0), GenStamp::new(4)));
-        deleted.forget(block(0));
-        assert!(!deleted.contains(block(0), GenStamp::new(1)));
-        (0..=CAPACITY as u64).for_each(|inode| deleted.record(block(inode), GenStamp::FIRST));
-        assert!(!deleted.contains(block(0), GenStamp::FIRST) && deleted.contains(block(1), GenStamp::FIRST));
-        assert_eq!((deleted.newest.len(), deleted.order.len()), (CAPACITY, CAPACITY));
+        let mut deletions = RecentDeletions::default();
+        deletions.record(block(0), GenStamp::new(3));
+        deletions.record(block(0), GenStamp::new(2));
+        assert!(deletions.contains(block(0), GenStamp::new(3)) && !deletions.contains(block(0), GenStamp::new(4)));
+        deletions.forget(block(0));
+        assert!(!deletions.contains(block(0), GenStamp::new(1)));
+        (0..=CAPACITY as u64).for_each(|inode| deletions.record(block(inode), GenStamp::FIRST));
+        assert!(!deletions.contains(block(0), GenStamp::FIRST) && deletions.contains(block(1), GenStamp::FIRST));
+        assert_eq!((deletions.newest.len(), deletions.order.len()), (CAPACITY, CAPACITY));
     }
 }

@@ -62,9 +62,9 @@ struct SyncGate {
 struct SyncGateState {
     started: u64,
     completed: u64,
-    running: bool,
-    failed: Option<String>,
-    waiting: usize,
+    is_running: bool,
+    failure: Option<String>,
+    waiters: usize,
 }
 
 /// The error of a directory sync.
@@ -91,7 +91,7 @@ impl DirectorySyncer {
         });
         let mut gates = self.gates.lock();
         // Only this thread and the map hold the gate, so the next caller can start with a new one.
-        if Arc::strong_count(&gate) == 2 && gate.state.lock().failed.is_none() {
+        if Arc::strong_count(&gate) == 2 && gate.state.lock().failure.is_none() {
             gates.remove(path);
         }
         result
@@ -133,32 +133,32 @@ impl SyncGate {
     /// (invariant 1).
     fn sync_or_join(&self, sync: impl FnOnce() -> Result<(), DirectorySyncError>) -> Result<(), DirectorySyncError> {
         let mut state = self.state.lock();
-        let required = state.started + 1;
+        let required_sequence = state.started + 1;
         loop {
             // A failed sync is not retried (invariant 3).
-            if let Some(reason) = &state.failed {
+            if let Some(reason) = &state.failure {
                 return Err(DirectorySyncError::Sync(reason.clone()));
             }
-            if state.completed >= required {
+            if state.completed >= required_sequence {
                 return Ok(());
             }
-            if !state.running {
+            if !state.is_running {
                 break;
             }
-            state.waiting += 1;
+            state.waiters += 1;
             state = self.changed.wait(state);
-            state.waiting -= 1;
+            state.waiters -= 1;
         }
-        state.running = true;
+        state.is_running = true;
         state.started += 1;
         let sequence = state.started;
         drop(state);
         let result = sync();
         let mut state = self.state.lock();
-        state.running = false;
+        state.is_running = false;
         match &result {
             Ok(()) => state.completed = sequence,
-            Err(DirectorySyncError::Sync(reason)) => state.failed = Some(reason.clone()),
+            Err(DirectorySyncError::Sync(reason)) => state.failure = Some(reason.clone()),
             // The next caller may be able to open the directory.
             Err(DirectorySyncError::Open(_)) => {}
         }
@@ -178,13 +178,13 @@ mod tests {
     #[derive(Debug)]
     struct BlockingSync {
         started: Mutex<Sender<PathBuf>>,
-        end: Mutex<Receiver<io::Result<()>>>,
+        results: Mutex<Receiver<io::Result<()>>>,
     }
 
     impl SyncDirectory for BlockingSync {
         fn sync(&self, _: &File, path: &Path) -> io::Result<()> {
             self.started.lock().send(path.to_owned()).expect("the receiver is open");
-            self.end.lock().recv().expect("the test sends a result")
+            self.results.lock().recv().expect("the test sends a result")
         }
     }
 
@@ -192,7 +192,7 @@ mod tests {
         directory: tempfile::TempDir,
         directories: DirectorySyncer,
         started: Receiver<PathBuf>,
-        end: Sender<io::Result<()>>,
+        results: Sender<io::Result<()>>,
     }
 
     const TIMEOUT: Duration = Duration::from_secs(30);
@@ -200,12 +200,12 @@ mod tests {
     impl SyncFixture {
         fn new() -> Self {
             let (started_sender, started) = channel();
-            let (end, end_receiver) = channel();
+            let (results, result_receiver) = channel();
             let directories = DirectorySyncer::new(Box::new(BlockingSync {
                 started: Mutex::new(started_sender),
-                end: Mutex::new(end_receiver),
+                results: Mutex::new(result_receiver),
             }));
-            Self { directory: tempfile::tempdir().expect("a directory"), directories, started, end }
+            Self { directory: tempfile::tempdir().expect("a directory"), directories, started, results }
         }
 
         fn path(&self) -> &Path {
@@ -214,9 +214,9 @@ mod tests {
 
         fn wait_for_waiters(&self, count: usize) {
             let deadline = Instant::now() + TIMEOUT;
-            let waiting = || self.directories.gates.lock().get(self.path()).map(|gate| gate.state.lock().waiting);
-            while waiting() != Some(count) {
-                assert!(Instant::now() < deadline, "expected {count} waiters, found {:?}", waiting());
+            let waiters = || self.directories.gates.lock().get(self.path()).map(|gate| gate.state.lock().waiters);
+            while waiters() != Some(count) {
+                assert!(Instant::now() < deadline, "expected {count} waiters, found {:?}", waiters());
                 std::thread::yield_now();
             }
         }
@@ -237,11 +237,11 @@ mod tests {
             fixture.expect_sync_start();
             let others: Vec<_> = (0..5).map(|_| scope.spawn(|| directories.sync(path).is_ok())).collect();
             fixture.wait_for_waiters(5);
-            fixture.end.send(Ok(())).expect("the sync is blocked");
+            fixture.results.send(Ok(())).expect("the sync is blocked");
             fixture.expect_sync_start();
             assert!(first.join().expect("no panic"), "the first caller must not wait for later ones");
             assert!(others.iter().all(|other| !other.is_finished()), "later callers must wait for the second sync");
-            fixture.end.send(Ok(())).expect("the sync is blocked");
+            fixture.results.send(Ok(())).expect("the sync is blocked");
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
         assert!(fixture.started.try_recv().is_err(), "expected exactly two syncs");
@@ -259,7 +259,7 @@ mod tests {
             fixture.expect_sync_start();
             let others: Vec<_> = (0..3).map(|_| scope.spawn(|| directories.sync(path).is_err())).collect();
             fixture.wait_for_waiters(3);
-            fixture.end.send(Err(io::Error::from_raw_os_error(libc::EIO))).expect("the sync is blocked");
+            fixture.results.send(Err(io::Error::from_raw_os_error(libc::EIO))).expect("the sync is blocked");
             assert!(first.join().expect("no panic"));
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
@@ -269,7 +269,7 @@ mod tests {
     #[test]
     fn missing_directory_is_an_open_error() {
         let fixture = SyncFixture::new();
-        let missing = fixture.directories.sync(&fixture.path().join("missing"));
-        assert!(matches!(missing, Err(DirectorySyncError::Open(_))), "{missing:?}");
+        let result = fixture.directories.sync(&fixture.path().join("missing"));
+        assert!(matches!(result, Err(DirectorySyncError::Open(_))), "{result:?}");
     }
 }

@@ -98,16 +98,16 @@ impl Volume {
 
     /// Makes the name of a complete replica durable, including all its ancestor directories.
     fn sync_final_directory(&self, block: BlockId) -> Result<(), StoreError> {
-        self.directories.sync_parents(&self.root, block).map_err(|failed| self.directory_failed(failed))?;
+        self.directories.sync_parents(&self.root, block).map_err(|sync_error| self.directory_error(sync_error))?;
         self.sync_directory(&final_directory(&self.root, block))
     }
 
     pub(super) fn sync_directory(&self, directory: &Path) -> Result<(), StoreError> {
-        self.directories.sync(directory).map_err(|failed| self.directory_failed(failed))
+        self.directories.sync(directory).map_err(|sync_error| self.directory_error(sync_error))
     }
 
-    fn directory_failed(&self, failed: DirectorySyncError) -> StoreError {
-        match failed {
+    fn directory_error(&self, sync_error: DirectorySyncError) -> StoreError {
+        match sync_error {
             DirectorySyncError::Open(error) => error,
             DirectorySyncError::Sync(reason) => self.sync_failed("syncing a directory", &reason),
         }

@@ -151,16 +151,17 @@ impl InventoryState {
 
     fn usage(&self) -> VolumeUsage {
         let sums = self.buckets.iter().map(|state| state.sum);
-        let counted = sums.fold(InventoryBucket::default(), |total, sum| InventoryBucket {
+        let total_summary = sums.fold(InventoryBucket::default(), |total, sum| InventoryBucket {
             digest: total.digest,
             replicas: total.replicas + sum.replicas,
             bytes: total.bytes + sum.bytes,
         });
         let (replicas, bytes) = match self.saved_usage {
-            Some(old) if self.uncounted > 0 => {
-                (old.replicas as i64 + self.net_change.replicas, old.bytes as i64 + self.net_change.bytes)
-            }
-            Some(_) | None => (counted.replicas, counted.bytes),
+            Some(saved_usage) if self.uncounted > 0 => (
+                saved_usage.replicas as i64 + self.net_change.replicas,
+                saved_usage.bytes as i64 + self.net_change.bytes,
+            ),
+            Some(_) | None => (total_summary.replicas, total_summary.bytes),
         };
         VolumeUsage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 }
     }
@@ -169,17 +170,17 @@ impl InventoryState {
 impl ChangeGuard<'_> {
     /// Records a new complete replica that occupies `bytes` on disk.
     pub(super) fn stored(&self, stored: &Stored, bytes: u64) {
-        self.count(1, bytes as i64, |digest| digest.add(stored));
+        self.update_summary(1, bytes as i64, |digest| digest.add(stored));
         self.inventory.push(ReplicaChange::Stored(*stored));
     }
 
     /// Records a deleted replica. `stored` comes from its header, and is `None` if that was unreadable.
     pub(super) fn deleted(&self, block: BlockId, generation: GenStamp, stored: Option<&Stored>, bytes: u64) {
-        self.count(-1, -(bytes as i64), |digest| stored.into_iter().for_each(|stored| digest.remove(stored)));
+        self.update_summary(-1, -(bytes as i64), |digest| stored.into_iter().for_each(|stored| digest.remove(stored)));
         self.inventory.push(ReplicaChange::Deleted { block, generation });
     }
 
-    fn count(&self, replicas: i64, bytes: i64, digest: impl FnOnce(&mut Digest)) {
+    fn update_summary(&self, replicas: i64, bytes: i64, digest: impl FnOnce(&mut Digest)) {
         let mut inventory_state = self.inventory.inventory_state();
         inventory_state.net_change.replicas += replicas;
         inventory_state.net_change.bytes += bytes;

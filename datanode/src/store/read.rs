@@ -69,12 +69,14 @@ impl Volume {
     pub(crate) fn open_replica(&self, block: BlockId, generation: GenStamp) -> Result<ReadableReplica, StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| match slot {
-            Some(writing) if writing.generation == generation => {
+            Some(replica) if replica.generation == generation => {
                 let file =
                     File::open(writing_path(&self.root, block, generation)).map_err(io_context("opening a replica"))?;
-                Ok(ReadableReplica { file, extent: writing.acked.get(), complete: false, layout: writing.layout })
+                Ok(ReadableReplica { file, extent: replica.acked.get(), complete: false, layout: replica.layout })
             }
-            Some(newer) if newer.generation > generation => Err(StoreError::Stale { current: newer.generation }),
+            Some(newer_replica) if newer_replica.generation > generation => {
+                Err(StoreError::Stale { current: newer_replica.generation })
+            }
             Some(_) | None => self.open_final(block, generation),
         })
     }

@@ -20,7 +20,7 @@ const NO_BUCKET: u32 = u32::MAX;
 pub(crate) struct ScrubRecord {
     storage: StorageId,
     /// The start time of the last completed check of each bucket.
-    checked: Vec<Timestamp>,
+    check_times: Vec<Timestamp>,
     in_progress: Option<ScrubCursor>,
     requested: Option<RequestedPass>,
 }
@@ -63,31 +63,32 @@ pub(crate) enum ScrubRecordError {
 
 impl ScrubRecord {
     /// Returns the record of a volume that has not been scrubbed since it was formatted.
-    pub(crate) fn new(storage: StorageId, formatted: Timestamp) -> Self {
-        Self { storage, checked: vec![formatted; BUCKETS], in_progress: None, requested: None }
+    pub(crate) fn new(storage: StorageId, formatted_at: Timestamp) -> Self {
+        Self { storage, check_times: vec![formatted_at; BUCKETS], in_progress: None, requested: None }
     }
 
     /// Returns the bucket in progress, or starts the least recently verified one (invariant 1).
     pub(crate) fn next(&mut self, now: Timestamp) -> ScrubCursor {
-        let oldest =
-            || Bucket::all().min_by_key(|bucket| self.checked[bucket.index()]).expect("the bucket count is nonzero");
+        let oldest = || {
+            Bucket::all().min_by_key(|bucket| self.check_times[bucket.index()]).expect("the bucket count is nonzero")
+        };
         let started = self.monotonic_now(now);
-        let next = self.in_progress.unwrap_or_else(|| ScrubCursor { bucket: oldest(), started, after: None });
-        self.in_progress = Some(next);
-        next
+        let cursor = self.in_progress.unwrap_or_else(|| ScrubCursor { bucket: oldest(), started, after: None });
+        self.in_progress = Some(cursor);
+        cursor
     }
 
     /// Records that `bucket` is verified up to and including `block`. Ignored unless the bucket is in progress.
     pub(crate) fn advance(&mut self, bucket: Bucket, block: BlockId) {
-        if let Some(in_progress) = self.in_progress.as_mut().filter(|in_progress| in_progress.bucket == bucket) {
-            in_progress.after = Some(block);
+        if let Some(cursor) = self.in_progress.as_mut().filter(|cursor| cursor.bucket == bucket) {
+            cursor.after = Some(block);
         }
     }
 
     /// Records that `bucket` is fully verified. Ignored unless the bucket is in progress.
     pub(crate) fn finish_bucket(&mut self, bucket: Bucket) {
-        if let Some(in_progress) = self.in_progress.take_if(|in_progress| in_progress.bucket == bucket) {
-            self.checked[bucket.index()] = in_progress.started;
+        if let Some(cursor) = self.in_progress.take_if(|cursor| cursor.bucket == bucket) {
+            self.check_times[bucket.index()] = cursor.started;
         }
     }
 
@@ -109,7 +110,7 @@ impl ScrubRecord {
     /// Returns `now`, or a time just after the latest check if that is later. A clock that was set back must not make
     /// old checks look newer than new ones.
     fn monotonic_now(&self, now: Timestamp) -> Timestamp {
-        let latest = self.checked.iter().max().copied().unwrap_or(Timestamp::EPOCH);
+        let latest = self.check_times.iter().max().copied().unwrap_or(Timestamp::EPOCH);
         now.max(Timestamp::from_nanos(latest.nanos().saturating_add(1)))
     }
 
@@ -125,12 +126,12 @@ impl ScrubRecord {
 
     /// Returns whether the requested pass has verified the bucket, or `true` if there is no such pass.
     pub(crate) fn is_verified_in_pass(&self, bucket: Bucket) -> bool {
-        self.requested.is_none_or(|requested| self.checked[bucket.index()] >= requested.started)
+        self.requested.is_none_or(|requested| self.check_times[bucket.index()] >= requested.started)
     }
 
     /// Returns the start of the oldest check among the selected buckets, or `None` if none is selected.
     pub(crate) fn oldest(&self, is_selected: impl Fn(Bucket) -> bool) -> Option<Timestamp> {
-        Bucket::all().filter(|bucket| is_selected(*bucket)).map(|bucket| self.checked[bucket.index()]).min()
+        Bucket::all().filter(|bucket| is_selected(*bucket)).map(|bucket| self.check_times[bucket.index()]).min()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -140,7 +141,7 @@ impl ScrubRecord {
         put(8, &VERSION.to_le_bytes());
         put(12, &(BUCKETS as u32).to_le_bytes());
         put(16, self.storage.as_bytes());
-        put(32, &self.in_progress.map_or(NO_BUCKET, |in_progress| in_progress.bucket.number()).to_le_bytes());
+        put(32, &self.in_progress.map_or(NO_BUCKET, |cursor| cursor.bucket.number()).to_le_bytes());
         if let Some(ScrubCursor { started, after, .. }) = self.in_progress {
             put(40, &started.nanos().to_le_bytes());
             if let Some(after) = after {
@@ -155,8 +156,8 @@ impl ScrubRecord {
             put(72, &started.nanos().to_le_bytes());
             put(80, &bad.to_le_bytes());
         }
-        for (index, checked) in self.checked.iter().enumerate() {
-            put(HEAD + 8 * index, &checked.nanos().to_le_bytes());
+        for (index, check_time) in self.check_times.iter().enumerate() {
+            put(HEAD + 8 * index, &check_time.nanos().to_le_bytes());
         }
         let crc = crc32fast::hash(&bytes[..LENGTH - 4]);
         bytes[LENGTH - 4..].copy_from_slice(&crc.to_le_bytes());
@@ -183,9 +184,9 @@ impl ScrubRecord {
         if u32_at(12) as usize != BUCKETS {
             return Err(ScrubRecordError::Range { field: "buckets" });
         }
-        let found = StorageId::from_bytes(bytes[16..32].try_into().expect("16 bytes"));
-        if found != storage {
-            return Err(ScrubRecordError::OtherStorage { found });
+        let actual_storage = StorageId::from_bytes(bytes[16..32].try_into().expect("16 bytes"));
+        if actual_storage != storage {
+            return Err(ScrubRecordError::OtherStorage { found: actual_storage });
         }
         let in_progress = match u32_at(32) {
             NO_BUCKET => None,
@@ -204,8 +205,8 @@ impl ScrubRecord {
             1 => Some(RequestedPass { pass: u64_at(64), started: time_at(72), bad: u64_at(80) }),
             _ => return Err(ScrubRecordError::Range { field: "asked" }),
         };
-        let checked = (0..BUCKETS).map(|index| time_at(HEAD + 8 * index)).collect();
-        Ok(Self { storage, checked, in_progress, requested })
+        let check_times = (0..BUCKETS).map(|index| time_at(HEAD + 8 * index)).collect();
+        Ok(Self { storage, check_times, in_progress, requested })
     }
 }
 
@@ -220,7 +221,7 @@ mod tests {
     }
 
     fn bucket(number: u32) -> Bucket {
-        Bucket::new(number).expect("a bucket")
+        Bucket::new(number).expect("the bucket number is in range")
     }
 
     fn block(inode: u64) -> BlockId {
@@ -228,10 +229,10 @@ mod tests {
     }
 
     /// Starts and finishes the next bucket, and returns its number.
-    fn read_next(record: &mut ScrubRecord, now: u64) -> u32 {
-        let next = record.next(timestamp(now));
-        record.finish_bucket(next.bucket);
-        next.bucket.number()
+    fn scrub_next_bucket(record: &mut ScrubRecord, now: u64) -> u32 {
+        let cursor = record.next(timestamp(now));
+        record.finish_bucket(cursor.bucket);
+        cursor.bucket.number()
     }
 
     /// Checks invariants 1 and 2.
@@ -240,7 +241,7 @@ mod tests {
         let mut record = ScrubRecord::new(STORAGE, timestamp(100));
         assert_eq!(record.oldest(|_| true), Some(timestamp(100)));
         for number in 0..BUCKETS as u32 {
-            assert_eq!(read_next(&mut record, 200 + u64::from(number)), number);
+            assert_eq!(scrub_next_bucket(&mut record, 200 + u64::from(number)), number);
         }
         assert_eq!(record.oldest(|_| true), Some(timestamp(200)));
         assert_eq!(
@@ -249,12 +250,12 @@ mod tests {
             "unselected buckets must be ignored"
         );
         assert_eq!(record.oldest(|_| false), None);
-        assert_eq!(read_next(&mut record, 5000), 0, "the second round starts at bucket 0");
-        let started = record.next(timestamp(5001));
-        assert_eq!((started.bucket.number(), started.after), (1, None));
-        record.advance(started.bucket, block(9));
+        assert_eq!(scrub_next_bucket(&mut record, 5000), 0, "the second round starts at bucket 0");
+        let cursor = record.next(timestamp(5001));
+        assert_eq!((cursor.bucket.number(), cursor.after), (1, None));
+        record.advance(cursor.bucket, block(9));
         assert_eq!(record.next(timestamp(9000)).after, Some(block(9)), "the bucket is resumed");
-        record.finish_bucket(started.bucket);
+        record.finish_bucket(cursor.bucket);
         assert_eq!(record.oldest(|bucket| bucket.number() == 1), Some(timestamp(5001)));
     }
 
@@ -262,11 +263,11 @@ mod tests {
     fn cancelled_pass_keeps_its_progress() {
         let mut record = ScrubRecord::new(STORAGE, timestamp(100));
         assert!(record.request_pass(7, timestamp(200)) && !record.is_verified_in_pass(bucket(0)));
-        assert_eq!(read_next(&mut record, 200), 0);
+        assert_eq!(scrub_next_bucket(&mut record, 200), 0);
         assert!(!record.cancel(6), "cancelling another pass must have no effect");
         assert!(record.cancel(7) && !record.cancel(7));
         assert_eq!((record.requested(), record.is_verified_in_pass(bucket(1))), (None, true));
-        assert_eq!(read_next(&mut record, 300), 1, "the round must continue");
+        assert_eq!(scrub_next_bucket(&mut record, 300), 1, "the round must continue");
     }
 
     #[test]
@@ -274,7 +275,7 @@ mod tests {
         let mut record = ScrubRecord::new(STORAGE, timestamp(9000));
         for round in 0..2 {
             for number in 0..BUCKETS as u32 {
-                assert_eq!(read_next(&mut record, 100), number, "round {round}");
+                assert_eq!(scrub_next_bucket(&mut record, 100), number, "round {round}");
             }
         }
     }
@@ -282,21 +283,21 @@ mod tests {
     #[test]
     fn requested_pass_rereads_every_bucket() {
         let mut record = ScrubRecord::new(STORAGE, timestamp(100));
-        (0..10).for_each(|_| assert!(read_next(&mut record, 200) < 10));
-        let half_read = record.next(timestamp(300)).bucket;
-        assert!(record.is_verified_in_pass(half_read), "no pass was requested");
+        (0..10).for_each(|_| assert!(scrub_next_bucket(&mut record, 200) < 10));
+        let partial_bucket = record.next(timestamp(300)).bucket;
+        assert!(record.is_verified_in_pass(partial_bucket), "no pass was requested");
         assert!(
             record.request_pass(7, timestamp(400)) && !record.request_pass(7, timestamp(500)),
             "a repeated request must be ignored"
         );
-        record.finish_bucket(half_read);
+        record.finish_bucket(partial_bucket);
         assert!(
             Bucket::all().all(|bucket| !record.is_verified_in_pass(bucket)),
             "the bucket was started before the pass"
         );
-        let mut read: Vec<u32> = (0..BUCKETS).map(|_| read_next(&mut record, 600)).collect();
-        read.sort_unstable();
-        assert_eq!(read, (0..BUCKETS as u32).collect::<Vec<_>>());
+        let mut verified_buckets: Vec<u32> = (0..BUCKETS).map(|_| scrub_next_bucket(&mut record, 600)).collect();
+        verified_buckets.sort_unstable();
+        assert_eq!(verified_buckets, (0..BUCKETS as u32).collect::<Vec<_>>());
         assert!(Bucket::all().all(|bucket| record.is_verified_in_pass(bucket)));
         record.record_damage();
         assert_eq!(record.requested().map(|requested| (requested.pass, requested.bad)), Some((7, 1)));
@@ -308,7 +309,7 @@ mod tests {
         let mut record = ScrubRecord::new(STORAGE, timestamp(100));
         record.request_pass(7, timestamp(400));
         record.record_damage();
-        (0..3).for_each(|number| assert_eq!(read_next(&mut record, 500), number));
+        (0..3).for_each(|number| assert_eq!(scrub_next_bucket(&mut record, 500), number));
         record.next(timestamp(501));
         record.advance(bucket(3), block(0x0102));
         record
@@ -335,14 +336,14 @@ mod tests {
     /// Checks invariant 3.
     #[test]
     fn invalid_record_is_rejected_with_its_cause() {
-        let good = sample_record().encode();
-        for bit in (0..8 * good.len()).step_by(61).chain(0..8 * HEAD) {
-            let mut bad = good.clone();
-            bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(ScrubRecord::decode(&bad, STORAGE).is_err(), "bit {bit}");
+        let valid_bytes = sample_record().encode();
+        for bit in (0..8 * valid_bytes.len()).step_by(61).chain(0..8 * HEAD) {
+            let mut corrupt_bytes = valid_bytes.clone();
+            corrupt_bytes[bit / 8] ^= 1 << (bit % 8);
+            assert!(ScrubRecord::decode(&corrupt_bytes, STORAGE).is_err(), "bit {bit}");
         }
         let decode_with = |offset: usize, value: u32| {
-            let mut bytes = good.clone();
+            let mut bytes = valid_bytes.clone();
             bytes[offset..offset + 4].copy_from_slice(&value.to_le_bytes());
             let crc = crc32fast::hash(&bytes[..LENGTH - 4]);
             bytes[LENGTH - 4..].copy_from_slice(&crc.to_le_bytes());
@@ -353,8 +354,8 @@ mod tests {
         assert_eq!(decode_with(32, 1024), Err(ScrubRecordError::Range { field: "bucket" }));
         assert_eq!(decode_with(36, 2), Err(ScrubRecordError::Range { field: "after" }));
         assert_eq!(decode_with(60, 2), Err(ScrubRecordError::Range { field: "asked" }));
-        assert_eq!(ScrubRecord::decode(&good[1..], STORAGE), Err(ScrubRecordError::Length { found: 8291 }));
+        assert_eq!(ScrubRecord::decode(&valid_bytes[1..], STORAGE), Err(ScrubRecordError::Length { found: 8291 }));
         let other = StorageId::from_bytes([4; 16]);
-        assert_eq!(ScrubRecord::decode(&good, other), Err(ScrubRecordError::OtherStorage { found: STORAGE }));
+        assert_eq!(ScrubRecord::decode(&valid_bytes, other), Err(ScrubRecordError::OtherStorage { found: STORAGE }));
     }
 }

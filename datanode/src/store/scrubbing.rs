@@ -49,26 +49,26 @@ pub(crate) struct ScrubPassProgress {
 
 /// Loads the scrub record of a volume. Returns a new one if it is missing or unreadable.
 pub(super) fn load_record(root: &Path, storage: StorageId) -> ScrubRecord {
-    let fresh = || {
-        let formatted = identity::formatted_at(root).map_or(Timestamp::EPOCH, timestamp);
-        ScrubRecord::new(storage, formatted)
+    let new_record = || {
+        let formatted_at = identity::formatted_at(root).map_or(Timestamp::EPOCH, timestamp);
+        ScrubRecord::new(storage, formatted_at)
     };
     match fs::read(root.join(SCRUB_FILE)) {
         Ok(bytes) => ScrubRecord::decode(&bytes, storage).unwrap_or_else(|error| {
             warn!(%storage, %error, "scrub progress unknown; starting from the beginning");
-            fresh()
+            new_record()
         }),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => fresh(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => new_record(),
         Err(error) => {
             warn!(%storage, %error, "cannot read scrub progress; starting from the beginning");
-            fresh()
+            new_record()
         }
     }
 }
 
 fn timestamp(time: SystemTime) -> Timestamp {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::from_nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
+    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::from_nanos(u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX))
 }
 
 impl ScrubState {

@@ -40,19 +40,19 @@ impl Volume {
     /// Fences the writers of generations below `recovery`, and returns the verified extent of the newest replica.
     pub(crate) fn offer(&self, block: BlockId, recovery: GenStamp) -> Result<TakeoverOffer, StoreError> {
         self.check_alive()?;
-        self.with_block(block, |writing| {
-            let newest = self.newest(block, writing.as_ref())?;
+        self.with_block(block, |slot| {
+            let newest = self.newest_generation(block, slot.as_ref())?;
             self.check_fence(block, recovery)?;
             if newest > recovery {
                 return Err(StoreError::Stale { current: newest });
             }
             self.raise_fence(block, recovery);
-            let (file, layout, extent, intact) = match writing {
-                Some(writing) if writing.generation == newest => {
-                    writing.file = None;
+            let (file, layout, extent, intact) = match slot {
+                Some(replica) if replica.generation == newest => {
+                    replica.file = None;
                     let file =
                         File::open(writing_path(&self.root, block, newest)).map_err(io_context("opening a replica"))?;
-                    (file, writing.layout, writing.written, writing.intact)
+                    (file, replica.layout, replica.written, replica.intact)
                 }
                 Some(_) | None => {
                     let replica = self.open_final(block, newest)?;
@@ -76,16 +76,16 @@ impl Volume {
     pub(crate) fn end(&self, block: BlockId, recovery: GenStamp, length: ByteSize) -> Result<(), StoreError> {
         self.check_alive()?;
         self.with_block(block, |writing| {
-            let newest = self.newest(block, writing.as_ref())?;
+            let newest = self.newest_generation(block, writing.as_ref())?;
             self.check_fence(block, recovery)?;
             if newest > recovery {
                 return Err(StoreError::Stale { current: newest });
             }
-            let is_written = writing.as_ref().is_some_and(|writing| writing.generation == newest);
-            if !is_written && newest == recovery {
+            let is_incomplete = writing.as_ref().is_some_and(|writing| writing.generation == newest);
+            if !is_incomplete && newest == recovery {
                 return self.confirm_finalized(block, recovery, length);
             }
-            if !is_written {
+            if !is_incomplete {
                 self.reopen_final(block, newest, writing)?;
             }
             let replica = writing.as_mut().expect("the replica is open for writing");
@@ -98,9 +98,9 @@ impl Volume {
     }
 
     /// Returns the newest generation of the block on this volume. Fails if there is none.
-    fn newest(&self, block: BlockId, writing: Option<&IncompleteReplica>) -> Result<GenStamp, StoreError> {
-        let finals = self.final_generations(block)?;
-        let newest = writing.map(|writing| writing.generation).into_iter().chain(finals).max();
+    fn newest_generation(&self, block: BlockId, replica: Option<&IncompleteReplica>) -> Result<GenStamp, StoreError> {
+        let final_generations = self.final_generations(block)?;
+        let newest = replica.map(|replica| replica.generation).into_iter().chain(final_generations).max();
         newest.ok_or(StoreError::NoSuchReplica { reason: "no generation of the block exists" })
     }
 

@@ -58,11 +58,11 @@ impl VolumeFixture {
         Self { directory, volume }
     }
 
-    fn writing(&self, generation: u64) -> PathBuf {
+    fn writing_path(&self, generation: u64) -> PathBuf {
         writing_path(self.directory.path(), block(), GenStamp::new(generation))
     }
 
-    fn complete(&self, generation: u64) -> PathBuf {
+    fn final_path(&self, generation: u64) -> PathBuf {
         final_path(self.directory.path(), block(), GenStamp::new(generation))
     }
 
@@ -79,9 +79,9 @@ impl VolumeFixture {
     }
 
     /// Starts generation 1 with these bytes, all of them acknowledged.
-    fn written(content: &[u8]) -> Self {
+    fn with_acked_bytes(content: &[u8]) -> Self {
         let fixture = Self::new();
-        let (_, acked) = fixture.begin(1, None).expect("begins");
+        let (_, acked) = fixture.begin(1, None).expect("the write starts");
         let packet = packet(0, content, Flags::NONE);
         let partial = (!content.len().is_multiple_of(CHUNK)).then(|| last_checksum(&packet));
         fixture.append(1, packet).expect("stores");
@@ -89,7 +89,7 @@ impl VolumeFixture {
         fixture
     }
 
-    fn readable(&self, generation: u64) -> Result<(Vec<u8>, bool), StoreError> {
+    fn read_replica(&self, generation: u64) -> Result<(Vec<u8>, bool), StoreError> {
         let replica = self.volume.open_replica(block(), GenStamp::new(generation))?;
         let mut data = vec![0; replica.extent.length as usize];
         replica.file.read_exact_at(&mut data, replica.data(0)).expect("reads");
@@ -119,7 +119,7 @@ fn last_checksum(packet: &Packet) -> u32 {
     u32::from_le_bytes(*packet.words.last_chunk().expect("the packet has checksums"))
 }
 
-fn flip(path: &std::path::Path, offset: u64) {
+fn flip_byte(path: &std::path::Path, offset: u64) {
     let file = File::options().read(true).write(true).open(path).expect("opens");
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset).expect("reads");
@@ -130,14 +130,15 @@ fn flip(path: &std::path::Path, offset: u64) {
 #[test]
 fn finished_replica_is_moved_and_marked_final() {
     let bytes = content(CHUNK + 9);
-    let fixture = VolumeFixture::written(&bytes);
-    assert!(fixture.writing(1).exists() && !fixture.complete(1).exists());
+    let fixture = VolumeFixture::with_acked_bytes(&bytes);
+    assert!(fixture.writing_path(1).exists() && !fixture.final_path(1).exists());
     fixture.append(1, packet(bytes.len() as u64, b"", Flags::FINISH)).expect("finishes");
-    assert!(!fixture.writing(1).exists());
-    assert_eq!(fixture.readable(1).expect("opens"), (bytes.clone(), true));
+    assert!(!fixture.writing_path(1).exists());
+    assert_eq!(fixture.read_replica(1).expect("opens"), (bytes.clone(), true));
 
-    let file = fs::read(fixture.complete(1)).expect("reads");
-    let header = ReplicaHeader::decode(file.first_chunk().expect("the file holds a header")).expect("a header");
+    let file = fs::read(fixture.final_path(1)).expect("reads");
+    let header =
+        ReplicaHeader::decode(file.first_chunk().expect("the file holds a header")).expect("the header is valid");
     let state = ReplicaFileState::Final { length: ByteSize::new(bytes.len() as u64) };
     assert_eq!(
         header,
@@ -153,148 +154,150 @@ fn finished_replica_is_moved_and_marked_final() {
 fn only_acknowledged_bytes_are_readable_during_write() {
     let bytes = content(2 * CHUNK);
     let fixture = VolumeFixture::new();
-    let (_, acked) = fixture.begin(1, None).expect("begins");
-    let short = packet(0, &bytes[..100], Flags::NONE);
-    let extent = Extent { length: 100, partial: Some(last_checksum(&short)) };
-    fixture.append(1, short).expect("stores");
-    assert_eq!(fixture.readable(1).expect("opens"), (Vec::new(), false));
+    let (_, acked) = fixture.begin(1, None).expect("the write starts");
+    let short_packet = packet(0, &bytes[..100], Flags::NONE);
+    let extent = Extent { length: 100, partial: Some(last_checksum(&short_packet)) };
+    fixture.append(1, short_packet).expect("stores");
+    assert_eq!(fixture.read_replica(1).expect("opens"), (Vec::new(), false));
     acked.set(extent);
     // The chunk grows on disk, and its stored checksum now covers unacknowledged bytes.
     fixture.append(1, packet(0, &bytes, Flags::NONE)).expect("stores");
-    assert_eq!(fixture.readable(1).expect("opens"), (bytes[..100].to_vec(), false));
+    assert_eq!(fixture.read_replica(1).expect("opens"), (bytes[..100].to_vec(), false));
 }
 
 /// Checks invariants 1 and 2.
 #[test]
 fn newer_generation_resumes_and_fences_older_one() {
     let bytes = content(2 * CHUNK + 50);
-    let fixture = VolumeFixture::written(&bytes);
+    let fixture = VolumeFixture::with_acked_bytes(&bytes);
     let (extent, _) = fixture.begin(3, Some((1, 5000))).expect("resumes");
-    let truncated = packet(4096, &bytes[4096..5000], Flags::NONE);
-    assert_eq!(extent, Extent { length: 5000, partial: Some(last_checksum(&truncated)) });
-    assert_eq!(fixture.readable(3).expect("opens"), (bytes[..5000].to_vec(), false));
-    let late = packet(8192, &bytes[8192..], Flags::NONE);
-    assert!(matches!(fixture.append(1, late), Err(StoreError::Stale { current }) if current == GenStamp::new(3)));
+    let truncated_packet = packet(4096, &bytes[4096..5000], Flags::NONE);
+    assert_eq!(extent, Extent { length: 5000, partial: Some(last_checksum(&truncated_packet)) });
+    assert_eq!(fixture.read_replica(3).expect("opens"), (bytes[..5000].to_vec(), false));
+    let late_packet = packet(8192, &bytes[8192..], Flags::NONE);
+    assert!(
+        matches!(fixture.append(1, late_packet), Err(StoreError::Stale { current }) if current == GenStamp::new(3))
+    );
     assert!(matches!(fixture.begin(2, Some((1, 0))), Err(StoreError::Stale { .. })));
-    assert!(matches!(fixture.readable(1), Err(StoreError::Stale { .. })));
+    assert!(matches!(fixture.read_replica(1), Err(StoreError::Stale { .. })));
     fixture.append(3, packet(4096, &bytes[4096..], Flags::FINISH)).expect("finishes");
-    assert_eq!(fixture.readable(3).expect("opens"), (bytes, true));
+    assert_eq!(fixture.read_replica(3).expect("opens"), (bytes, true));
 }
 
 #[test]
 fn finished_replica_reopens_after_lost_final_ack() {
     let bytes = content(CHUNK + 9);
-    let fixture = VolumeFixture::written(&bytes);
+    let fixture = VolumeFixture::with_acked_bytes(&bytes);
     fixture.append(1, packet(bytes.len() as u64, b"", Flags::FINISH)).expect("finishes");
     fixture.begin(2, Some((1, 4096))).expect("resumes");
-    assert!(!fixture.complete(1).exists() && fixture.writing(2).exists());
+    assert!(!fixture.final_path(1).exists() && fixture.writing_path(2).exists());
     assert_eq!(fixture.volume.probe().replicas, 0);
     fixture.append(2, packet(4096, &bytes[4096..], Flags::FINISH)).expect("finishes");
-    assert_eq!(fixture.readable(2).expect("opens"), (bytes, true));
+    assert_eq!(fixture.read_replica(2).expect("opens"), (bytes, true));
 }
 
 #[test]
 fn resume_fails_without_acknowledged_bytes() {
-    let fixture = VolumeFixture::written(&content(100));
+    let fixture = VolumeFixture::with_acked_bytes(&content(100));
     assert!(matches!(fixture.begin(3, Some((2, 50))), Err(StoreError::NoSuchReplica { .. })));
     assert!(matches!(fixture.begin(3, Some((1, 101))), Err(StoreError::Short { available: 100, required: 101 })));
     assert!(matches!(VolumeFixture::new().begin(3, Some((2, 1))), Err(StoreError::NoSuchReplica { .. })));
     // The refusals have changed nothing. If no bytes were acknowledged, a new replica is sufficient.
     fixture.begin(3, Some((1, 100))).expect("resumes");
-    assert_eq!(VolumeFixture::new().begin(3, Some((2, 0))).expect("begins").0, Extent::default());
+    assert_eq!(VolumeFixture::new().begin(3, Some((2, 0))).expect("the write starts").0, Extent::default());
 }
 
 #[test]
 fn truncation_does_not_hide_damage_in_last_chunk() {
-    let fixture = VolumeFixture::written(&content(CHUNK));
-    flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(4000));
+    let fixture = VolumeFixture::with_acked_bytes(&content(CHUNK));
+    flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(4000));
     assert!(matches!(fixture.begin(2, Some((1, 100))), Err(StoreError::Damaged { .. })));
 }
 
 #[test]
 fn incomplete_replica_resumes_after_crash() {
     let bytes = content(CHUNK + 100);
-    let fixture = VolumeFixture::written(&bytes).restart();
-    assert_eq!(fixture.readable(1).expect("opens"), (bytes.clone(), false));
+    let fixture = VolumeFixture::with_acked_bytes(&bytes).restart();
+    assert_eq!(fixture.read_replica(1).expect("opens"), (bytes.clone(), false));
     fixture.begin(2, Some((1, 4150))).expect("resumes");
-    assert_eq!(fixture.readable(2).expect("opens"), (bytes[..4150].to_vec(), false));
+    assert_eq!(fixture.read_replica(2).expect("opens"), (bytes[..4150].to_vec(), false));
 }
 
 /// Simulates a power cut between writing the data of a chunk and its checksum.
 #[test]
 fn torn_chunk_keeps_prefix_that_matches_checksum() {
     let bytes = content(CHUNK + 100);
-    let fixture = VolumeFixture::written(&bytes);
-    let file = File::options().write(true).open(fixture.writing(1)).expect("opens");
-    let old = last_checksum(&packet(4096, &bytes[4096..4096 + 30], Flags::NONE));
-    file.write_all_at(&old.to_le_bytes(), ReplicaLayout::new(MAX).checksum_offset(4096)).expect("writes");
+    let fixture = VolumeFixture::with_acked_bytes(&bytes);
+    let file = File::options().write(true).open(fixture.writing_path(1)).expect("opens");
+    let old_checksum = last_checksum(&packet(4096, &bytes[4096..4096 + 30], Flags::NONE));
+    file.write_all_at(&old_checksum.to_le_bytes(), ReplicaLayout::new(MAX).checksum_offset(4096)).expect("writes");
     let fixture = fixture.restart();
-    assert_eq!(fixture.readable(1).expect("opens"), (bytes[..4126].to_vec(), false));
-    let file = File::options().write(true).open(fixture.writing(1)).expect("opens");
+    assert_eq!(fixture.read_replica(1).expect("opens"), (bytes[..4126].to_vec(), false));
+    let file = File::options().write(true).open(fixture.writing_path(1)).expect("opens");
     file.write_all_at(&[1, 2, 3, 4], ReplicaLayout::new(MAX).checksum_offset(4096)).expect("writes");
-    assert_eq!(fixture.restart().readable(1).expect("opens"), (bytes[..4096].to_vec(), false));
+    assert_eq!(fixture.restart().read_replica(1).expect("opens"), (bytes[..4096].to_vec(), false));
 }
 
 /// Simulates a crash between writing the header of a new generation and renaming the file.
 #[test]
 fn header_generation_overrides_older_file_name() {
     let bytes = content(100);
-    let fixture = VolumeFixture::written(&bytes);
+    let fixture = VolumeFixture::with_acked_bytes(&bytes);
     fixture.begin(2, Some((1, 100))).expect("resumes");
-    fs::rename(fixture.writing(2), fixture.writing(1)).expect("renames");
+    fs::rename(fixture.writing_path(2), fixture.writing_path(1)).expect("renames");
     let fixture = fixture.restart();
-    assert_eq!(fixture.readable(2).expect("opens"), (bytes, false));
-    assert!(fixture.writing(2).exists());
+    assert_eq!(fixture.read_replica(2).expect("opens"), (bytes, false));
+    assert!(fixture.writing_path(2).exists());
 }
 
 #[test]
 fn damaged_header_is_detected_and_block_is_writable() {
-    let fixture = VolumeFixture::written(&content(100));
-    flip(&fixture.writing(1), 48);
+    let fixture = VolumeFixture::with_acked_bytes(&content(100));
+    flip_byte(&fixture.writing_path(1), 48);
     let fixture = fixture.restart();
-    assert!(matches!(fixture.readable(1), Err(StoreError::NoSuchReplica { .. })));
-    fixture.begin(1, None).expect("begins");
+    assert!(matches!(fixture.read_replica(1), Err(StoreError::NoSuchReplica { .. })));
+    fixture.begin(1, None).expect("the write starts");
     fixture.append(1, packet(0, b"again", Flags::FINISH)).expect("finishes");
-    flip(&fixture.complete(1), 500);
-    let error = fixture.readable(1).expect_err("the header checksum must not match");
+    flip_byte(&fixture.final_path(1), 500);
+    let error = fixture.read_replica(1).expect_err("the header checksum must not match");
     assert!(error.is_damage(), "{error}");
-    fs::write(fixture.complete(1), b"short").expect("writes");
-    assert!(fixture.readable(1).expect_err("the header is truncated").is_damage());
+    fs::write(fixture.final_path(1), b"short").expect("writes");
+    assert!(fixture.read_replica(1).expect_err("the header is truncated").is_damage());
 }
 
 #[test]
 fn misnamed_or_truncated_replica_is_damaged() {
-    let fixture = VolumeFixture::written(&content(100));
+    let fixture = VolumeFixture::with_acked_bytes(&content(100));
     fixture.append(1, packet(100, b"", Flags::FINISH)).expect("finishes");
-    fs::copy(fixture.complete(1), fixture.complete(2)).expect("copies");
-    assert!(fixture.readable(2).expect_err("the header has generation 1").is_damage());
-    let file = File::options().write(true).open(fixture.complete(1)).expect("opens");
+    fs::copy(fixture.final_path(1), fixture.final_path(2)).expect("copies");
+    assert!(fixture.read_replica(2).expect_err("the header has generation 1").is_damage());
+    let file = File::options().write(true).open(fixture.final_path(1)).expect("opens");
     file.set_len(ReplicaLayout::new(MAX).data(99)).expect("truncates");
-    assert!(fixture.readable(1).expect_err("a byte is missing").is_damage());
+    assert!(fixture.read_replica(1).expect_err("a byte is missing").is_damage());
 }
 
 #[test]
 fn deletion_is_idempotent_and_keeps_newer_generations() {
-    let fixture = VolumeFixture::written(&content(100));
+    let fixture = VolumeFixture::with_acked_bytes(&content(100));
     let delete = |generation| fixture.volume.delete(block(), GenStamp::new(generation));
     fixture.begin(2, Some((1, 100))).expect("resumes");
     delete(1).expect("the deletion is a no-op");
-    assert!(fixture.writing(2).exists());
+    assert!(fixture.writing_path(2).exists());
     fixture.append(2, packet(100, b"", Flags::FINISH)).expect("finishes");
     delete(1).expect("the deletion is a no-op");
-    assert!(fixture.complete(2).exists());
+    assert!(fixture.final_path(2).exists());
     delete(2).expect("deletes");
-    assert!(!fixture.complete(2).exists());
+    assert!(!fixture.final_path(2).exists());
     delete(2).expect("the deletion is a no-op");
-    assert!(matches!(fixture.readable(2), Err(StoreError::NoSuchReplica { .. })));
+    assert!(matches!(fixture.read_replica(2), Err(StoreError::NoSuchReplica { .. })));
 }
 
 #[test]
 fn append_to_deleted_replica_fails() {
-    let fixture = VolumeFixture::written(&content(100));
+    let fixture = VolumeFixture::with_acked_bytes(&content(100));
     fixture.volume.delete(block(), GenStamp::new(1)).expect("deletes");
-    let late = fixture.append(1, packet(0, &content(200), Flags::NONE));
-    assert!(matches!(late, Err(StoreError::NoSuchReplica { .. })));
+    let result = fixture.append(1, packet(0, &content(200), Flags::NONE));
+    assert!(matches!(result, Err(StoreError::NoSuchReplica { .. })));
 }
 
 /// A paused node of the pipeline may forward a setup after the block has been deleted.
@@ -302,9 +305,12 @@ fn append_to_deleted_replica_fails() {
 fn setup_after_deletion_creates_no_replica() {
     let fixture = VolumeFixture::new();
     fixture.volume.delete(block(), GenStamp::new(2)).expect("deleting a missing replica succeeds");
-    for late in [1, 2] {
-        assert!(matches!(fixture.begin(late, None), Err(StoreError::NoSuchReplica { .. })), "generation {late}");
-        assert!(!fixture.writing(late).exists());
+    for generation in [1, 2] {
+        assert!(
+            matches!(fixture.begin(generation, None), Err(StoreError::NoSuchReplica { .. })),
+            "generation {generation}"
+        );
+        assert!(!fixture.writing_path(generation).exists());
     }
     fixture.begin(3, None).expect("a newer generation is accepted");
     fixture.volume.delete(block(), GenStamp::new(3)).expect("deletes");
@@ -330,7 +336,7 @@ fn write_into_reserve_is_refused() {
 
 #[test]
 fn vanished_volume_fails_permanently() {
-    let fixture = VolumeFixture::written(&content(100));
+    let fixture = VolumeFixture::with_acked_bytes(&content(100));
     fs::rename(fixture.directory.path().join("volume.toml"), fixture.directory.path().join("elsewhere"))
         .expect("renames");
     // Nothing is written even before a probe has detected the loss.
@@ -338,7 +344,7 @@ fn vanished_volume_fails_permanently() {
     fixture.volume.save_scrub_record().expect_err("the volume is missing");
     assert!(!fixture.directory.path().join("usage.toml").exists());
     assert!(fixture.volume.probe().failed);
-    assert!(matches!(fixture.readable(1), Err(StoreError::Volume { .. })));
+    assert!(matches!(fixture.read_replica(1), Err(StoreError::Volume { .. })));
     assert!(matches!(fixture.begin(2, None), Err(StoreError::Volume { .. })));
     fs::rename(fixture.directory.path().join("elsewhere"), fixture.directory.path().join("volume.toml"))
         .expect("renames");
@@ -359,11 +365,11 @@ impl SmallDisk {
         let options = format!("size={size}");
         let mut mount = Command::new("mount");
         mount.args(["-t", kind, "-o", &options, "ashlar-test"]).arg(directory.path());
-        let mounted = mount.status().is_ok_and(|status| status.success());
-        if !mounted {
+        let is_mounted = mount.status().is_ok_and(|status| status.success());
+        if !is_mounted {
             println!("SKIPPED: stores on a small {kind}: this user cannot mount it");
         }
-        mounted.then_some(Self(directory))
+        is_mounted.then_some(Self(directory))
     }
 }
 
@@ -386,12 +392,12 @@ fn full_disk_keeps_stored_unacknowledged_packets() {
         max_length: MAX,
         resume: None,
     };
-    volume.begin(&begin).expect("begins");
+    volume.begin(&begin).expect("the write starts");
     let append = |packets: &[Packet]| volume.append(block(), GenStamp::FIRST, packets);
     append(&[packet(0, &bytes[..8192], Flags::NONE)]).expect("stores");
     // The downstream hop has not acknowledged this packet yet. The next packets do not all fit.
-    let failing = [packet(8192, &bytes[..4096], Flags::NONE), packet(12_288, &bytes, Flags::NONE)];
-    assert_eq!(append(&failing).expect_err("the disk is full").code(), types::Code::NoSpace);
+    let oversized_batch = [packet(8192, &bytes[..4096], Flags::NONE), packet(12_288, &bytes, Flags::NONE)];
+    assert_eq!(append(&oversized_batch).expect_err("the disk is full").code(), types::Code::NoSpace);
     let resume = Some(Resume { from_generation: GenStamp::FIRST, offset: BlockOffset::new(8192) });
     let (extent, _) = volume.begin(&BeginWrite { generation: GenStamp::new(2), resume, ..begin }).expect("resumes");
     assert_eq!(extent, Extent { length: 8192, partial: None });
@@ -410,11 +416,11 @@ fn full_disk_fails_write_and_keeps_acknowledged_bytes() {
         max_length: MAX,
         resume: None,
     };
-    let (_, acked) = volume.begin(&begin).expect("begins");
+    let (_, acked) = volume.begin(&begin).expect("the write starts");
     let append = |packet| volume.append(block(), GenStamp::FIRST, &[packet]);
-    let first = packet(0, &bytes[..100], Flags::NONE);
-    let extent = Extent { length: 100, partial: Some(last_checksum(&first)) };
-    append(first).expect("stores");
+    let first_packet = packet(0, &bytes[..100], Flags::NONE);
+    let extent = Extent { length: 100, partial: Some(last_checksum(&first_packet)) };
+    append(first_packet).expect("stores");
     acked.set(extent);
     let error = append(packet(0, &bytes, Flags::NONE)).expect_err("the disk is full");
     assert_eq!(error.code(), types::Code::NoSpace);
@@ -437,8 +443,8 @@ fn read_only_remount_fails_volume() {
     crate::format(disk.0.path(), CLUSTER).expect("formats");
     let volume = open(disk.0.path(), ByteSize::ZERO);
     assert!(!volume.probe().failed);
-    let remounted = Command::new("mount").args(["-o", "remount,ro"]).arg(disk.0.path()).status();
-    assert!(remounted.expect("mount runs").success());
+    let status = Command::new("mount").args(["-o", "remount,ro"]).arg(disk.0.path()).status();
+    assert!(status.expect("mount runs").success());
     assert!(volume.probe().failed);
 }
 

@@ -41,7 +41,7 @@ pub(crate) struct Volume {
     identity: VolumeIdentity,
     failure: OnceLock<String>,
     /// Notified when the volume fails.
-    failed: Arc<Notify>,
+    failure_signal: Arc<Notify>,
     blocks: Mutex<BTreeMap<BlockId, Arc<Mutex<BlockSlot>>>>,
     pub(super) inventory: VolumeInventory,
     pub(super) scrubbing: ScrubState,
@@ -103,9 +103,9 @@ impl Volume {
         cluster: ClusterId,
         threads: usize,
         reserve: ByteSize,
-        failed: Arc<Notify>,
+        failure_signal: Arc<Notify>,
     ) -> Result<Self, IdentityError> {
-        Self::open_with(root, cluster, threads, reserve, failed, Box::new(Fsync))
+        Self::open_with(root, cluster, threads, reserve, failure_signal, Box::new(Fsync))
     }
 
     pub(super) fn open_with(
@@ -113,24 +113,24 @@ impl Volume {
         cluster: ClusterId,
         threads: usize,
         reserve: ByteSize,
-        failed: Arc<Notify>,
+        failure_signal: Arc<Notify>,
         sync: Box<dyn SyncDirectory>,
     ) -> Result<Self, IdentityError> {
         let identity = VolumeIdentity::open(root, cluster)?;
-        let io = |reason| IdentityError::Io { path: root.to_owned(), reason };
+        let io_error = |reason| IdentityError::Io { path: root.to_owned(), reason };
         let storage = identity.storage;
-        let disk = DiskPool::new(&storage.to_string()[..8], threads, QUEUE_CAPACITY).map_err(io)?;
+        let disk = DiskPool::new(&storage.to_string()[..8], threads, QUEUE_CAPACITY).map_err(io_error)?;
         let saved_usage = identity::read_usage(root).unwrap_or_else(|error| {
             warn!(%storage, %error, "volume usage unknown until the inventory finishes");
             None
         });
-        identity::make_replica_directories(root).map_err(io)?;
-        let containers = Containers::open(root).map_err(io)?;
+        identity::make_replica_directories(root).map_err(io_error)?;
+        let containers = Containers::open(root).map_err(io_error)?;
         identity::restrict_permissions(root);
         // The process that created the subdirectories may have stopped before it synced them.
-        fs::File::open(root).and_then(|root| root.sync_all()).map_err(io)?;
+        fs::File::open(root).and_then(|root| root.sync_all()).map_err(io_error)?;
         let mut blocks: BTreeMap<BlockId, GenStamp> = BTreeMap::new();
-        for (block, generation) in list(&root.join(WRITING)).map_err(io)? {
+        for (block, generation) in list_replicas(&root.join(WRITING)).map_err(io_error)? {
             let newest = blocks.entry(block).or_insert(generation);
             *newest = generation.max(*newest);
         }
@@ -146,7 +146,7 @@ impl Volume {
             reserve,
             identity,
             failure: OnceLock::new(),
-            failed,
+            failure_signal,
             blocks: Mutex::new(blocks.into_iter().map(|(block, generation)| (block, slot(generation))).collect()),
             inventory: VolumeInventory::new(saved_usage),
             scrubbing: ScrubState::new(load_record(root, storage)),
@@ -189,8 +189,8 @@ impl Volume {
                 storage = %self.storage, path = %self.root.display(), reason,
                 "the volume has failed and is out of service"
             );
-            self.failed.notify_waiters();
-            self.failed.notify_one();
+            self.failure_signal.notify_waiters();
+            self.failure_signal.notify_one();
         }
     }
 
@@ -208,8 +208,8 @@ impl Volume {
     pub(super) fn check_space(&self, is_client: bool) -> Result<(), StoreError> {
         let stats = rustix::fs::statvfs(&self.root).map_err(|errno| io_context("querying free space")(errno.into()))?;
         let free = ByteSize::new(stats.f_bavail * stats.f_frsize);
-        let work = if is_client { self.work_reserve(free.get()) } else { 0 };
-        let reserve = ByteSize::new(self.reserve.get().saturating_add(work));
+        let work_reserve = if is_client { self.work_reserve(free.get()) } else { 0 };
+        let reserve = ByteSize::new(self.reserve.get().saturating_add(work_reserve));
         if free < reserve { Err(StoreError::NoSpace { free, reserve }) } else { Ok(()) }
     }
 
@@ -410,9 +410,9 @@ impl Volume {
 
     /// Returns the generations of the complete replicas of a block.
     pub(super) fn final_generations(&self, block: BlockId) -> Result<BTreeSet<GenStamp>, StoreError> {
-        let files = match list(&final_directory(&self.root, block)) {
+        let files = match list_replicas(&final_directory(&self.root, block)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            listed => listed.map_err(|error| self.write_failed("listing a directory", error))?,
+            result => result.map_err(|error| self.write_failed("listing a directory", error))?,
         };
         let in_files = files.into_iter().filter(|(name, _)| *name == block).map(|(_, generation)| generation);
         Ok(in_files.chain(self.containers.generations(block)).collect())
@@ -437,10 +437,10 @@ fn disk_id(root: &Path) -> io::Result<u64> {
 }
 
 /// Returns the blocks and generations of the replica files in a directory.
-fn list(directory: &Path) -> io::Result<Vec<(BlockId, GenStamp)>> {
-    let mut found = Vec::new();
+fn list_replicas(directory: &Path) -> io::Result<Vec<(BlockId, GenStamp)>> {
+    let mut replicas = Vec::new();
     for entry in fs::read_dir(directory)? {
-        found.extend(entry?.file_name().to_str().and_then(parse_name));
+        replicas.extend(entry?.file_name().to_str().and_then(parse_name));
     }
-    Ok(found)
+    Ok(replicas)
 }

@@ -44,26 +44,26 @@ impl Volume {
     }
 
     fn begin_unchecked(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
-        self.with_block(begin.block, |writing| {
-            let finals = self.final_generations(begin.block)?;
-            let newest = writing.iter().map(|writing| writing.generation).chain(finals.iter().copied()).max();
+        self.with_block(begin.block, |slot| {
+            let final_generations = self.final_generations(begin.block)?;
+            let newest = slot.iter().map(|replica| replica.generation).chain(final_generations.iter().copied()).max();
             if let Some(current) = newest.filter(|current| *current >= begin.generation) {
                 return Err(StoreError::Stale { current });
             }
             self.check_fence(begin.block, begin.generation)?;
             self.check_not_deleted(begin.block, begin.generation)?;
-            let resumed = match begin.resume {
+            let resumed_replica = match begin.resume {
                 None => None,
-                Some(resume) => self.find_resumable(begin, resume, writing, newest)?,
+                Some(resume) => self.find_resumable(begin, resume, slot, newest)?,
             };
-            let started = match resumed {
-                None => self.create(begin, writing)?,
-                Some(resumed) => resumed,
+            let replica = match resumed_replica {
+                None => self.create(begin, slot)?,
+                Some(resumed_replica) => resumed_replica,
             };
-            let result = (started.written, started.acked.clone());
-            *writing = Some(started);
+            let result = (replica.written, replica.acked.clone());
+            *slot = Some(replica);
             if begin.level == DurabilityLevel::Memory || !self.containers.accepts_records() {
-                self.create_deferred(begin.block, writing)?;
+                self.create_deferred(begin.block, slot)?;
             }
             Ok(result)
         })
@@ -98,16 +98,16 @@ impl Volume {
         block: BlockId,
         slot: &mut Option<IncompleteReplica>,
     ) -> Result<(), StoreError> {
-        let Some(writing) = slot.take_if(|writing| writing.is_deferred) else { return Ok(()) };
-        let path = writing_path(&self.root, block, writing.generation);
+        let Some(replica) = slot.take_if(|replica| replica.is_deferred) else { return Ok(()) };
+        let path = writing_path(&self.root, block, replica.generation);
         let file = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let file = file.map_err(|error| self.write_failed("creating a replica", error))?;
-        let header = self.header(block, writing.generation, writing.max_length, ReplicaFileState::Writing);
+        let header = self.header(block, replica.generation, replica.max_length, ReplicaFileState::Writing);
         if let Err(error) = file.write_all_at(&header.encode(), 0) {
             let _ = fs::remove_file(&path);
             return Err(self.write_failed("writing the header", error));
         }
-        *slot = Some(IncompleteReplica { file: Some(file), is_deferred: false, ..writing });
+        *slot = Some(IncompleteReplica { file: Some(file), is_deferred: false, ..replica });
         Ok(())
     }
 
@@ -117,7 +117,7 @@ impl Volume {
         &self,
         begin: &BeginWrite,
         resume: Resume,
-        writing: &mut Option<IncompleteReplica>,
+        slot: &mut Option<IncompleteReplica>,
         newest: Option<GenStamp>,
     ) -> Result<Option<IncompleteReplica>, StoreError> {
         let offset = resume.offset.get();
@@ -127,16 +127,16 @@ impl Volume {
                 _ => Err(StoreError::NoSuchReplica { reason: "no generation has the acknowledged bytes" }),
             };
         };
-        let in_writing = writing.as_ref().is_some_and(|writing| writing.generation == current);
-        if !in_writing {
-            self.reopen_final(begin.block, current, writing)?;
+        let is_incomplete = slot.as_ref().is_some_and(|replica| replica.generation == current);
+        if !is_incomplete {
+            self.reopen_final(begin.block, current, slot)?;
         }
-        let mut replica = writing.take().expect("the replica is open for writing");
+        let mut replica = slot.take().expect("the replica is open for writing");
         let result = self.truncate_replica(begin, offset, &mut replica);
         if let Err(error) = result {
             // Keep the replica: another pipeline may resume it at a lower offset.
             replica.file = None;
-            *writing = Some(replica);
+            *slot = Some(replica);
             return Err(error);
         }
         Ok(Some(replica))
@@ -147,28 +147,28 @@ impl Volume {
         &self,
         block: BlockId,
         generation: GenStamp,
-        writing: &mut Option<IncompleteReplica>,
+        slot: &mut Option<IncompleteReplica>,
     ) -> Result<(), StoreError> {
-        if let Some(older) = writing.take() {
-            let path = writing_path(&self.root, block, older.generation);
+        if let Some(older_replica) = slot.take() {
+            let path = writing_path(&self.root, block, older_replica.generation);
             fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
         }
         let path = final_path(&self.root, block, generation);
         let size = self.size_of(block, generation);
         let change = self.inventory.change(block);
         let stored = self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored);
-        let failed = |error| self.write_failed("reopening a replica", error);
+        let write_error = |error| self.write_failed("reopening a replica", error);
         match (fs::rename(&path, writing_path(&self.root, block, generation)), self.containers.entry(block, generation))
         {
             (Err(error), Some(entry)) if error.kind() == io::ErrorKind::NotFound => self.unpack_record(entry)?,
-            (renamed, _) => renamed.map_err(failed)?,
+            (result, _) => result.map_err(write_error)?,
         }
-        self.containers.remove(block, generation).map_err(failed)?;
+        self.containers.remove(block, generation).map_err(write_error)?;
         change.deleted(block, generation, stored.as_ref(), size);
         drop(change);
-        let reopened = self.recover(block, generation, stored.map(|stored| stored.length))?;
-        let intact = stored.is_some_and(|stored| stored.length.get() == reopened.written.length);
-        *writing = Some(IncompleteReplica { intact, ..reopened });
+        let replica = self.recover(block, generation, stored.map(|stored| stored.length))?;
+        let intact = stored.is_some_and(|stored| stored.length.get() == replica.written.length);
+        *slot = Some(IncompleteReplica { intact, ..replica });
         Ok(())
     }
 
@@ -184,10 +184,10 @@ impl Volume {
         if available < offset {
             return Err(StoreError::Short { available, required: offset });
         }
-        let old = writing_path(&self.root, begin.block, replica.generation);
-        let file = File::options().read(true).write(true).open(&old).map_err(io_context("opening a replica"))?;
+        let old_path = writing_path(&self.root, begin.block, replica.generation);
+        let file = File::options().read(true).write(true).open(&old_path).map_err(io_context("opening a replica"))?;
         let partial = truncated_checksum(&file, replica.layout, begin.block, replica.written, offset)?;
-        let failed = |error| self.write_failed("truncating a replica", error);
+        let write_error = |error| self.write_failed("truncating a replica", error);
         let extent = Extent { length: offset, partial };
         // The bytes that stay must be durable before their mark replaces the older ones.
         self.sync_before_truncation(&file)?;
@@ -200,17 +200,17 @@ impl Volume {
             self.sync_before_truncation(&file)?;
         }
         if let Some(checksum) = partial {
-            file.write_all_at(&checksum.to_le_bytes(), replica.layout.checksum_offset(offset)).map_err(failed)?;
+            file.write_all_at(&checksum.to_le_bytes(), replica.layout.checksum_offset(offset)).map_err(write_error)?;
             // The checksum must be durable before the file shrinks. A short chunk with the checksum of the longer one
             // would look like damage, whereas a long chunk with the new checksum is recovered as the matching prefix.
             self.sync_before_truncation(&file)?;
         }
-        file.set_len(replica.layout.data(offset)).map_err(failed)?;
+        file.set_len(replica.layout.data(offset)).map_err(write_error)?;
         // The header precedes the rename: after a crash in between, recovery renames the file to the generation in the
         // header.
         let header = self.header(begin.block, begin.generation, replica.max_length, ReplicaFileState::Writing);
         self.rewrite_header(&file, &header)?;
-        fs::rename(&old, writing_path(&self.root, begin.block, begin.generation)).map_err(failed)?;
+        fs::rename(&old_path, writing_path(&self.root, begin.block, begin.generation)).map_err(write_error)?;
         replica.generation = begin.generation;
         replica.level = begin.level;
         replica.file = Some(file);
@@ -231,36 +231,36 @@ impl Volume {
         self.check_alive()?;
         self.with_slot(block, |slot| {
             // No fence check is needed: a fence or a newer writer would have created the deferred file.
-            if let [whole] = packets
-                && whole.flags.has(Flags::FINISH)
-                && (1..=MAX_REPLICA).contains(&whole.end())
-                && let Some(writing) = slot.take_if(|writing| writing.is_deferred && writing.generation == generation)
+            if let [only_packet] = packets
+                && only_packet.flags.has(Flags::FINISH)
+                && (1..=MAX_REPLICA).contains(&only_packet.end())
+                && let Some(replica) = slot.take_if(|replica| replica.is_deferred && replica.generation == generation)
             {
-                return self.finish_as_record(block, &writing, whole);
+                return self.finish_as_record(block, &replica, only_packet);
             }
             self.create_deferred(block, slot)?;
-            let writing = match slot {
-                Some(writing) if writing.generation == generation => writing,
+            let replica = match slot {
+                Some(replica) if replica.generation == generation => replica,
                 Some(newer) => return Err(StoreError::Stale { current: newer.generation }),
                 None => return Err(StoreError::NoSuchReplica { reason: "it was deleted or finished" }),
             };
             self.check_fence(block, generation)?;
-            let file = writing.file.take().ok_or(StoreError::NoSuchReplica { reason: "its writer was stopped" })?;
+            let file = replica.file.take().ok_or(StoreError::NoSuchReplica { reason: "its writer was stopped" })?;
             // The packets are acknowledged together, so one sync serves all of them.
             let last_sync = packets.iter().rposition(|packet| packet.flags.has(Flags::SYNC));
-            let (synced, unsynced) = packets.split_at(last_sync.map_or(0, |index| index + 1));
-            if !synced.is_empty() {
-                self.store_all(&file, block, writing, synced)?;
-                self.sync_written(&file, writing)?;
+            let (synced_packets, unsynced_packets) = packets.split_at(last_sync.map_or(0, |index| index + 1));
+            if !synced_packets.is_empty() {
+                self.store_all(&file, block, replica, synced_packets)?;
+                self.sync_written(&file, replica)?;
             }
-            if !unsynced.is_empty() {
-                self.store_all(&file, block, writing, unsynced)?;
-                self.mark_unsynced(&file, writing)?;
+            if !unsynced_packets.is_empty() {
+                self.store_all(&file, block, replica, unsynced_packets)?;
+                self.mark_unsynced(&file, replica)?;
             }
             if packets.last().is_some_and(|packet| packet.flags.has(Flags::FINISH)) {
                 return self.finish(&file, block, slot);
             }
-            writing.file = Some(file);
+            replica.file = Some(file);
             Ok(())
         })
     }
@@ -271,40 +271,49 @@ impl Volume {
         block: BlockId,
         slot: &mut Option<IncompleteReplica>,
     ) -> Result<(), StoreError> {
-        let writing = slot.as_ref().expect("the slot holds a replica");
-        let generation = writing.generation;
-        let level = writing.level;
-        let state = ReplicaFileState::Final { length: ByteSize::new(writing.written.length) };
-        let header = self.header(block, generation, writing.max_length, state);
-        self.remove_zeros(file, writing)?;
+        let replica = slot.as_ref().expect("the slot holds a replica");
+        let generation = replica.generation;
+        let level = replica.level;
+        let state = ReplicaFileState::Final { length: ByteSize::new(replica.written.length) };
+        let header = self.header(block, generation, replica.max_length, state);
+        self.remove_zeros(file, replica)?;
         let change = self.inventory.change(block);
         self.finish_file(file, &header, level)?;
         let size = file.metadata().map_or(0, |metadata| metadata.blocks() * 512);
-        change.stored(&Stored { block, generation, length: ByteSize::new(writing.written.length) }, size);
+        change.stored(&Stored { block, generation, length: ByteSize::new(replica.written.length) }, size);
         drop(change);
         *slot = None;
         self.remove_older(block, generation)
     }
 
-    fn finish_as_record(&self, block: BlockId, writing: &IncompleteReplica, whole: &Packet) -> Result<(), StoreError> {
-        let generation = writing.generation;
-        let length = ByteSize::new(whole.end());
-        let header = self.header(block, generation, writing.max_length, ReplicaFileState::Final { length });
+    fn finish_as_record(
+        &self,
+        block: BlockId,
+        replica: &IncompleteReplica,
+        only_packet: &Packet,
+    ) -> Result<(), StoreError> {
+        let generation = replica.generation;
+        let length = ByteSize::new(only_packet.end());
+        let header = self.header(block, generation, replica.max_length, ReplicaFileState::Final { length });
         let change = self.inventory.change(block);
-        change.stored(&Stored { block, generation, length }, self.store_record(&header, whole)?);
+        change.stored(&Stored { block, generation, length }, self.store_record(&header, only_packet)?);
         drop(change);
         self.remove_older(block, generation)
     }
 
     fn remove_older(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
-        if generation > GenStamp::FIRST { self.remove_finals(block, |older| older < generation) } else { Ok(()) }
+        if generation > GenStamp::FIRST {
+            self.remove_final_replicas(block, |older| older < generation)
+        } else {
+            Ok(())
+        }
     }
 
     /// Closes the writer's file. The replica remains until another pipeline resumes it or it is deleted.
     pub(crate) fn detach_writer(&self, block: BlockId, generation: GenStamp) {
         self.with_block(block, |slot| {
-            if let Some(writing) = slot.as_mut().filter(|writing| writing.generation == generation) {
-                writing.file = None;
+            if let Some(replica) = slot.as_mut().filter(|replica| replica.generation == generation) {
+                replica.file = None;
             }
         });
     }
@@ -314,38 +323,38 @@ impl Volume {
     pub(crate) fn delete(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| {
-            if slot.as_ref().is_some_and(|writing| writing.generation > generation) {
+            if slot.as_ref().is_some_and(|replica| replica.generation > generation) {
                 return Ok(());
             }
             self.lift_fence(block, generation);
             self.record_deleted(block, generation);
-            let found = slot.take().map_or(generation, |writing| writing.generation);
-            match fs::remove_file(writing_path(&self.root, block, found)) {
+            let file_generation = slot.take().map_or(generation, |replica| replica.generation);
+            match fs::remove_file(writing_path(&self.root, block, file_generation)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(self.write_failed("deleting a replica", error));
                 }
                 Ok(()) | Err(_) => {}
             }
             self.remove_description(block)?;
-            self.remove_finals(block, |found| found <= generation)
+            self.remove_final_replicas(block, |candidate| candidate <= generation)
         })
     }
 
-    pub(super) fn remove_finals(
+    pub(super) fn remove_final_replicas(
         &self,
         block: BlockId,
         should_remove: impl Fn(GenStamp) -> bool,
     ) -> Result<(), StoreError> {
-        for generation in self.final_generations(block)?.into_iter().filter(|found| should_remove(*found)) {
+        for generation in self.final_generations(block)?.into_iter().filter(|candidate| should_remove(*candidate)) {
             let path = final_path(&self.root, block, generation);
             let change = self.inventory.change(block);
             let stored = self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored);
             let size = self.size_of(block, generation);
-            let removed = match fs::remove_file(path) {
+            let result = match fs::remove_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
                 Ok(()) | Err(_) => self.containers.remove(block, generation),
             };
-            removed.map_err(|error| self.write_failed("deleting a replica", error))?;
+            result.map_err(|error| self.write_failed("deleting a replica", error))?;
             change.deleted(block, generation, stored.as_ref(), size);
         }
         Ok(())
@@ -378,13 +387,13 @@ fn truncated_checksum(
     let start = offset - partial_length as u64;
     let mut chunk = vec![0; (written.length - start).min(CHUNK as u64) as usize];
     file.read_exact_at(&mut chunk, layout.data(start)).map_err(io_context("reading the last chunk"))?;
-    let number = start / CHUNK as u64;
+    let chunk_index = start / CHUNK as u64;
     let expected = match written.partial {
         Some(expected) if written.length - start < CHUNK as u64 => expected,
         Some(_) | None => read_checksum(file, layout, start)?,
     };
-    if word(block, number, &chunk) != expected {
-        return Err(StoreError::Damaged { reason: format!("chunk {number} does not match its checksum") });
+    if word(block, chunk_index, &chunk) != expected {
+        return Err(StoreError::Damaged { reason: format!("chunk {chunk_index} does not match its checksum") });
     }
-    Ok(Some(word(block, number, &chunk[..partial_length])))
+    Ok(Some(word(block, chunk_index, &chunk[..partial_length])))
 }

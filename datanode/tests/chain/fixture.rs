@@ -41,21 +41,21 @@ pub(crate) const FIRST_KEYED: u64 = 101;
 
 /// Returns the key that is derived from `key` for a datanode with a key pair.
 pub(crate) fn own_key(node: NodeId, key: &v1::TokenKey) -> v1::TokenKey {
-    let secret = proto::token_key(key).expect("a key").secret_of(&[node.get() as u8; 32]);
+    let secret = proto::token_key(key).expect("the key is valid").secret_of(&[node.get() as u8; 32]);
     v1::TokenKey { id: key.id, secret: secret.as_bytes().to_vec() }
 }
 
 /// Signs a token for `nodes` with the key `id`.
 pub(crate) fn sign(id: u32, subject: &Subject, right: Right, expires: Timestamp, nodes: &[NodeId]) -> Token {
-    let shared = proto::token_key(&key(id)).expect("a key");
+    let shared_key = proto::token_key(&key(id)).expect("the key is valid");
     let keys: Vec<_> = nodes
         .iter()
         .map(|node| {
-            let own = proto::token_key(&own_key(*node, &key(id))).expect("a key");
-            (*node, if node.get() < FIRST_KEYED { shared.clone() } else { own })
+            let node_key = proto::token_key(&own_key(*node, &key(id))).expect("the key is valid");
+            (*node, if node.get() < FIRST_KEYED { shared_key.clone() } else { node_key })
         })
         .collect();
-    shared.sign_for(subject, right, expires, keys.iter().map(|(node, key)| (*node, key)))
+    shared_key.sign_for(subject, right, expires, keys.iter().map(|(node, key)| (*node, key)))
 }
 
 /// Returns a token that is valid for an hour on every datanode of a test.
@@ -109,7 +109,7 @@ impl TestDatanode {
     pub(crate) async fn run(&mut self) {
         self.launch().await;
         let deadline = Instant::now() + TIMEOUT;
-        while matches!(read(self, block(u32::MAX), 1, 0, 1).await, Err(ReadError::Failed(failed)) if failed.code == Code::Busy)
+        while matches!(read(self, block(u32::MAX), 1, 0, 1).await, Err(ReadError::Failed(failure)) if failure.code == Code::Busy)
         {
             assert!(Instant::now() < deadline, "the datanode received no keys");
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -130,8 +130,8 @@ impl TestDatanode {
             credentials: self.credentials.clone(),
             settings,
         };
-        let running = Datanode::start(config, &mut Registry::default()).await.expect("starts");
-        self.running = Some(running);
+        let datanode = Datanode::start(config, &mut Registry::default()).await.expect("starts");
+        self.running = Some(datanode);
     }
 
     pub(crate) async fn stop(&mut self) {
@@ -156,15 +156,15 @@ impl TestDatanode {
 
     /// Returns the paths of the complete replicas.
     pub(crate) fn complete_replicas(&self) -> Vec<PathBuf> {
-        fn files(directory: &Path, found: &mut Vec<PathBuf>) {
+        fn collect_files(directory: &Path, paths: &mut Vec<PathBuf>) {
             for entry in std::fs::read_dir(directory).expect("lists") {
                 let path = entry.expect("an entry").path();
-                if path.is_dir() { files(&path, found) } else { found.push(path) }
+                if path.is_dir() { collect_files(&path, paths) } else { paths.push(path) }
             }
         }
-        let mut found = Vec::new();
-        files(&self.directory.path().join("final"), &mut found);
-        found
+        let mut paths = Vec::new();
+        collect_files(&self.directory.path().join("final"), &mut paths);
+        paths
     }
 }
 
@@ -179,7 +179,7 @@ pub(crate) fn content(length: usize) -> Bytes {
 /// A minimal client connection that sends and receives frames.
 pub(crate) struct TestConnection {
     pub(crate) stream: DataStream,
-    received: BytesMut,
+    buffer: BytesMut,
 }
 
 impl TestConnection {
@@ -194,7 +194,7 @@ impl TestConnection {
 
     async fn handshake(address: SocketAddr, key: Option<PublicKey>, cluster: ClusterId) -> Option<Self> {
         let stream = Connector::anonymous().connect_to_datanode(address, key).await.ok()?;
-        let mut connection = Self { stream, received: BytesMut::new() };
+        let mut connection = Self { stream, buffer: BytesMut::new() };
         connection.send(&Frame::Control(Control::Hello(Hello::new(cluster)))).await;
         matches!(connection.next().await?, Frame::Control(Control::HelloAck(_))).then_some(connection)
     }
@@ -213,10 +213,10 @@ impl TestConnection {
     pub(crate) async fn next(&mut self) -> Option<Frame> {
         let read = async {
             loop {
-                if let Some(frame) = frame::decode(&mut self.received).expect("a frame") {
+                if let Some(frame) = frame::decode(&mut self.buffer).expect("the frame is valid") {
                     return Some(frame);
                 }
-                if self.stream.read_buf(&mut self.received).await.unwrap_or(0) == 0 {
+                if self.stream.read_buf(&mut self.buffer).await.unwrap_or(0) == 0 {
                     return None;
                 }
             }

@@ -26,13 +26,13 @@ pub(crate) async fn send_request(node: &TestDatanode, request: Control) -> (Cont
     let socket = node.directory.path().join("local.sock");
     tokio::task::spawn_blocking(move || {
         let stream = UnixStream::connect(socket).expect("connects");
-        stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
+        stream.set_read_timeout(Some(Duration::from_secs(20))).expect("the timeout is set");
         let hello = Control::Hello(Hello::new(CLUSTER)).to_frame();
         std::io::Write::write_all(&mut &stream, &[hello, request.to_frame()].concat()).expect("sends");
-        let mut received = bytes::BytesMut::new();
+        let mut buffer = bytes::BytesMut::new();
         let mut file = None;
         loop {
-            match frame::decode(&mut received).expect("frames") {
+            match frame::decode(&mut buffer).expect("the frame is valid") {
                 Some(Frame::Control(Control::HelloAck(_))) => continue,
                 Some(Frame::Control(reply)) => return (reply, file),
                 Some(other) => panic!("expected a control frame, got {other:?}"),
@@ -44,7 +44,7 @@ pub(crate) async fn send_request(node: &TestDatanode, request: Control) -> (Cont
             let count = recvmsg(&stream, &mut [IoSliceMut::new(&mut bytes)], &mut ancillary, RecvFlags::CMSG_CLOEXEC);
             let count = count.expect("a reply arrives before the timeout").bytes;
             assert!(count > 0, "the connection closed without a reply");
-            received.extend_from_slice(&bytes[..count]);
+            buffer.extend_from_slice(&bytes[..count]);
             for message in ancillary.drain() {
                 if let RecvAncillaryMessage::ScmRights(mut descriptors) = message {
                     file = descriptors.next().map(File::from);
@@ -62,7 +62,7 @@ fn read_token(generation: u64) -> Token {
 
 fn error_code(reply: (Control, Option<File>)) -> Code {
     match reply {
-        (Control::Failed(failed), None) => failed.code,
+        (Control::Failed(failure), None) => failure.code,
         other => panic!("expected a refusal, got {other:?}"),
     }
 }
@@ -82,14 +82,14 @@ async fn passed_file_stays_readable_after_deletion() {
     let node = TestDatanode::start(&namenode).await;
     let content = content(LENGTH);
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
-    let (read, file) = content_of(open(&node, 1, node.storage, read_token(1)).await);
-    assert!(read == content);
+    let (actual, file) = content_of(open(&node, 1, node.storage, read_token(1)).await);
+    assert!(actual == content);
     assert!(std::io::Write::write(&mut &file, b"x").is_err(), "the descriptor must be read-only");
     assert_eq!(run_task(&namenode, &node, delete(&node, 1)).await.error, None);
     assert_eq!(error_code(open(&node, 1, node.storage, read_token(1)).await), Code::NoSuchBlock);
-    let mut again = Vec::new();
-    (&file).read_to_end(&mut again).expect("reads");
-    assert!(again.ends_with(&content));
+    let mut file_bytes = Vec::new();
+    (&file).read_to_end(&mut file_bytes).expect("reads");
+    assert!(file_bytes.ends_with(&content));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -104,8 +104,8 @@ async fn incomplete_or_missing_replica_is_not_passed() {
     assert!(matches!(pipeline.finish().await, Output::Finished { .. }));
     assert!(content_of(open(&node, 1, node.storage, read_token(1)).await).0 == content);
     assert_eq!(error_code(open(&node, 2, node.storage, read_token(2)).await), Code::NoSuchBlock);
-    let unknown = StorageId::from_bytes([9; 16]);
-    assert_eq!(error_code(open(&node, 1, unknown, read_token(1)).await), Code::NoSuchBlock);
+    let unknown_storage = StorageId::from_bytes([9; 16]);
+    assert_eq!(error_code(open(&node, 1, unknown_storage, read_token(1)).await), Code::NoSuchBlock);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +118,7 @@ async fn local_socket_survives_garbage_and_foreign_clients() {
         let socket = socket.clone();
         tokio::task::spawn_blocking(move || {
             let mut stream = UnixStream::connect(socket).expect("connects");
-            stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
+            stream.set_read_timeout(Some(Duration::from_secs(20))).expect("the timeout is set");
             // The server may close the connection before all bytes are sent.
             let _ = std::io::Write::write_all(&mut stream, &bytes);
             let _ = stream.shutdown(std::net::Shutdown::Write);
@@ -130,8 +130,8 @@ async fn local_socket_survives_garbage_and_foreign_clients() {
     for garbage in [b"GET / HTTP/1.1\r\n\r\n".to_vec(), vec![0; 100_000], b"As\x01\x02\xff\xff\x0f\x00".repeat(4000)] {
         exchange(garbage).await.expect("no panic");
     }
-    let foreign = Control::Hello(Hello::new(ClusterId::from_bytes([1; 16]))).to_frame();
-    assert!(!exchange(foreign.to_vec()).await.expect("no panic").is_empty(), "the refusal has a reason");
+    let foreign_hello = Control::Hello(Hello::new(ClusterId::from_bytes([1; 16]))).to_frame();
+    assert!(!exchange(foreign_hello.to_vec()).await.expect("no panic").is_empty(), "the refusal has a reason");
     assert!(content_of(open(&node, 1, node.storage, read_token(1)).await).0 == content(LENGTH));
     // The socket file of a killed process does not prevent a restart.
     node.stop().await;

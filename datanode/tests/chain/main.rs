@@ -62,8 +62,8 @@ async fn write_and_read_at_every_level(namenode: &FakeNamenode) {
             assert_eq!(read(node, block(number), 1, 4095, 3).await.expect("reads"), content[4095..4098]);
             let end = content.len() as u64;
             assert_eq!(read(node, block(number), 1, end - 1, 1).await.expect("reads"), content[content.len() - 1..]);
-            let short = ReadError::Short { wanted: end + 1, total: end };
-            assert_eq!(read(node, block(number), 1, 0, end + 1).await, Err(short));
+            let short_error = ReadError::Short { wanted: end + 1, total: end };
+            assert_eq!(read(node, block(number), 1, 0, end + 1).await, Err(short_error));
             assert_eq!(node.complete_replicas().len(), number as usize);
         }
     }
@@ -84,10 +84,10 @@ async fn one_connection_serves_many_reads() {
     write(block(1), DurabilityLevel::Memory, vec![node.hop()], &content).await;
     let mut connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     for offset in (0..2 << 20).step_by(100_001) {
-        let read = read_on(&mut connection, &node, block(1), 1, offset as u64, 1 << 20).await.expect("reads");
-        assert!(read == content[offset..offset + (1 << 20)]);
-        let refused = read_on(&mut connection, &node, block(2), 1, 0, 1).await;
-        assert_eq!(refusal_code(refused), Code::NoSuchBlock);
+        let actual = read_on(&mut connection, &node, block(1), 1, offset as u64, 1 << 20).await.expect("reads");
+        assert!(actual == content[offset..offset + (1 << 20)]);
+        let result = read_on(&mut connection, &node, block(2), 1, 0, 1).await;
+        assert_eq!(refusal_code(result), Code::NoSuchBlock);
     }
 }
 
@@ -111,7 +111,7 @@ async fn flushed_bytes_are_readable_during_write() {
     assert!(read(&nodes[2], block(1), 1, 0, 300_000).await.expect("reads") == content);
 }
 
-async fn write_and_lose_hop(lost: usize) {
+async fn write_and_lose_hop(lost_index: usize) {
     let namenode = FakeNamenode::start().await;
     let mut nodes = start_three(&namenode).await;
     let content = content(3 << 20);
@@ -120,30 +120,30 @@ async fn write_and_lose_hop(lost: usize) {
     pipeline.feed(Input::Write(content.slice(..1_000_005))).await;
     pipeline.flush(false).await;
 
-    nodes[lost].stop().await;
+    nodes[lost_index].stop().await;
     let mut outputs = pipeline.feed(Input::Write(content.slice(1_000_005..))).await;
     let output = match outputs.pop() {
         Some(output) => output,
         None => pipeline.next().await,
     };
-    let remaining: Vec<_> = (0..3).filter(|index| *index != lost).map(|index| &nodes[index]).collect();
+    let remaining_nodes: Vec<_> = (0..3).filter(|index| *index != lost_index).map(|index| &nodes[index]).collect();
     let Output::Lost { failed, survivors, acked } = output else { panic!("expected a lost hop, got {output:?}") };
-    assert_eq!(failed.storage, nodes[lost].storage, "{failed}");
-    assert_eq!(survivors, remaining.iter().map(|node| node.storage).collect::<Vec<_>>());
+    assert_eq!(failed.storage, nodes[lost_index].storage, "{failed}");
+    assert_eq!(survivors, remaining_nodes.iter().map(|node| node.storage).collect::<Vec<_>>());
     assert!(acked >= ByteSize::new(1_000_005));
 
-    let remaining_hops = remaining.iter().map(|node| node.hop()).collect();
+    let remaining_hops = remaining_nodes.iter().map(|node| node.hop()).collect();
     let resume = Input::Resume { generation: GenStamp::new(2), token: resume_token(), hops: remaining_hops };
     assert_eq!(pipeline.feed(resume).await, []);
     let length = ByteSize::new(content.len() as u64);
     assert_eq!(pipeline.finish().await, Output::Finished { length, replicas: survivors });
-    for node in remaining {
+    for node in remaining_nodes {
         assert!(read(node, block(1), 2, 0, content.len() as u64).await.expect("reads") == content);
         assert_eq!(refusal_code(read(node, block(1), 1, 0, 1).await), Code::StaleGeneration);
     }
     // The replica on the lost node has an outdated generation.
-    nodes[lost].run().await;
-    assert_eq!(refusal_code(read(&nodes[lost], block(1), 2, 0, 1).await), Code::NoSuchBlock);
+    nodes[lost_index].run().await;
+    assert_eq!(refusal_code(read(&nodes[lost_index], block(1), 2, 0, 1).await), Code::NoSuchBlock);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -207,9 +207,9 @@ async fn zombie_writer_is_fenced_by_next_generation() {
     let outcome = zombie.finish().await;
     assert!(matches!(&outcome, Output::Broken { failed } if failed.code == Code::StaleGeneration), "{outcome:?}");
     assert_eq!(read(&node, block(1), 2, 0, 5000).await.expect("reads"), content[..5000]);
-    let mut late = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
-    late.send(&setup(2, 0)).await;
-    let reply = late.next().await;
+    let mut late_connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
+    late_connection.send(&setup(2, 0)).await;
+    let reply = late_connection.next().await;
     assert!(
         matches!(&reply, Some(Frame::Control(Control::Failed(failed))) if failed.code == Code::StaleGeneration),
         "{reply:?}"
@@ -223,9 +223,9 @@ async fn reader_detects_corruption_on_disk() {
     let content = content(100_000);
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let file = File::options().write(true).open(&node.complete_replicas()[0]).expect("opens");
-    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
-    file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
-    let error = read(&node, block(1), 1, 0, 100_000).await.expect_err("damaged");
+    let data_offset = file.metadata().expect("reads the metadata").len() - content.len() as u64;
+    file.write_all_at(&[!content[50_000]], data_offset + 50_000).expect("writes");
+    let error = read(&node, block(1), 1, 0, 100_000).await.expect_err("the replica is damaged");
     assert!(matches!(error, ReadError::Corrupt(mismatch) if mismatch.chunk == 12), "{error}");
     assert_eq!(
         read(&node, block(1), 1, 60_000, 100).await.expect("other chunks are readable"),
@@ -245,7 +245,7 @@ fn delete(node: &TestDatanode, number: u32) -> v1::Task {
     v1::Task { kind: Some(v1::task::Kind::Delete(task)) }
 }
 
-fn copy(from: &[&TestDatanode], to: &TestDatanode, length: u64) -> v1::Task {
+fn copy(sources: &[&TestDatanode], target: &TestDatanode, length: u64) -> v1::Task {
     let location = |node: &&TestDatanode| v1::Location {
         node: 1,
         storage: node.storage.as_bytes().to_vec(),
@@ -259,11 +259,11 @@ fn copy(from: &[&TestDatanode], to: &TestDatanode, length: u64) -> v1::Task {
         decodes: false,
     };
     let task = v1::CopyReplica {
-        storage: to.storage.as_bytes().to_vec(),
+        storage: target.storage.as_bytes().to_vec(),
         block: Some(block(1).into()),
         generation: 1,
         length,
-        sources: from.iter().map(location).collect(),
+        sources: sources.iter().map(location).collect(),
         token: Some((&token(block(1), GenStamp::FIRST, Right::Copy)).into()),
         ..Default::default()
     };
@@ -293,34 +293,34 @@ async fn copy_works_over_encrypted_connection() {
 
 async fn copy_and_delete(namenode: &FakeNamenode) {
     let nodes = start_three(namenode).await;
-    let [good, bad, new] = &nodes;
+    let [intact_node, damaged_node, target] = &nodes;
     let content = content((2 << 20) + 5);
-    write(block(1), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
-    let file = File::options().write(true).open(&bad.complete_replicas()[0]).expect("opens");
-    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
-    file.write_all_at(&[!content[1_500_000]], data + 1_500_000).expect("writes");
+    write(block(1), DurabilityLevel::Close, vec![intact_node.hop(), damaged_node.hop()], &content).await;
+    let file = File::options().write(true).open(&damaged_node.complete_replicas()[0]).expect("opens");
+    let data_offset = file.metadata().expect("reads the metadata").len() - content.len() as u64;
+    file.write_all_at(&[!content[1_500_000]], data_offset + 1_500_000).expect("writes");
 
-    let task = copy(&[bad, good], new, content.len() as u64);
-    let result = run_task(namenode, new, task.clone()).await;
-    let bad_sources = vec![bad.storage.as_bytes().to_vec()];
+    let task = copy(&[damaged_node, intact_node], target, content.len() as u64);
+    let result = run_task(namenode, target, task.clone()).await;
+    let bad_sources = vec![damaged_node.storage.as_bytes().to_vec()];
     assert_eq!(result, v1::TaskResult { task: Some(task.clone()), bad_sources, ..Default::default() });
-    assert!(read(new, block(1), 1, 0, content.len() as u64).await.expect("reads") == content);
+    assert!(read(target, block(1), 1, 0, content.len() as u64).await.expect("reads") == content);
     // Repeating the task is harmless.
     namenode.with_state(|leader| leader.results.clear());
-    assert_eq!(run_task(namenode, new, task).await.error, None);
+    assert_eq!(run_task(namenode, target, task).await.error, None);
 
-    let result = run_task(namenode, new, delete(new, 1)).await;
+    let result = run_task(namenode, target, delete(target, 1)).await;
     assert_eq!(result.error, None);
-    assert!(new.complete_replicas().is_empty());
-    assert_eq!(refusal_code(read(new, block(1), 1, 0, 1).await), Code::NoSuchBlock);
+    assert!(target.complete_replicas().is_empty());
+    assert_eq!(refusal_code(read(target, block(1), 1, 0, 1).await), Code::NoSuchBlock);
 
     // A copy without an intact source leaves no replica.
-    let result = run_task(namenode, new, copy(&[bad], new, content.len() as u64)).await;
-    assert_eq!(result.error.expect("fails").typed_code(), Code::Corrupt);
-    assert!(new.complete_replicas().is_empty());
+    let result = run_task(namenode, target, copy(&[damaged_node], target, content.len() as u64)).await;
+    assert_eq!(result.error.expect("the copy fails").typed_code(), Code::Corrupt);
+    assert!(target.complete_replicas().is_empty());
 }
 
-fn gather(from: &[&TestDatanode], to: &TestDatanode, pieces: &[(u32, u64, u64)]) -> v1::Task {
+fn gather(sources: &[&TestDatanode], target: &TestDatanode, pieces: &[(u32, u64, u64)]) -> v1::Task {
     let location = |node: &&TestDatanode| v1::Location {
         storage: node.storage.as_bytes().to_vec(),
         transfer: node.address.to_string(),
@@ -331,11 +331,11 @@ fn gather(from: &[&TestDatanode], to: &TestDatanode, pieces: &[(u32, u64, u64)])
         generation: 1,
         offset: *offset,
         length: *length,
-        sources: from.iter().map(location).collect(),
+        sources: sources.iter().map(location).collect(),
         token: Some((&token(block(*number), GenStamp::FIRST, Right::Copy)).into()),
     };
     let task = v1::GatherReplica {
-        storage: to.storage.as_bytes().to_vec(),
+        storage: target.storage.as_bytes().to_vec(),
         block: Some(block(9).into()),
         generation: 1,
         pieces: pieces.iter().map(piece).collect(),
@@ -358,13 +358,13 @@ async fn run_gather(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task
 async fn gather_joins_ranges_and_skips_damaged_source() {
     let namenode = FakeNamenode::start().await;
     let nodes = start_three(&namenode).await;
-    let [good, bad, new] = &nodes;
+    let [intact_node, damaged_node, target] = &nodes;
     let content = content(900_000);
-    write(block(1), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
-    write(block(2), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
-    let file = File::options().write(true).open(&bad.complete_replicas()[0]).expect("opens");
-    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
-    file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
+    write(block(1), DurabilityLevel::Close, vec![intact_node.hop(), damaged_node.hop()], &content).await;
+    write(block(2), DurabilityLevel::Close, vec![intact_node.hop(), damaged_node.hop()], &content).await;
+    let file = File::options().write(true).open(&damaged_node.complete_replicas()[0]).expect("opens");
+    let data_offset = file.metadata().expect("reads the metadata").len() - content.len() as u64;
+    file.write_all_at(&[!content[50_000]], data_offset + 50_000).expect("writes");
 
     // Short and long ranges of two blocks, mostly unaligned.
     let pieces = [(1, 7, 1), (2, 4095, 2), (1, 0, 300_001), (2, 100_000, 799_999), (1, 8192, 4096)];
@@ -372,24 +372,28 @@ async fn gather_joins_ranges_and_skips_damaged_source() {
         .iter()
         .flat_map(|(_, offset, length)| content[*offset as usize..(*offset + *length) as usize].to_vec())
         .collect();
-    let result = run_gather(&namenode, new, gather(&[bad, good], new, &pieces)).await;
+    let result = run_gather(&namenode, target, gather(&[damaged_node, intact_node], target, &pieces)).await;
     assert_eq!(result.error, None);
-    let actual = read(new, block(9), 1, 0, expected.len() as u64).await.expect("reads");
+    let actual = read(target, block(9), 1, 0, expected.len() as u64).await.expect("reads");
     assert!(actual == expected);
-    let Some(v1::Gathered { checksum, bad: reported }) = result.gathered else { panic!("{result:?}") };
-    assert!(!reported.is_empty() && reported.iter().all(|replica| replica.storage == bad.storage.as_bytes()));
+    let Some(v1::Gathered { checksum, bad: bad_replicas }) = result.gathered else { panic!("{result:?}") };
+    assert!(
+        !bad_replicas.is_empty()
+            && bad_replicas.iter().all(|replica| replica.storage == damaged_node.storage.as_bytes())
+    );
 
     // Another node produces the same checksum. An existing replica is not replaced, because it may be in use.
-    let elsewhere = run_gather(&namenode, bad, gather(&[good], bad, &pieces)).await;
-    assert_eq!(elsewhere.gathered.map(|gathered| gathered.checksum), Some(checksum));
-    let again = run_gather(&namenode, new, gather(&[good], new, &pieces)).await;
-    assert_eq!(again.error.map(|error| error.typed_code()), Some(Code::Exists));
-    assert!(read(new, block(9), 1, 0, 10).await.is_ok());
+    let other_result = run_gather(&namenode, damaged_node, gather(&[intact_node], damaged_node, &pieces)).await;
+    assert_eq!(other_result.gathered.map(|gathered| gathered.checksum), Some(checksum));
+    let second_result = run_gather(&namenode, target, gather(&[intact_node], target, &pieces)).await;
+    assert_eq!(second_result.error.map(|error| error.typed_code()), Some(Code::Exists));
+    assert!(read(target, block(9), 1, 0, 10).await.is_ok());
 
     // A task with a missing source block leaves no replica.
-    let missing = run_gather(&namenode, good, gather(&[bad], good, &[(1, 0, 10), (3, 0, 10)])).await;
-    assert_eq!(missing.error.map(|error| error.typed_code()), Some(Code::NoSuchBlock));
-    assert_eq!(good.complete_replicas().len(), 2);
+    let missing_result =
+        run_gather(&namenode, intact_node, gather(&[damaged_node], intact_node, &[(1, 0, 10), (3, 0, 10)])).await;
+    assert_eq!(missing_result.error.map(|error| error.typed_code()), Some(Code::NoSuchBlock));
+    assert_eq!(intact_node.complete_replicas().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -399,16 +403,22 @@ async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
     let content = content(100_000);
     write(block(1), DurabilityLevel::Close, vec![remote.hop(), local.hop()], &content).await;
     let file = File::options().write(true).open(&local.complete_replicas()[0]).expect("opens");
-    let data = file.metadata().expect("reads the metadata").len() - content.len() as u64;
-    file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
+    let data_offset = file.metadata().expect("reads the metadata").len() - content.len() as u64;
+    file.write_all_at(&[!content[50_000]], data_offset + 50_000).expect("writes");
 
     let pieces = [(1, 4095, 2), (1, 49_990, 20), (1, 99_000, 1000)];
     let result = run_gather(&namenode, local, gather(&[remote, local], local, &pieces)).await;
     assert_eq!(result.error, None);
     let expected = [&content[4095..4097], &content[49_990..50_010], &content[99_000..]].concat();
     assert!(read(local, block(9), 1, 0, expected.len() as u64).await.expect("reads") == expected);
-    let reported: Vec<_> = result.gathered.expect("a result").bad.into_iter().map(|replica| replica.storage).collect();
-    assert_eq!(reported, [local.storage.as_bytes()]);
+    let bad_storages: Vec<_> = result
+        .gathered
+        .expect("the result has a gather outcome")
+        .bad
+        .into_iter()
+        .map(|replica| replica.storage)
+        .collect();
+    assert_eq!(bad_storages, [local.storage.as_bytes()]);
 }
 
 /// Checks invariant 2.
@@ -441,15 +451,15 @@ async fn server_survives_garbage_and_foreign_clients() {
         connection.stream.write_all(garbage).await.expect("sends");
         let outcome = connection.next().await;
         assert!(matches!(outcome, Some(Frame::Control(Control::Failed(_)))), "{outcome:?}");
-        let mut early = tokio::net::TcpStream::connect(node.address).await.expect("connects");
-        early.write_all(garbage).await.expect("sends");
+        let mut raw_stream = tokio::net::TcpStream::connect(node.address).await.expect("connects");
+        raw_stream.write_all(garbage).await.expect("sends");
     }
     let mut connection = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     connection.send(&Frame::Control(Control::Ready)).await;
     assert!(matches!(connection.next().await, Some(Frame::Control(Control::Failed(_)))));
 
-    let unknown = transfer::Hop { storage: StorageId::from_bytes([9; 16]), ..node.hop() };
-    let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![unknown]).await;
+    let unknown_hop = transfer::Hop { storage: StorageId::from_bytes([9; 16]), ..node.hop() };
+    let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![unknown_hop]).await;
     let outcome = pipeline.finish().await;
     assert!(matches!(&outcome, Output::Broken { failed } if failed.code == Code::NotFound), "{outcome:?}");
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(10)).await;
@@ -477,9 +487,9 @@ async fn pipeline_reports_unreachable_hop() {
 async fn loss_of_last_volume_is_fatal_and_reported() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
-    let failed = node.running.as_ref().expect("the datanode is running").failed();
+    let failure = node.running.as_ref().expect("the datanode is running").failed();
     std::fs::remove_file(node.directory.path().join("volume.toml")).expect("removes");
-    assert_eq!(failed.await.part, "volumes");
+    assert_eq!(failure.await.part, "volumes");
     until("the failure is reported", || {
         namenode
             .with_state(|leader| leader.storages.get(&node.storage.as_bytes()[..]).is_some_and(|report| report.failed))

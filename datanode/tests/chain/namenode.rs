@@ -47,7 +47,7 @@ pub(crate) struct FakeNamenode {
     pub(crate) state: FakeLeaderService,
     /// The credentials for datanodes, if the namenode requires keys.
     pub(crate) credentials: Option<Credentials>,
-    serving: JoinHandle<()>,
+    server_task: JoinHandle<()>,
 }
 
 impl FakeNamenode {
@@ -73,11 +73,11 @@ impl FakeNamenode {
         }
         let server = tonic::transport::Server::builder().add_service(DatanodesServer::new(state.clone()));
         let acceptor = keys.as_ref().map(|(cluster, node)| {
-            let known = node.public();
-            Acceptor::new(cluster, move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Unknown) })
+            let node_key = node.public();
+            Acceptor::new(cluster, move |key| if key == node_key { Ok(()) } else { Err(KeyRefusal::Unknown) })
         });
-        let serving = tokio::spawn(async move {
-            let served = match acceptor {
+        let server_task = tokio::spawn(async move {
+            let result = match acceptor {
                 None => server.serve_with_incoming(TcpListenerStream::new(listener)).await,
                 Some(acceptor) => {
                     let accepted = tls::incoming(listener, acceptor).filter_map(|(_, accepted)| {
@@ -86,10 +86,10 @@ impl FakeNamenode {
                     server.serve_with_incoming(accepted).await
                 }
             };
-            served.expect("serves");
+            result.expect("serves");
         });
         let credentials = keys.map(|(cluster, key_pair)| Credentials { cluster_key: cluster.public(), key_pair });
-        Self { address, state, credentials, serving }
+        Self { address, state, credentials, server_task }
     }
 
     pub(crate) fn with_state<T>(&self, access: impl FnOnce(&mut FakeLeaderState) -> T) -> T {
@@ -99,7 +99,7 @@ impl FakeNamenode {
 
 impl Drop for FakeNamenode {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.server_task.abort();
     }
 }
 
@@ -112,8 +112,8 @@ impl Datanodes for FakeLeaderService {
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
         let request = request.into_inner();
         let mut leader = self.0.lock();
-        let next = leader.ids.len() as u64 + leader.first_id;
-        let id = *leader.ids.entry(request.storages[0].clone()).or_insert(next);
+        let next_id = leader.ids.len() as u64 + leader.first_id;
+        let id = *leader.ids.entry(request.storages[0].clone()).or_insert(next_id);
         Ok(Response::new(v1::RegisterReply {
             result: Some(v1::register_reply::Result::Node(id)),
             ..Default::default()
@@ -139,14 +139,14 @@ impl Datanodes for FakeLeaderService {
         leader.results.extend(request.results);
         leader.suspects.extend(request.suspects);
         leader.volumes = request.volumes;
-        let bad = |(storage, delta): (Vec<u8>, v1::ReplicaDelta)| {
+        let bad_replica = |(storage, delta): (Vec<u8>, v1::ReplicaDelta)| {
             let is_bad = delta.kind == v1::replica_delta::Kind::Bad as i32;
             is_bad.then_some(v1::BadReplica { storage, block: delta.block, generation: delta.generation })
         };
         let deltas = request.deltas.into_iter();
         let deltas =
             deltas.flat_map(|volume| volume.deltas.into_iter().map(move |delta| (volume.storage.clone(), delta)));
-        leader.bad.extend(deltas.filter_map(bad));
+        leader.bad.extend(deltas.filter_map(bad_replica));
         for report in request.storages {
             leader.storages.insert(report.storage.clone(), report);
         }
@@ -159,8 +159,8 @@ impl Datanodes for FakeLeaderService {
             ..Default::default()
         };
         Ok(Response::new(if leader.first_id == fixture::FIRST_KEYED {
-            let own = |key| fixture::own_key(NodeId::new(request.node), key);
-            v1::HeartbeatReply { own_keys: leader.keys.iter().map(own).collect(), ..reply }
+            let derive_key = |key| fixture::own_key(NodeId::new(request.node), key);
+            v1::HeartbeatReply { own_keys: leader.keys.iter().map(derive_key).collect(), ..reply }
         } else {
             v1::HeartbeatReply { keys: leader.keys.clone(), ..reply }
         }))

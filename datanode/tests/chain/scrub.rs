@@ -21,8 +21,8 @@ fn report(namenode: &FakeNamenode, node: &TestDatanode) -> v1::StorageReport {
 }
 
 fn damaged_blocks(namenode: &FakeNamenode) -> Vec<u32> {
-    let mut bad: Vec<u32> =
-        namenode.with_state(|leader| leader.bad.iter().map(|bad| bad.block.expect("a block").number).collect());
+    let mut bad: Vec<u32> = namenode
+        .with_state(|leader| leader.bad.iter().map(|bad| bad.block.expect("the report has a block").number).collect());
     bad.sort_unstable();
     bad.dedup();
     bad
@@ -34,11 +34,11 @@ async fn write_four_and_corrupt_two(node: &TestDatanode) {
     for number in 1..=4 {
         write(block(number), DurabilityLevel::Close, vec![node.hop()], &content).await;
     }
-    let mut complete = node.complete_replicas();
-    complete.sort();
-    flip(&complete[0], 1_000_000);
+    let mut paths = node.complete_replicas();
+    paths.sort();
+    flip(&paths[0], 1_000_000);
     // The checksum table directly precedes the data.
-    flip(&complete[1], CONTENT as u64 + u64::from(4 * (MAX.get() / 4096) as u32) - 40);
+    flip(&paths[1], CONTENT as u64 + u64::from(4 * (MAX.get() / 4096) as u32) - 40);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,9 +62,9 @@ async fn requested_pass_verifies_all_and_reports_progress() {
     write_four_and_corrupt_two(&node).await;
     let task = v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: 77, cancel: false })) };
     assert_eq!(run_task(&namenode, &node, task.clone()).await.error, None);
-    let ended = || report(&namenode, &node).scrub.filter(|scrub| scrub.ended);
-    until("the pass has ended", || ended().is_some()).await;
-    let scrub = ended().expect("the scrub progress was reported");
+    let finished_pass = || report(&namenode, &node).scrub.filter(|scrub| scrub.ended);
+    until("the pass has ended", || finished_pass().is_some()).await;
+    let scrub = finished_pass().expect("the scrub progress was reported");
     assert_eq!((scrub.pass, scrub.bad, damaged_blocks(&namenode)), (77, 2, vec![1, 2]));
     assert_eq!(scrub.checked, scrub.bytes);
     assert!(scrub.bytes > 4 * CONTENT as u64, "{scrub:?}");
@@ -76,6 +76,6 @@ async fn requested_pass_verifies_all_and_reports_progress() {
     namenode.with_state(|leader| leader.storages.clear());
     node.run().await;
     until("the node reports", || report(&namenode, &node).scrub.is_some()).await;
-    let after = report(&namenode, &node).scrub.expect("the scrub progress was reported");
-    assert_eq!((after.pass, after.bad, after.ended), (77, 2, true));
+    let restored_pass = report(&namenode, &node).scrub.expect("the scrub progress was reported");
+    assert_eq!((restored_pass.pass, restored_pass.bad, restored_pass.ended), (77, 2, true));
 }

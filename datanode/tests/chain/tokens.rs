@@ -109,8 +109,8 @@ impl BlockOperation {
             connection.send(&Frame::Control(request)).await;
             connection.next().await
         };
-        match reply.expect("a reply") {
-            Frame::Control(Control::Failed(failed)) => Some(failed.code),
+        match reply.expect("the datanode replies") {
+            Frame::Control(Control::Failed(failure)) => Some(failure.code),
             _ => None,
         }
     }
@@ -120,22 +120,26 @@ impl BlockOperation {
 fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static str, Token, Code)> {
     let expires = NOW.saturating_add(Duration::from_secs(3600));
     let right = rights[0];
-    let other = NodeId::new(node.get() + 1);
-    let sign_for = |id, subject: Subject, right, until| sign(id, &subject, right, until, &[node]);
-    let good = || sign_for(1, subject, right, expires);
+    let other_node = NodeId::new(node.get() + 1);
+    let sign_for = |id, subject: Subject, right, expiry| sign(id, &subject, right, expiry, &[node]);
+    let valid_token = || sign_for(1, subject, right, expires);
     let change = |change: fn(&mut Vec<u8>)| {
-        let mut bytes = good().as_bytes().to_vec();
+        let mut bytes = valid_token().as_bytes().to_vec();
         change(&mut bytes);
         Token::from_bytes(&bytes)
     };
     // A key that was derived for another datanode.
-    let foreign = proto::token_key(&fixture::own_key(other, &key(1))).expect("a key");
-    let next = GenStamp::new(subject.generation.get() + 1);
-    let mut bad = vec![
+    let foreign_key = proto::token_key(&fixture::own_key(other_node, &key(1))).expect("the key is valid");
+    let next_generation = GenStamp::new(subject.generation.get() + 1);
+    let mut cases = vec![
         ("none", Token::default(), Code::Denied),
         ("malformed", Token::from_bytes(b"rubbish"), Code::Denied),
         ("another block", sign_for(1, Subject { block: block(2), ..subject }, right, expires), Code::Denied),
-        ("another generation", sign_for(1, Subject { generation: next, ..subject }, right, expires), Code::Denied),
+        (
+            "another generation",
+            sign_for(1, Subject { generation: next_generation, ..subject }, right, expires),
+            Code::Denied,
+        ),
         (
             "another cluster",
             sign_for(1, Subject { cluster: ClusterId::from_bytes([1; 16]), ..subject }, right, expires),
@@ -143,19 +147,25 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
         ),
         ("a flipped bit", change(|bytes| bytes[40] ^= 1), Code::Denied),
         ("half of it", change(|bytes| bytes.truncate(30)), Code::Denied),
-        ("made by another datanode", foreign.sign_for(&subject, right, expires, [(node, &foreign)]), Code::Denied),
-        ("for another datanode", sign(1, &subject, right, expires, &[other]), Code::TokenExpired),
+        (
+            "made by another datanode",
+            foreign_key.sign_for(&subject, right, expires, [(node, &foreign_key)]),
+            Code::Denied,
+        ),
+        ("for another datanode", sign(1, &subject, right, expires, &[other_node]), Code::TokenExpired),
         ("expired", sign_for(1, subject, right, NOW), Code::TokenExpired),
         ("an unknown key", sign_for(2, subject, right, expires), Code::Busy),
     ];
-    let weak = Right::ALL.into_iter().filter(|weak| !rights.contains(weak));
-    bad.extend(weak.map(|weak| ("another right", sign_for(1, subject, weak, expires), Code::Denied)));
-    bad
+    let other_right = Right::ALL.into_iter().filter(|other_right| !rights.contains(other_right));
+    cases.extend(
+        other_right.map(|other_right| ("another right", sign_for(1, subject, other_right, expires), Code::Denied)),
+    );
+    cases
 }
 
 /// Signs a token that every datanode without a key pair accepts.
 fn shared_token(id: u32, subject: &Subject, right: Right, expires: Timestamp) -> Token {
-    proto::token_key(&key(id)).expect("a key").sign(subject, right, expires)
+    proto::token_key(&key(id)).expect("the key is valid").sign(subject, right, expires)
 }
 
 async fn check_all_operations(namenode: &FakeNamenode) {
@@ -165,20 +175,20 @@ async fn check_all_operations(namenode: &FakeNamenode) {
     let content = content(LENGTH as usize);
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let is_unchanged = async || {
-        let writing = std::fs::read_dir(node.directory.path().join("writing")).expect("lists").count();
-        (writing, node.complete_replicas().len()) == (0, 1)
+        let incomplete_count = std::fs::read_dir(node.directory.path().join("writing")).expect("lists").count();
+        (incomplete_count, node.complete_replicas().len()) == (0, 1)
             && read(&node, block(1), 1, 0, LENGTH).await.expect("reads") == content
     };
     let expires = NOW.saturating_add(Duration::from_secs(3600));
     for operation in BlockOperation::ALL {
         let subject = operation.subject();
         let rights = operation.rights();
-        let mut bad = bad_tokens(id, subject, rights);
+        let mut cases = bad_tokens(id, subject, rights);
         let shared_token = shared_token(1, &subject, rights[0], expires);
         if has_own_keys {
-            bad.push(("for datanodes without keys", shared_token.clone(), Code::TokenExpired));
+            cases.push(("for datanodes without keys", shared_token.clone(), Code::TokenExpired));
         }
-        for (flaw, token, code) in bad {
+        for (flaw, token, code) in cases {
             assert_eq!(operation.attempt(&node, token).await, Some(code), "{operation:?}: {flaw}");
             assert!(is_unchanged().await, "{operation:?}: {flaw}");
         }
@@ -251,7 +261,7 @@ async fn heartbeats_add_and_remove_keys() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(LENGTH as usize)).await;
-    let [old, new] = [1, 2].map(|id| {
+    let [old_token, new_token] = [1, 2].map(|id| {
         let subject = Subject { cluster: CLUSTER, block: block(1), generation: GenStamp::FIRST };
         shared_token(id, &subject, Right::Read, NOW.saturating_add(Duration::from_secs(3600)))
     });
@@ -263,14 +273,14 @@ async fn heartbeats_add_and_remove_keys() {
         namenode.with_state(|leader| leader.keys = keys);
         let deadline = std::time::Instant::now() + Duration::from_secs(20);
         loop {
-            let found = (
-                BlockOperation::Read.attempt(&node, old.clone()).await,
-                BlockOperation::Read.attempt(&node, new.clone()).await,
+            let actual = (
+                BlockOperation::Read.attempt(&node, old_token.clone()).await,
+                BlockOperation::Read.attempt(&node, new_token.clone()).await,
             );
-            if found == expected {
+            if actual == expected {
                 break;
             }
-            assert!(std::time::Instant::now() < deadline, "{found:?}");
+            assert!(std::time::Instant::now() < deadline, "{actual:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -280,7 +290,7 @@ async fn heartbeats_add_and_remove_keys() {
 async fn parity_token_permits_only_the_write_of_its_block() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
-    let signer = proto::token_key(&key(1)).expect("a key");
+    let signer = proto::token_key(&key(1)).expect("the key is valid");
     let expires = NOW.saturating_add(Duration::from_secs(3600));
     let token = |operation: BlockOperation| signer.sign(&ParitySubject(operation.subject()), Right::Write, expires);
     assert_eq!(BlockOperation::Read.attempt(&node, token(BlockOperation::Read)).await, Some(Code::Denied));

@@ -40,7 +40,7 @@ async fn sources_rank_live_before_silent_before_failed() {
     stripe.add_replica(TINY).await;
     stripe.sources(TINY)[0].silent = true;
     let reader = stripe.reader();
-    let block = reader.layout.member(TINY.id).expect("a member");
+    let block = reader.layout.member(TINY.id).expect("the block is a stripe member");
     let order = || reader.sources(block).iter().map(|source| source.storage).collect::<Vec<_>>();
     let [silent, live] = [0, 1].map(|volume| stripe.volume(volume).storage);
     assert_eq!(order(), [live, silent]);
@@ -64,10 +64,13 @@ async fn error_covers_damaged_chunk_or_missing_block() {
     let stripe = LocalStripe::unencoded().await;
     stripe.damage(0, LONG, 2 * CHUNK_BYTES + 7);
     stripe.delete(TINY);
-    let damaged = stripe.reader().read(0, &(0..COLUMN_LENGTH)).await.expect_err("damaged");
-    assert_eq!((damaged.block, damaged.code, damaged.range), (LONG.id, Code::Corrupt, 8192..12_288));
-    let missing = stripe.reader().read(1, &(0..COLUMN_LENGTH)).await.expect_err("missing");
-    assert_eq!((missing.block, missing.code, missing.range), (TINY.id, Code::NoSuchBlock, 8192..8292));
+    let damage_error = stripe.reader().read(0, &(0..COLUMN_LENGTH)).await.expect_err("a chunk is damaged");
+    assert_eq!((damage_error.block, damage_error.code, damage_error.range), (LONG.id, Code::Corrupt, 8192..12_288));
+    let missing_error = stripe.reader().read(1, &(0..COLUMN_LENGTH)).await.expect_err("the replica is missing");
+    assert_eq!(
+        (missing_error.block, missing_error.code, missing_error.range),
+        (TINY.id, Code::NoSuchBlock, 8192..8292)
+    );
 }
 
 #[tokio::test]
@@ -82,7 +85,7 @@ async fn replica_of_wrong_length_is_corrupt() {
 async fn only_missing_or_damaged_replicas_are_suspects() {
     let stripe = LocalStripe::unencoded().await;
     let reader = stripe.reader();
-    let block = reader.layout.member(TINY.id).expect("a member");
+    let block = reader.layout.member(TINY.id).expect("the block is a stripe member");
     let replica = block.sources[0];
     let decoder = ReplicaSource { storage: StorageId::decoder(NODE), ..replica };
     let refusal = |code| SourceError::Read(ReadError::Failed(Failed::new(replica.storage, code, "refused")));

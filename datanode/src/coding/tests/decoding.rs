@@ -53,11 +53,11 @@ impl LocalStripe {
 #[tokio::test]
 async fn stripe_tolerates_two_lost_columns_but_not_three() {
     let mut stripe = LocalStripe::encoded().await;
-    let lost = [LONG, SHORT, TINY];
-    for member in lost {
+    let lost_members = [LONG, SHORT, TINY];
+    for member in lost_members {
         stripe.sources(member).clear();
     }
-    for member in lost {
+    for member in lost_members {
         stripe.decode(member).await.expect("three columns remain");
     }
     stripe.sources(MEDIUM).clear();
@@ -71,10 +71,10 @@ async fn stream_avoids_demoted_and_excludes_silent_columns() {
     let mut stripe = LocalStripe::unencoded().await;
     let decoder = |stripe: &LocalStripe| MemberDecoder::new(&stripe.node, stripe.cache_layout(), LONG.id);
     let range = 0..COLUMN_LENGTH;
-    let healthy = decoder(&stripe);
-    assert_eq!(healthy.healthy_columns(&range), Some(vec![1, 2, 3]));
-    healthy.demote(2);
-    assert_eq!(healthy.healthy_columns(&range), Some(vec![1, 3, 4]));
+    let healthy_decoder = decoder(&stripe);
+    assert_eq!(healthy_decoder.healthy_columns(&range), Some(vec![1, 2, 3]));
+    healthy_decoder.demote(2);
+    assert_eq!(healthy_decoder.healthy_columns(&range), Some(vec![1, 3, 4]));
 
     stripe.sources(TINY)[0].silent = true;
     stripe.sources(MEDIUM)[0].silent = true;
@@ -113,7 +113,7 @@ async fn undecodable_member_is_read_from_its_own_replica() {
 #[tokio::test]
 async fn busy_decoder_refuses_only_clients_with_a_replica() {
     let mut stripe = LocalStripe::unencoded().await;
-    let _slot = stripe.node.decode_slots.try_acquire().expect("the only slot");
+    let _slot = stripe.node.decode_slots.try_acquire().expect("the decode slot is free");
     assert!(matches!(stripe.start_read(SHORT, true).await, Err(DecodeError::Busy)));
     stripe.start_read(SHORT, false).await.expect("a copy waits for a slot");
     stripe.sources(SHORT)[0].silent = true;

@@ -13,7 +13,10 @@ impl LocalStripe {
 
 /// Returns the error code of a failed task, and whether it blames the parity.
 fn failure(result: &v1::TaskResult) -> (Code, bool) {
-    (result.error.as_ref().expect("the task fails").typed_code(), result.stripe.as_ref().expect("an outcome").mismatch)
+    (
+        result.error.as_ref().expect("the task fails").typed_code(),
+        result.stripe.as_ref().expect("the result has a stripe outcome").mismatch,
+    )
 }
 
 #[tokio::test]
@@ -29,10 +32,10 @@ async fn invalid_encode_task_is_rejected() {
         |task| task.storage[0] ^= 1,
         |task| task.generation += 1,
     ];
-    for (number, change) in changes.into_iter().enumerate() {
+    for (case, change) in changes.into_iter().enumerate() {
         let mut task = stripe.encode_task(&[0, 1]);
         change(&mut task);
-        assert_eq!(failure(&run_encode(&stripe.node, &task).await), (Code::InvalidArgument, false), "change {number}");
+        assert_eq!(failure(&run_encode(&stripe.node, &task).await), (Code::InvalidArgument, false), "change {case}");
     }
 }
 
@@ -40,8 +43,8 @@ async fn invalid_encode_task_is_rejected() {
 async fn repeated_encoding_accepts_only_equal_parity() {
     let stripe = LocalStripe::encoded().await;
     let task = stripe.encode_task(&[0, 1]);
-    let repeated = run_encode(&stripe.node, &task).await;
-    assert_eq!(repeated.stripe.expect("an outcome").checksums, stripe.wire.parity_checksums);
+    let second_result = run_encode(&stripe.node, &task).await;
+    assert_eq!(second_result.stripe.expect("the result has a stripe outcome").checksums, stripe.wire.parity_checksums);
     stripe.falsify_parity(0, 7).await;
     assert_eq!(failure(&run_encode(&stripe.node, &task).await), (Code::Exists, false));
 }
@@ -60,9 +63,9 @@ async fn first_target_is_finished_only_after_all_others() {
 async fn rebuild_is_stored_only_with_recorded_checksum() {
     let stripe = LocalStripe::encoded().await;
     stripe.delete(TestBlock::parity(1));
-    let mut wrong = stripe.encode_task(&[1]);
-    wrong.layout.as_mut().expect("a layout").parity_checksums[1] ^= 1;
-    assert_eq!(failure(&run_encode(&stripe.node, &wrong).await), (Code::Corrupt, true));
+    let mut wrong_task = stripe.encode_task(&[1]);
+    wrong_task.layout.as_mut().expect("the task has a layout").parity_checksums[1] ^= 1;
+    assert_eq!(failure(&run_encode(&stripe.node, &wrong_task).await), (Code::Corrupt, true));
     assert!(!stripe.path(0, TestBlock::parity(1)).exists());
     assert_eq!(run_encode(&stripe.node, &stripe.encode_task(&[1])).await.error, None);
     assert_eq!(stripe.check().await.error, None);
@@ -84,7 +87,8 @@ async fn check_reports_damaged_replica_without_mismatch() {
     stripe.damage(0, TestBlock::parity(1), 7);
     let result = stripe.check().await;
     assert_eq!(failure(&result), (Code::Corrupt, false));
-    let suspects: Vec<_> = result.stripe.expect("an outcome").bad.iter().map(|suspect| suspect.block).collect();
+    let suspects: Vec<_> =
+        result.stripe.expect("the result has a stripe outcome").bad.iter().map(|suspect| suspect.block).collect();
     assert_eq!(suspects, [Some(TestBlock::parity(1).id.into())]);
 }
 
@@ -95,7 +99,7 @@ async fn check_reports_wrong_parity_or_table_as_mismatch() {
         stripe.falsify_parity(1, offset).await;
         let result = stripe.check().await;
         assert_eq!(failure(&result), (Code::Corrupt, true));
-        let message = result.error.expect("an error").message;
+        let message = result.error.expect("the check fails").message;
         assert!(message.contains(cause), "{message}");
     }
 }

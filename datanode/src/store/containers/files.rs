@@ -47,7 +47,7 @@ impl ContainerFiles {
         let file = File::create(&path)?;
         fs::remove_file(path)?;
         file.write_all_at(&[1; 2 * PAGE as usize], 0)?;
-        Ok(punch(&file, 0, PAGE).is_ok() && seek(&file, SeekFrom::Data(0)) == Ok(PAGE))
+        Ok(punch_hole(&file, 0, PAGE).is_ok() && seek(&file, SeekFrom::Data(0)) == Ok(PAGE))
     }
 
     pub(super) fn create(&self) -> io::Result<u64> {
@@ -68,19 +68,21 @@ impl ContainerFiles {
     pub(super) fn erase(&self, location: RecordLocation) -> io::Result<()> {
         match self.open_to_write(location.container) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            file => punch(&file?, location.offset.into(), location.size()),
+            file => punch_hole(&file?, location.offset.into(), location.size()),
         }
     }
 
     /// Returns the records of a container that were not erased.
     pub(super) fn load(&self, id: u64) -> io::Result<Vec<IndexEntry>> {
         let file = self.open(id)?;
-        if let Some(entries) = read(&self.index_path(id)).ok().and_then(|bytes| container::decode_index(&bytes, id)) {
+        if let Some(entries) =
+            read_file(&self.index_path(id)).ok().and_then(|bytes| container::decode_index(&bytes, id))
+        {
             return without_holes(&file, entries);
         }
         // The writes of a killed process may exist only in the page cache.
         file.sync_data()?;
-        let entries = container::scan(&read(&self.path(id))?, id);
+        let entries = container::scan(&read_file(&self.path(id))?, id);
         self.write_index(id, &entries);
         Ok(entries)
     }
@@ -102,30 +104,30 @@ impl ContainerFiles {
     }
 }
 
-fn read(path: &Path) -> io::Result<Vec<u8>> {
+fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     File::open(path)?.take(MAX_CONTAINER).read_to_end(&mut bytes).map(|_| bytes)
 }
 
-fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
+fn punch_hole(file: &File, offset: u64, length: u64) -> io::Result<()> {
     Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length)?)
 }
 
 /// Returns the entries whose record does not start in a hole. Reads no data.
 fn without_holes(file: &File, mut entries: Vec<IndexEntry>) -> io::Result<Vec<IndexEntry>> {
     entries.sort_unstable_by_key(|entry| entry.location.offset);
-    let mut live = Vec::new();
-    let mut data = 0..0;
+    let mut live_entries = Vec::new();
+    let mut data_range = 0..0;
     for entry in entries {
         let offset = entry.location.offset.into();
-        if offset >= data.end {
-            data = match seek(file, SeekFrom::Data(offset)) {
+        if offset >= data_range.end {
+            data_range = match seek(file, SeekFrom::Data(offset)) {
                 Ok(start) => start..seek(file, SeekFrom::Hole(start))?,
                 Err(Errno::NXIO) => break,
                 Err(errno) => return Err(errno.into()),
             };
         }
-        live.extend(data.contains(&offset).then_some(entry));
+        live_entries.extend(data_range.contains(&offset).then_some(entry));
     }
-    Ok(live)
+    Ok(live_entries)
 }

@@ -25,18 +25,18 @@ impl Volume {
     pub(in crate::store) fn store_record(&self, header: &ReplicaHeader, packet: &Packet) -> Result<u64, StoreError> {
         let location = self.reserve_record(packet.data.len() as u32)?;
         let write = || {
-            let failed = |error| self.write_failed("writing to a container", error);
-            let file = self.containers.files.open_to_write(location.container).map_err(failed)?;
+            let write_error = |error| self.write_failed("writing to a container", error);
+            let file = self.containers.files.open_to_write(location.container).map_err(write_error)?;
             let record = container::encode_record(header, location, &packet.words, &packet.data);
-            file.write_all_at(&record, location.offset.into()).map_err(failed)?;
+            file.write_all_at(&record, location.offset.into()).map_err(write_error)?;
             self.sync(&file, "syncing a container")
         };
         // If erasing fails too, the space is freed when the container is removed.
-        let written = write().inspect_err(|_| drop(self.containers.files.erase(location)));
+        let result = write().inspect_err(|_| drop(self.containers.files.erase(location)));
         let mut table = self.containers.table();
-        table.release(IndexEntry { block: header.block, generation: header.generation, location }, written.is_ok());
+        table.release(IndexEntry { block: header.block, generation: header.generation, location }, result.is_ok());
         self.containers.clean_up(&mut table, location.container);
-        written.map(|()| location.size())
+        result.map(|()| location.size())
     }
 
     fn reserve_record(&self, length: u32) -> Result<RecordLocation, StoreError> {
@@ -45,28 +45,29 @@ impl Volume {
         if let Some(location) = table.reserve(length) {
             return Ok(location);
         }
-        let created = identity::upgrade_format_for_containers(&self.root).and_then(|()| files.create());
-        let id = created.map_err(|error| self.write_failed("creating a container", error))?;
+        let result = identity::upgrade_format_for_containers(&self.root).and_then(|()| files.create());
+        let id = result.map_err(|error| self.write_failed("creating a container", error))?;
         self.sync_directory(&files.directory)?;
-        if let Some(full) = table.activate(id) {
-            self.containers.clean_up(&mut table, full);
+        if let Some(full_container) = table.activate(id) {
+            self.containers.clean_up(&mut table, full_container);
         }
         Ok(table.reserve(length).expect("a record fits in an empty container"))
     }
 
     /// Copies a record to a durable file in `writing/`, where it can be truncated and resumed.
     pub(in crate::store) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
-        let found = self.containers.read(entry, entry.location.size() as usize)?;
-        let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is missing" })?;
+        let contents = self.containers.read(entry, entry.location.size() as usize)?;
+        let (header, record) = contents.ok_or(StoreError::NoSuchReplica { reason: "its record is missing" })?;
         let layout = ReplicaLayout::new(header.max_length);
         let [checksums, data] = entry.location.parts();
-        let failed = |error| self.write_failed("reopening a replica", error);
-        let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(failed)?;
-        file.write_all_at(&record[data], layout.data(0)).map_err(failed)?;
-        file.write_all_at(&record[checksums], layout.checksum_offset(0)).map_err(failed)?;
+        let write_error = |error| self.write_failed("reopening a replica", error);
+        let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(write_error)?;
+        file.write_all_at(&record[data], layout.data(0)).map_err(write_error)?;
+        file.write_all_at(&record[checksums], layout.checksum_offset(0)).map_err(write_error)?;
         // The header is written last: after a crash, a file without one is removed and does not hide the record.
         self.sync(&file, "syncing the replica")?;
-        file.write_all_at(&ReplicaHeader { state: ReplicaFileState::Writing, ..header }.encode(), 0).map_err(failed)?;
+        file.write_all_at(&ReplicaHeader { state: ReplicaFileState::Writing, ..header }.encode(), 0)
+            .map_err(write_error)?;
         self.sync_writing(&file, false)
     }
 }

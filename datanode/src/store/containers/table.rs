@@ -46,8 +46,8 @@ impl RecordTable {
     }
 
     pub(super) fn insert(&mut self, IndexEntry { block, generation, location }: IndexEntry) {
-        let before = self.records.insert((Bucket::of(block), block, generation), location);
-        assert!(before.is_none(), "a replica has one record");
+        let old_location = self.records.insert((Bucket::of(block), block, generation), location);
+        assert!(old_location.is_none(), "a replica has one record");
         self.containers.entry(location.container).or_default().records += 1;
     }
 
@@ -83,7 +83,7 @@ impl RecordTable {
 
     /// Makes an empty container the active one, and returns the previous one.
     pub(super) fn activate(&mut self, container: u64) -> Option<u64> {
-        self.active.replace((container, 0)).map(|(before, _)| before)
+        self.active.replace((container, 0)).map(|(previous_id, _)| previous_id)
     }
 
     pub(super) fn cleanup(&mut self, id: u64) -> Option<Cleanup> {

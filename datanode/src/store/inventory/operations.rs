@@ -65,12 +65,12 @@ impl Volume {
     /// Queues the incomplete replicas of a bucket that have no writer, and returns whether there are any. Only the
     /// leader knows whether the writer will return or a deletion is pending.
     pub(crate) fn report_abandoned(&self, bucket: Bucket) -> bool {
-        let abandoned = self.abandoned_replicas(bucket);
+        let replicas = self.abandoned_replicas(bucket);
         let mut inventory_state = self.inventory.inventory_state();
-        abandoned.iter().for_each(|(block, generation)| {
+        replicas.iter().for_each(|(block, generation)| {
             inventory_state.push_unique(ReplicaChange::Left { block: *block, generation: *generation })
         });
-        !abandoned.is_empty()
+        !replicas.is_empty()
     }
 
     /// Returns the sorted blocks and generations of the complete replicas in a bucket, without opening them.
@@ -78,8 +78,8 @@ impl Volume {
         self.check_alive()?;
         let mut names = self.containers.names(bucket);
         // Most of the 65,536 directories do not exist, and trying to open each takes longer than the rest of a start.
-        let upper = self.upper_directories()?;
-        for directory in bucket.directories().filter(|directory| upper.contains(&(directory >> 8))) {
+        let upper_directories = self.upper_directories()?;
+        for directory in bucket.directories().filter(|directory| upper_directories.contains(&(directory >> 8))) {
             let entries = match fs::read_dir(directory_path(&self.root, directory)) {
                 Ok(entries) => entries,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
@@ -99,14 +99,14 @@ impl Volume {
 
     /// Returns the numbers of the directories directly below `final/`.
     fn upper_directories(&self) -> Result<BTreeSet<u64>, StoreError> {
-        let failed = |error| self.write_failed("listing a directory", error);
+        let list_error = |error| self.write_failed("listing a directory", error);
         let entries = match fs::read_dir(self.root.join(FINAL)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-            entries => entries.map_err(failed)?,
+            entries => entries.map_err(list_error)?,
         };
         let mut numbers = BTreeSet::new();
         for entry in entries {
-            let name = entry.map_err(failed)?.file_name();
+            let name = entry.map_err(list_error)?.file_name();
             numbers.extend(name.to_str().and_then(|name| u64::from_str_radix(name, 16).ok()));
         }
         Ok(numbers)
@@ -148,19 +148,19 @@ impl Volume {
                 std::thread::yield_now();
                 continue;
             };
-            let (sum, bad, outdated) = self.summarize_bucket(bucket)?;
-            if !outdated.is_empty() {
-                for (block, newest) in outdated {
-                    self.with_block(block, |_| self.remove_finals(block, |found| found < newest))?;
+            let (summary, damaged_replicas, superseding_replicas) = self.summarize_bucket(bucket)?;
+            if !superseding_replicas.is_empty() {
+                for (block, newest) in superseding_replicas {
+                    self.with_block(block, |_| self.remove_final_replicas(block, |generation| generation < newest))?;
                 }
                 continue;
             }
-            if let Some((mismatched, lost)) = self.inventory.end_count(bucket, changes_at_start, sum) {
+            if let Some((mismatched, lost)) = self.inventory.end_count(bucket, changes_at_start, summary) {
                 return Ok(BucketCount {
                     mismatched,
-                    lost: lost.saturating_sub(bad.len() as u64),
+                    lost: lost.saturating_sub(damaged_replicas.len() as u64),
                     unsettled: false,
-                    bad,
+                    bad: damaged_replicas,
                 });
             }
         }
@@ -173,31 +173,31 @@ impl Volume {
         &self,
         bucket: Bucket,
     ) -> Result<(InventoryBucket, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
-        let mut sum = InventoryBucket::default();
-        let mut bad = Vec::new();
-        let mut outdated = Vec::new();
-        let mut last: Option<(BlockId, GenStamp)> = None;
+        let mut summary = InventoryBucket::default();
+        let mut damaged_replicas = Vec::new();
+        let mut superseding_replicas = Vec::new();
+        let mut previous_replica: Option<(BlockId, GenStamp)> = None;
         for (block, generation) in self.names(bucket)? {
             let (digest, bytes) = match self.inspect(block, generation) {
                 Ok(None) => continue,
                 Ok(Some((stored, bytes))) => {
-                    if last.is_some_and(|(before, _)| before == block) {
-                        outdated.push((block, generation));
+                    if previous_replica.is_some_and(|(previous_block, _)| previous_block == block) {
+                        superseding_replicas.push((block, generation));
                     }
                     (Some(stored), bytes)
                 }
                 Err(error) if error.is_damage() => {
-                    bad.push((block, generation, error.to_string()));
+                    damaged_replicas.push((block, generation, error.to_string()));
                     (None, self.size_of(block, generation))
                 }
                 Err(error) => return Err(error),
             };
-            last = Some((block, generation));
-            sum.replicas += 1;
-            sum.bytes += bytes as i64;
-            digest.iter().for_each(|stored| sum.digest.add(stored));
+            previous_replica = Some((block, generation));
+            summary.replicas += 1;
+            summary.bytes += bytes as i64;
+            digest.iter().for_each(|stored| summary.digest.add(stored));
         }
-        Ok((sum, bad, outdated))
+        Ok((summary, damaged_replicas, superseding_replicas))
     }
 
     /// Returns the bytes that a complete replica occupies on disk, even if it is damaged, or 0 if it is missing.

@@ -73,13 +73,13 @@ impl Volume {
         let oldest = record.oldest(|bucket| usages[bucket.index()].is_none_or(|usage| usage.replicas > 0));
         let requested = record.requested().map(|requested| {
             let bytes_of = |bucket: Bucket| usages[bucket.index()].map_or(0, |usage| usage.bytes);
-            let passed = || Bucket::all().filter(|bucket| record.is_verified_in_pass(*bucket));
+            let verified_buckets = || Bucket::all().filter(|bucket| record.is_verified_in_pass(*bucket));
             ScrubPassProgress {
                 pass: requested.pass,
-                checked: passed().map(bytes_of).sum(),
+                checked: verified_buckets().map(bytes_of).sum(),
                 bytes: Bucket::all().map(bytes_of).sum(),
                 bad: requested.bad,
-                ended: passed().count() == Bucket::all().count(),
+                ended: verified_buckets().count() == Bucket::all().count(),
             }
         });
         let now = timestamp(SystemTime::now());

@@ -30,7 +30,7 @@ impl VolumeFixture {
         let data = vec![7; length];
         let mut checksums = Vec::new();
         append_words(block, 0, &data, &mut checksums);
-        let whole = Packet { words: checksums.into(), ..packet(0, &data, Flags::FINISH) };
+        let only_packet = Packet { words: checksums.into(), ..packet(0, &data, Flags::FINISH) };
         self.volume
             .begin(&BeginWrite {
                 block,
@@ -39,8 +39,8 @@ impl VolumeFixture {
                 max_length: MAX,
                 resume: None,
             })
-            .expect("begins");
-        self.volume.append(block, FIRST, &[whole]).expect("stores");
+            .expect("the write starts");
+        self.volume.append(block, FIRST, &[only_packet]).expect("stores");
     }
 
     /// Returns the paths of the containers and indexes, each index after its container.
@@ -91,11 +91,8 @@ fn torn_record_does_not_affect_others() {
         }
         let fixture = fixture.restart();
         if lost_pages & 1 == 0 {
-            let offered = fixture.volume.offer(test_block(1), GenStamp::new(2)).expect("the header is intact");
-            assert!(
-                !offered.intact && offered.length.get() < LENGTH as u64,
-                "a torn record must not be offered in full"
-            );
+            let offer = fixture.volume.offer(test_block(1), GenStamp::new(2)).expect("the header is intact");
+            assert!(!offer.intact && offer.length.get() < LENGTH as u64, "a torn record must not be offered in full");
             fixture.volume.delete(test_block(1), FIRST).expect("deleted");
         }
         assert_eq!(fixture.existing_replicas(), [0, 2], "pages {lost_pages:03b}");
@@ -164,9 +161,9 @@ fn damaged_and_missing_records_are_detected() {
         assert_eq!(fixture.existing_replicas(), [1]);
     }
     let fixture = VolumeFixture::with_records(1);
-    assert!(!fixture.volume.count(Bucket::of(block())).expect("counted").mismatched);
+    assert!(!fixture.volume.count(Bucket::of(block())).expect("the bucket is counted").mismatched);
     fs::remove_file(&fixture.shared_files()[0]).expect("removed");
-    assert!(fixture.volume.count(Bucket::of(block())).expect("counted").mismatched);
+    assert!(fixture.volume.count(Bucket::of(block())).expect("the bucket is counted").mismatched);
 }
 
 #[test]
@@ -182,13 +179,13 @@ fn record_survives_crash_at_each_step_of_reopening() {
                 .expect("written");
         }
         match steps {
-            1 => fs::write(fixture.writing(1), [0; 2 * CHUNK]).expect("writes a file without a header"),
+            1 => fs::write(fixture.writing_path(1), [0; 2 * CHUNK]).expect("writes a file without a header"),
             3 => fixture.volume.containers.remove(block(), FIRST).expect("erased"),
             _ => {}
         }
         let fixture = fixture.restart();
-        assert_eq!(fixture.volume.offer(block(), recovery).expect("offered").length.get(), LENGTH as u64);
-        fixture.volume.end(block(), recovery, length).expect("ended");
+        assert_eq!(fixture.volume.offer(block(), recovery).expect("the offer succeeds").length.get(), LENGTH as u64);
+        fixture.volume.end(block(), recovery, length).expect("the replica is finalized");
         fixture.volume.verify(block(), recovery, length).expect("verifies");
         assert_eq!(fixture.existing_replicas(), [1], "after {steps} steps");
     }
@@ -197,19 +194,19 @@ fn record_survives_crash_at_each_step_of_reopening() {
 #[test]
 fn writer_is_fenced_before_its_first_packet() {
     let fixture = VolumeFixture::with_records(0);
-    fixture.begin(1, None).expect("begins");
-    assert_eq!(fixture.volume.offer(block(), GenStamp::new(2)).expect("offered").length, ByteSize::ZERO);
+    fixture.begin(1, None).expect("the write starts");
+    assert_eq!(fixture.volume.offer(block(), GenStamp::new(2)).expect("the offer succeeds").length, ByteSize::ZERO);
     assert!(matches!(fixture.append(1, packet(0, b"late", Flags::FINISH)), Err(StoreError::Stale { .. })));
 }
 
 #[test]
 fn resurrected_duplicate_record_counts_once() {
     let fixture = VolumeFixture::with_records(1);
-    let old = fs::read(&fixture.shared_files()[0]).expect("read");
+    let old_bytes = fs::read(&fixture.shared_files()[0]).expect("read");
     fixture.volume.delete(block(), FIRST).expect("deleted");
     fixture.volume.forget_deleted(block());
     fixture.store(0, LENGTH);
-    fixture.overwrite(0, 0, &old);
+    fixture.overwrite(0, 0, &old_bytes);
     let fixture = fixture.restart();
     assert_eq!(fixture.existing_replicas(), [0]);
     fixture.volume.delete(block(), FIRST).expect("deleted");

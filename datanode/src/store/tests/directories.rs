@@ -35,9 +35,10 @@ impl RecordedVolume {
 
     fn open(directory: tempfile::TempDir) -> Self {
         let synced = RecordingSync::default();
-        let failed = Arc::new(Notify::new());
+        let failure_signal = Arc::new(Notify::new());
         let sync = Box::new(synced.clone());
-        let volume = Volume::open_with(directory.path(), CLUSTER, 1, ByteSize::ZERO, failed, sync).expect("opens");
+        let volume =
+            Volume::open_with(directory.path(), CLUSTER, 1, ByteSize::ZERO, failure_signal, sync).expect("opens");
         Self { directory, volume, synced }
     }
 
@@ -50,9 +51,9 @@ impl RecordedVolume {
     fn finish(&self, number: u32, level: DurabilityLevel) -> Vec<String> {
         let block = test_block(number);
         let begin = BeginWrite { block, generation: GenStamp::FIRST, level, max_length: MAX, resume: None };
-        self.volume.begin(&begin).expect("begins");
-        let end = Packet { flags: Flags::FINISH, ..packet(0, b"", Flags::NONE) };
-        self.volume.append(block, GenStamp::FIRST, &[end]).expect("finishes");
+        self.volume.begin(&begin).expect("the write starts");
+        let final_packet = Packet { flags: Flags::FINISH, ..packet(0, b"", Flags::NONE) };
+        self.volume.append(block, GenStamp::FIRST, &[final_packet]).expect("finishes");
         self.take_synced()
     }
 

@@ -21,7 +21,7 @@ fn store_whole(volume: &Volume, inode: u64, bytes: &[u8]) {
     let block = block_of(inode);
     let begin =
         BeginWrite { block, generation: GenStamp::FIRST, level: DurabilityLevel::Close, max_length: MAX, resume: None };
-    volume.begin(&begin).expect("begins");
+    volume.begin(&begin).expect("the write starts");
     let mut checksums = Vec::new();
     append_words(block, 0, bytes, &mut checksums);
     let data = Bytes::copy_from_slice(bytes);
@@ -31,8 +31,8 @@ fn store_whole(volume: &Volume, inode: u64, bytes: &[u8]) {
 }
 
 fn count_all(volume: &Volume) -> Vec<BucketCount> {
-    let counted = Bucket::all().map(|bucket| volume.count(bucket).expect("counts"));
-    counted.filter(|counted| *counted != BucketCount::default()).collect()
+    let counts = Bucket::all().map(|bucket| volume.count(bucket).expect("counts"));
+    counts.filter(|count| *count != BucketCount::default()).collect()
 }
 
 fn stored(inode: u64) -> Stored {
@@ -84,8 +84,11 @@ fn changes_are_reported_until_acknowledged() {
     fixture.volume.report_bad(block_of(2), GenStamp::FIRST);
     let block = block_of(1);
     let generation = GenStamp::FIRST;
-    let bad = ReplicaChange::Bad { block: block_of(2), generation };
-    assert_eq!(fixture.volume.deltas(9), (1, vec![changes[1], ReplicaChange::Deleted { block, generation }, bad]));
+    let damage_report = ReplicaChange::Bad { block: block_of(2), generation };
+    assert_eq!(
+        fixture.volume.deltas(9),
+        (1, vec![changes[1], ReplicaChange::Deleted { block, generation }, damage_report])
+    );
     assert_eq!(fixture.volume.deltas(1), (1, vec![changes[1]]));
     fixture.volume.acknowledge_deltas(99);
     assert_eq!(fixture.volume.deltas(9), (4, vec![]), "sequence numbers must not be reset");
@@ -103,30 +106,27 @@ fn recount_detects_missing_and_mismatched_files() {
     // A foreign file and a replica in the wrong directory are both ignored.
     fs::write(path(900).with_file_name("lost+found"), b"").expect("writes");
     fs::copy(path(900), path(900).with_file_name("0000000000000005-00000000-0000000000000001")).expect("copies");
-    let found = count_all(&fixture.volume);
-    let bad: Vec<BlockId> = found.iter().flat_map(|counted| &counted.bad).map(|(block, ..)| *block).collect();
-    assert_eq!((bad, found.len()), (vec![block_of(300), block_of(600)], 3), "{found:?}");
-    assert!(found.iter().all(|counted| counted.mismatched), "{found:?}");
+    let counts = count_all(&fixture.volume);
+    let damaged_blocks: Vec<BlockId> = counts.iter().flat_map(|count| &count.bad).map(|(block, ..)| *block).collect();
+    assert_eq!((damaged_blocks, counts.len()), (vec![block_of(300), block_of(600)], 3), "{counts:?}");
+    assert!(counts.iter().all(|count| count.mismatched), "{counts:?}");
     assert_eq!(fixture.volume.digests(), Some(digests_of(&[900])));
-    let mismatched = [1, 300, 600].map(|inode| ReplicaChange::BucketMismatch(Bucket::of(block_of(inode))));
-    assert_eq!(fixture.volume.deltas(9), (4, mismatched.to_vec()));
-    assert!(
-        count_all(&fixture.volume).iter().all(|counted| !counted.mismatched),
-        "a mismatch must be reported only once"
-    );
+    let mismatches = [1, 300, 600].map(|inode| ReplicaChange::BucketMismatch(Bucket::of(block_of(inode))));
+    assert_eq!(fixture.volume.deltas(9), (4, mismatches.to_vec()));
+    assert!(count_all(&fixture.volume).iter().all(|count| !count.mismatched), "a mismatch must be reported only once");
 }
 
 /// An interrupted finalization can leave both generations.
 #[test]
 fn recount_deletes_superseded_generation() {
-    let fixture = VolumeFixture::written(&content(10));
+    let fixture = VolumeFixture::with_acked_bytes(&content(10));
     fixture.append(1, packet(10, b"", Flags::FINISH)).expect("finishes");
-    let older = fs::read(fixture.complete(1)).expect("reads");
+    let old_bytes = fs::read(fixture.final_path(1)).expect("reads");
     fixture.begin(2, Some((1, 10))).expect("resumes");
     fixture.append(2, packet(10, b"", Flags::FINISH)).expect("finishes");
-    fs::write(fixture.complete(1), older).expect("writes");
+    fs::write(fixture.final_path(1), old_bytes).expect("writes");
     fixture.volume.count(Bucket::of(block())).expect("counts");
-    assert!(!fixture.complete(1).exists() && fixture.complete(2).exists());
+    assert!(!fixture.final_path(1).exists() && fixture.final_path(2).exists());
     assert_eq!(fixture.volume.usage().replicas, 1);
 }
 
@@ -142,16 +142,16 @@ fn volume_opens_with_unreadable_usage_file() {
 
 #[test]
 fn abandoned_replica_is_reported_until_deleted() {
-    let fixture = VolumeFixture::written(&content(10));
+    let fixture = VolumeFixture::with_acked_bytes(&content(10));
     let bucket = Bucket::of(block());
     assert!(!fixture.volume.report_abandoned(bucket), "a replica with a writer is not abandoned");
     fixture.volume.detach_writer(block(), GenStamp::FIRST);
-    let abandoned = ReplicaChange::Left { block: block(), generation: GenStamp::FIRST };
+    let change = ReplicaChange::Left { block: block(), generation: GenStamp::FIRST };
     assert!(fixture.volume.report_abandoned(bucket) && fixture.volume.report_abandoned(bucket));
-    assert_eq!(fixture.volume.deltas(9), (0, vec![abandoned]), "queued once until acknowledged");
+    assert_eq!(fixture.volume.deltas(9), (0, vec![change]), "queued once until acknowledged");
     fixture.volume.acknowledge_deltas(1);
     assert!(fixture.volume.report_abandoned(bucket));
-    assert_eq!(fixture.volume.deltas(9), (1, vec![abandoned]));
+    assert_eq!(fixture.volume.deltas(9), (1, vec![change]));
     let fixture = fixture.restart();
     assert!(fixture.volume.report_abandoned(bucket), "the replica must be reported after a restart");
     fixture.volume.delete(block(), GenStamp::FIRST).expect("deletes");
@@ -161,7 +161,7 @@ fn abandoned_replica_is_reported_until_deleted() {
 /// Simulates a crash between creating the file and writing its header.
 #[test]
 fn file_without_header_is_removed_on_first_access() {
-    let fixture = VolumeFixture::written(&content(10));
+    let fixture = VolumeFixture::with_acked_bytes(&content(10));
     let path = writing_path(fixture.directory.path(), block(), GenStamp::FIRST);
     let fixture = fixture.restart();
     fs::write(&path, b"").expect("writes");

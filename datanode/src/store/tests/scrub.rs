@@ -6,7 +6,7 @@ use crate::identity::SCRUB_FILE;
 const LENGTH: usize = (1 << 20) + 5;
 
 /// Returns a volume with a complete replica of generation 1 that is longer than one piece.
-fn complete() -> VolumeFixture {
+fn with_complete_replica() -> VolumeFixture {
     let fixture = VolumeFixture::new();
     let max_length = ByteSize::mib(2);
     let block = block();
@@ -14,7 +14,7 @@ fn complete() -> VolumeFixture {
     fixture
         .volume
         .begin(&BeginWrite { block, generation, level: DurabilityLevel::Close, max_length, resume: None })
-        .expect("begins");
+        .expect("the write starts");
     let bytes = content(LENGTH);
     fixture.append(1, packet(0, &bytes[..1 << 20], Flags::NONE)).expect("stores");
     fixture.append(1, packet(1 << 20, &bytes[1 << 20..], Flags::FINISH)).expect("finishes");
@@ -50,16 +50,16 @@ fn flipped_bit_is_detected_in_data_checksums_and_header() {
         (50, Some(0)),
         (4000, None),
     ] {
-        let fixture = complete();
+        let fixture = with_complete_replica();
         assert_eq!(find_damage(&fixture.volume), None);
-        flip(&fixture.complete(1), position);
+        flip_byte(&fixture.final_path(1), position);
         assert_eq!(find_damage(&fixture.volume), expected, "byte {position}");
     }
 }
 
 #[test]
 fn concurrent_truncation_or_deletion_is_not_damage() {
-    let fixture = complete();
+    let fixture = with_complete_replica();
     let mut verifier =
         fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("opens").expect("the replica exists");
     fixture.begin(2, Some((1, 5000))).expect("resumes");
@@ -77,20 +77,20 @@ fn concurrent_truncation_or_deletion_is_not_damage() {
 
 #[test]
 fn scrub_progress_survives_restart() {
-    let fixture = complete();
-    let next = fixture.volume.scrub_cursor();
-    fixture.volume.advance_scrub(next.bucket, block());
+    let fixture = with_complete_replica();
+    let cursor = fixture.volume.scrub_cursor();
+    fixture.volume.advance_scrub(cursor.bucket, block());
     fixture.volume.save_scrub_record().expect("writes");
     let fixture = fixture.restart();
     assert_eq!(
         (fixture.volume.scrub_cursor().bucket, fixture.volume.scrub_cursor().after),
-        (next.bucket, Some(block()))
+        (cursor.bucket, Some(block()))
     );
     fixture.volume.scrub_now(5);
     fixture.volume.save_scrub_record().expect("writes");
     let fixture = fixture.restart();
-    let requested = fixture.volume.scrub_progress().requested.expect("a pass was requested");
-    assert_eq!((requested.pass, requested.ended), (5, false));
+    let progress = fixture.volume.scrub_progress().requested.expect("a pass was requested");
+    assert_eq!((progress.pass, progress.ended), (5, false));
     fs::write(fixture.directory.path().join(SCRUB_FILE), b"rubbish").expect("writes");
     let fixture = fixture.restart();
     assert_eq!(fixture.volume.scrub_progress().requested, None);
@@ -99,7 +99,7 @@ fn scrub_progress_survives_restart() {
 
 #[test]
 fn empty_volume_has_no_unverified_age() {
-    let fixture = complete();
+    let fixture = with_complete_replica();
     types::inventory::Bucket::all().for_each(|bucket| drop(fixture.volume.count(bucket).expect("counts")));
     assert!(!fixture.volume.scrub_progress().oldest_unverified.is_zero());
     fixture.volume.delete(block(), GenStamp::FIRST).expect("deletes");
@@ -108,7 +108,7 @@ fn empty_volume_has_no_unverified_age() {
 
 #[test]
 fn suspect_is_queued_once() {
-    let fixture = complete();
+    let fixture = with_complete_replica();
     fixture.volume.suspect(block(), GenStamp::FIRST);
     fixture.volume.suspect(block(), GenStamp::FIRST);
     assert_eq!(fixture.volume.next_suspect(), Some((block(), GenStamp::FIRST)));

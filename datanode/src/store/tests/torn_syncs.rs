@@ -74,10 +74,10 @@ fn assert_keeps_synced_bytes(old: &[u8], new: &[u8], synced: usize) {
     let mut generation = 1;
     for state in crash_states(old, new) {
         for ends_at_offer in [false, true] {
-            if fixture.complete(generation).exists() {
-                fs::remove_file(fixture.complete(generation)).expect("removes");
+            if fixture.final_path(generation).exists() {
+                fs::remove_file(fixture.final_path(generation)).expect("removes");
             }
-            fs::write(fixture.writing(1), &state).expect("writes");
+            fs::write(fixture.writing_path(1), &state).expect("writes");
             fixture = fixture.restart();
             generation += 2;
             let recovery = GenStamp::new(generation);
@@ -87,14 +87,14 @@ fn assert_keeps_synced_bytes(old: &[u8], new: &[u8], synced: usize) {
                 let header_generation =
                     ReplicaHeader::decode(state.first_chunk().expect("a header")).expect("a header").generation;
                 assert_eq!(
-                    fixture.readable(header_generation.get()).expect("opens").0,
+                    fixture.read_replica(header_generation.get()).expect("opens").0,
                     content(offered),
                     "preallocated zeros must not be readable"
                 );
             }
             let length = if ends_at_offer { offered } else { synced };
             fixture.volume.end(block(), recovery, ByteSize::new(length as u64)).expect("ends");
-            assert_eq!(fixture.readable(generation).expect("opens"), (content(length), true));
+            assert_eq!(fixture.read_replica(generation).expect("opens"), (content(length), true));
         }
     }
 }
@@ -108,9 +108,9 @@ fn assert_next_write_keeps_synced_bytes(flags: Flags) {
     for (syncs, synced) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, CHUNK), (syncs, SYNCED)]) {
         for length in EXTENDED {
             let fixture = synced_replica(synced, syncs);
-            let old = fs::read(fixture.writing(1)).expect("reads");
+            let old = fs::read(fixture.writing_path(1)).expect("reads");
             fixture.append(1, extension(synced, length, flags)).expect("stores");
-            let path = if flags == Flags::FINISH { fixture.complete(1) } else { fixture.writing(1) };
+            let path = if flags == Flags::FINISH { fixture.final_path(1) } else { fixture.writing_path(1) };
             assert_keeps_synced_bytes(&old, &fs::read(path).expect("reads"), synced);
         }
     }
@@ -139,9 +139,9 @@ fn synced_bytes_survive_a_power_cut_after_pipeline_recovery() {
         fixture.append(1, extension(SYNCED, SYNCED + 10, Flags::SYNC)).expect("syncs");
         fixture.append(1, extension(SYNCED + 10, SYNCED + 20, Flags::SYNC)).expect("syncs");
         fixture.begin(2, Some((1, SYNCED as u64))).expect("resumes");
-        let old = fs::read(fixture.writing(2)).expect("reads");
+        let old = fs::read(fixture.writing_path(2)).expect("reads");
         fixture.append(2, extension(SYNCED, 2 * CHUNK + 300, Flags::SYNC)).expect("syncs");
-        assert_keeps_synced_bytes(&old, &fs::read(fixture.writing(2)).expect("reads"), SYNCED);
+        assert_keeps_synced_bytes(&old, &fs::read(fixture.writing_path(2)).expect("reads"), SYNCED);
     }
 }
 
@@ -150,7 +150,7 @@ fn restarted_replica_has_all_syncs_unless_the_last_is_damaged() {
     for (syncs, is_damaged) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, false), (syncs, true)]) {
         let fixture = synced_replica(SYNCED, syncs);
         if is_damaged {
-            flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
+            flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
         }
         let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
         assert_eq!((offered.intact, offered.has_all_syncs), (false, !is_damaged), "after {syncs} syncs");
@@ -163,7 +163,7 @@ fn outdated_marks_do_not_vouch_for_all_syncs() {
     for (from, to) in [(100, CHUNK), (CHUNK, 2 * CHUNK)] {
         fixture.append(1, extension(from, to, Flags::SYNC)).expect("syncs");
     }
-    flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(2 * CHUNK as u64 - 1));
+    flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(2 * CHUNK as u64 - 1));
     let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
     assert_eq!((offered.length.get(), offered.has_all_syncs), (CHUNK as u64, false));
 }
@@ -173,7 +173,7 @@ fn sync_mark_does_not_hide_damage() {
     for syncs in HISTORIES {
         let fixture = synced_replica(SYNCED, syncs);
         fixture.append(1, packet(SYNCED as u64, b"", Flags::SYNC)).expect("syncs");
-        flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
+        flip_byte(&fixture.writing_path(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
         let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
         assert_eq!(offered.length.get(), CHUNK as u64);
     }

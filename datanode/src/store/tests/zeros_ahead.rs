@@ -14,7 +14,7 @@ fn padded_replica() -> VolumeFixture {
     let fixture = VolumeFixture::with_zeros_ahead();
     fixture.begin(1, None).expect("begins");
     sync_in_steps(&fixture.volume, LENGTH);
-    assert_eq!(data_size(&fixture.writing(1)), MAX.get());
+    assert_eq!(data_size(&fixture.writing_path(1)), MAX.get());
     fixture
 }
 
@@ -28,9 +28,9 @@ fn zeros_follow_a_durable_digest() {
     fixture.begin(1, None).expect("begins");
     for sync in 1..=9 {
         fixture.append(1, extension(sync - 1, sync, Flags::SYNC)).expect("syncs");
-        let file = fs::read(fixture.writing(1)).expect("reads");
+        let file = fs::read(fixture.writing_path(1)).expect("reads");
         let marks = file[SyncMarks::OFFSET as usize..].first_chunk().and_then(SyncMarks::decode).expect("marks");
-        assert_eq!((marks.digest.is_some(), data_size(&fixture.writing(1)) > sync as u64), (sync >= 8, sync >= 9));
+        assert_eq!((marks.digest.is_some(), data_size(&fixture.writing_path(1)) > sync as u64), (sync >= 8, sync >= 9));
     }
 }
 
@@ -39,7 +39,7 @@ fn no_zeros_below_their_cluster_level() {
     let fixture = VolumeFixture::new();
     fixture.begin(1, None).expect("begins");
     sync_in_steps(&fixture.volume, LENGTH);
-    assert_eq!(data_size(&fixture.writing(1)), LENGTH as u64);
+    assert_eq!(data_size(&fixture.writing_path(1)), LENGTH as u64);
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn no_zeros_for_large_syncs() {
     for sync in 0..12 {
         fixture.append(1, extension(sync * step, (sync + 1) * step, Flags::SYNC)).expect("syncs");
     }
-    assert_eq!(data_size(&fixture.writing(1)), 12 * step as u64);
+    assert_eq!(data_size(&fixture.writing_path(1)), 12 * step as u64);
 }
 
 #[test]
@@ -66,11 +66,11 @@ fn file_grows_once_for_each_mebibyte() {
     for end in (step..=bytes.len()).step_by(step) {
         let start = (end - step) / CHUNK * CHUNK;
         fixture.append(1, packet(start as u64, &bytes[start..end], Flags::SYNC)).expect("syncs");
-        sizes.push(fs::metadata(fixture.writing(1)).expect("exists").len());
+        sizes.push(fs::metadata(fixture.writing_path(1)).expect("exists").len());
     }
     sizes.dedup();
     assert_eq!(sizes.len(), 8 + 3);
-    assert_eq!(fixture.restart().readable(1).expect("opens"), (bytes, false));
+    assert_eq!(fixture.restart().read_replica(1).expect("opens"), (bytes, false));
 }
 
 #[test]
@@ -84,8 +84,8 @@ fn complete_replica_has_no_zeros() {
             fixture.append(1, packet(LENGTH as u64, b"", Flags::FINISH)).expect("finishes");
         }
         let generation = 1 + u64::from(is_recovered);
-        assert_eq!(fixture.readable(generation).expect("opens"), (content(LENGTH), true));
-        assert_eq!(data_size(&fixture.complete(generation)), LENGTH as u64);
+        assert_eq!(fixture.read_replica(generation).expect("opens"), (content(LENGTH), true));
+        assert_eq!(data_size(&fixture.final_path(generation)), LENGTH as u64);
         assert!((1..MAX.get() / 4).contains(&fixture.volume.probe().used));
     }
 }
@@ -95,7 +95,7 @@ fn unsynced_bytes_survive_the_end_of_the_process() {
     for length in [LENGTH + 1, 2 * CHUNK, 5 * CHUNK + 7] {
         let fixture = padded_replica();
         fixture.append(1, extension(LENGTH, length, Flags::FLUSH)).expect("stores");
-        assert_eq!(fixture.restart().readable(1).expect("opens"), (content(length), false));
+        assert_eq!(fixture.restart().read_replica(1).expect("opens"), (content(length), false));
     }
 }
 
@@ -105,7 +105,7 @@ fn truncated_replica_does_not_return_to_its_old_length() {
         let fixture = padded_replica();
         fixture.begin(2, Some((1, offset as u64))).expect("resumes");
         fixture.append(2, extension(offset, offset + 1, Flags::SYNC)).expect("syncs");
-        assert_eq!(data_size(&fixture.writing(2)), MAX.get());
+        assert_eq!(data_size(&fixture.writing_path(2)), MAX.get());
         assert_eq!(offered_after_restart(fixture), offset as u64 + 1);
     }
 }
@@ -114,10 +114,10 @@ fn truncated_replica_does_not_return_to_its_old_length() {
 fn damaged_complete_replica_can_be_ended_before_the_damage() {
     let fixture = padded_replica();
     fixture.append(1, extension(LENGTH, 5 * CHUNK, Flags::FINISH)).expect("finishes");
-    flip(&fixture.complete(1), ReplicaLayout::new(MAX).data(4 * CHUNK as u64));
+    flip_byte(&fixture.final_path(1), ReplicaLayout::new(MAX).data(4 * CHUNK as u64));
     let offered = fixture.volume.offer(block(), GenStamp::new(2)).expect("offers");
     fixture.volume.end(block(), GenStamp::new(2), offered.length).expect("ends");
-    assert_eq!(fixture.readable(2).expect("opens"), (content(4 * CHUNK), true));
+    assert_eq!(fixture.read_replica(2).expect("opens"), (content(4 * CHUNK), true));
 }
 
 /// Four bytes of ones have the same CRC-32 with any number of zeros behind them.
@@ -140,10 +140,10 @@ fn zeros_that_match_the_checksum_count_only_if_they_were_written() {
 
     // Of the next sync, only the header reaches the disk.
     let fixture = started();
-    let mut torn = fs::read(fixture.writing(1)).expect("reads");
+    let mut torn = fs::read(fixture.writing_path(1)).expect("reads");
     fixture.append(1, packet(0, &ones(CHUNK, 7), Flags::SYNC)).expect("syncs");
-    torn[..CHUNK].copy_from_slice(&fs::read(fixture.writing(1)).expect("reads")[..CHUNK]);
-    fs::write(fixture.writing(1), torn).expect("writes");
+    torn[..CHUNK].copy_from_slice(&fs::read(fixture.writing_path(1)).expect("reads")[..CHUNK]);
+    fs::write(fixture.writing_path(1), torn).expect("writes");
     assert_eq!(offered_after_restart(fixture), 4);
 }
 
@@ -151,7 +151,7 @@ fn zeros_that_match_the_checksum_count_only_if_they_were_written() {
 #[test]
 fn zeros_are_not_offered_when_the_marks_are_damaged() {
     let fixture = padded_replica();
-    flip(&fixture.writing(1), SyncMarks::OFFSET);
+    flip_byte(&fixture.writing_path(1), SyncMarks::OFFSET);
     assert_eq!(offered_after_restart(fixture), CHUNK as u64);
 }
 
