@@ -126,14 +126,14 @@ pub struct Core<P, R> {
     /// A snapshot message that is held back while its files are fetched.
     pending_snapshot: Option<(Message, Manifest)>,
     /// A fully fetched snapshot whose message Raft has not processed yet.
-    staged: Option<Manifest>,
+    staged_snapshot: Option<Manifest>,
     /// A ready that is suspended until its snapshot is installed.
-    installing: Option<(Ready, Manifest)>,
+    suspended_ready: Option<(Ready, Manifest)>,
     proposals: Vec<Proposal<P>>,
-    waiting: VecDeque<PendingEntry<P>>,
-    waiting_requests: usize,
+    pending_entries: VecDeque<PendingEntry<P>>,
+    pending_requests: usize,
     reads: PendingReads<R>,
-    forwarded: Option<ForwardedReads>,
+    forwarded_reads: Option<ForwardedReads>,
     lease: ReadLease,
     /// The time from which this member grants votes.
     votes_from: Duration,
@@ -144,7 +144,7 @@ pub struct Core<P, R> {
     /// The number of the last ready, whether or not it needed a write.
     last_ready: u64,
     /// The term in which this member is the leader, as of the last ready.
-    leading: Option<u64>,
+    leader_term: Option<u64>,
     /// The term in which the cluster's first command was proposed.
     format_proposed: u64,
     /// The last entry whose commit is broadcast at once (see `announce`).
@@ -206,22 +206,22 @@ impl<P, R> Core<P, R> {
             now,
             next_tick: now + settings.tick,
             reads: PendingReads::new(settings.node, settings.seed),
-            forwarded: None,
+            forwarded_reads: None,
             settings,
             ticks: 0,
             progress: StageProgress::default(),
             pending_snapshot: None,
-            staged: None,
-            installing: None,
+            staged_snapshot: None,
+            suspended_ready: None,
             proposals: Vec::new(),
-            waiting: VecDeque::new(),
-            waiting_requests: 0,
+            pending_entries: VecDeque::new(),
+            pending_requests: 0,
             lease: ReadLease::default(),
             votes_from,
             last_contact: BTreeMap::new(),
             last_submitted: 0,
             last_ready: 0,
-            leading: None,
+            leader_term: None,
             format_proposed: 0,
             last_urgent: 0,
             last_change: 0,
@@ -263,15 +263,15 @@ impl<P, R> Core<P, R> {
     }
 
     fn handle_readies(&mut self) {
-        while self.installing.is_none() && self.node.has_ready() {
+        while self.suspended_ready.is_none() && self.node.has_ready() {
             self.handle_ready();
         }
-        if self.installing.is_none() {
+        if self.suspended_ready.is_none() {
             // Discard a fetched snapshot that Raft has not used.
-            self.staged = None;
+            self.staged_snapshot = None;
             while let Some(reads) = self.reads.release(self.progress.applied) {
-                let applied = self.progress.applied;
-                self.outputs.extend(reads.into_iter().map(|ticket| CoreOutput::Readable(ticket, applied)));
+                let applied_index = self.progress.applied;
+                self.outputs.extend(reads.into_iter().map(|ticket| CoreOutput::Readable(ticket, applied_index)));
             }
         }
     }
@@ -299,9 +299,9 @@ impl<P, R> Core<P, R> {
                 debug!(from = message.from, "vote request ignored: too soon after startup");
             }
             MessageType::MsgHeartbeat if self.has_lost_entries(&message) => {
-                let last = self.node.raft.raft_log.last_index();
-                let acknowledged = message.commit;
-                self.outputs.push(CoreOutput::Lost { last, acknowledged });
+                let last_index = self.node.raft.raft_log.last_index();
+                let acknowledged_index = message.commit;
+                self.outputs.push(CoreOutput::Lost { last: last_index, acknowledged: acknowledged_index });
             }
             MessageType::MsgTimeoutNow if self.stalled => {
                 info!(from = message.from, "leadership transfer declined: disk stalled");
@@ -348,19 +348,19 @@ impl<P, R> Core<P, R> {
     }
 
     fn apply_progress(&mut self) {
-        let written = self.progress.written;
+        let written_ready = self.progress.written;
         // A ready without a write is durable as soon as the preceding write is.
-        let durable = if written >= self.last_submitted { self.last_ready } else { written };
-        if durable > 0 {
-            self.node.on_persist_ready(durable);
+        let durable_ready = if written_ready >= self.last_submitted { self.last_ready } else { written_ready };
+        if durable_ready > 0 {
+            self.node.on_persist_ready(durable_ready);
         }
         // A snapshot is applied before the library knows it to be durable.
-        let applied = self.progress.applied.min(self.node.raft.raft_log.persisted);
-        if applied > self.node.raft.raft_log.applied {
-            self.node.advance_apply_to(applied);
+        let applied_index = self.progress.applied.min(self.node.raft.raft_log.persisted);
+        if applied_index > self.node.raft.raft_log.applied {
+            self.node.advance_apply_to(applied_index);
         }
-        let durable = self.node.raft.raft_log.persisted.min(applied);
-        self.node.mut_store().shrink(durable);
+        let durable_index = self.node.raft.raft_log.persisted.min(applied_index);
+        self.node.mut_store().shrink(durable_index);
     }
 
     fn handle_ready(&mut self) {
@@ -375,39 +375,45 @@ impl<P, R> Core<P, R> {
 
     /// Processes the rest of a ready, after its snapshot, if any, has been installed.
     fn finish_ready(&mut self, mut ready: Ready) {
-        let committed = ready.take_committed_entries();
-        if !committed.is_empty() {
-            let entries = committed.into_iter().map(|entry| self.match_waiters(entry)).collect();
+        let committed_entries = ready.take_committed_entries();
+        if !committed_entries.is_empty() {
+            let entries = committed_entries.into_iter().map(|entry| self.match_waiters(entry)).collect();
             self.outputs.push(CoreOutput::Apply(entries));
         }
         let mut messages = ready.take_persisted_messages();
         let entries = ready.take_entries();
         // The library requires the entries to be readable before the ready is advanced.
         self.node.mut_store().append_unstable(&entries);
-        let number = ready.number();
+        let ready_number = ready.number();
         let mut hard_state = ready.hs().cloned();
-        let sync = ready.must_sync();
+        let must_sync = ready.must_sync();
         if entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
             // Persist the commit index, which covers the previous change by now (invariant 9). The library would not
             // sync it.
             hard_state = Some(self.node.raft.hard_state());
         }
         self.node.advance_append_async(ready);
-        self.last_ready = number;
-        if !sync {
-            let idle = self.progress.written >= self.last_submitted;
+        self.last_ready = ready_number;
+        if !must_sync {
+            let is_log_idle = self.progress.written >= self.last_submitted;
             // Messages wait for earlier writes that are not durable yet (invariant 1). Heartbeat responses are exempt:
             // they acknowledge neither an entry nor a vote, only that no later leader is known, and the leader's reads
             // wait for them.
-            let (immediate, rest) = messages
+            let (immediate_messages, deferred_messages) = messages
                 .into_iter()
-                .partition(|message| idle || message.get_msg_type() == MessageType::MsgHeartbeatResponse);
-            self.send(immediate);
-            messages = rest;
+                .partition(|message| is_log_idle || message.get_msg_type() == MessageType::MsgHeartbeatResponse);
+            self.send(immediate_messages);
+            messages = deferred_messages;
         }
-        if sync || !messages.is_empty() {
-            self.last_submitted = number;
-            self.outputs.push(CoreOutput::Write(LogWrite { number, entries, hard_state, sync, messages }));
+        if must_sync || !messages.is_empty() {
+            self.last_submitted = ready_number;
+            self.outputs.push(CoreOutput::Write(LogWrite {
+                number: ready_number,
+                entries,
+                hard_state,
+                sync: must_sync,
+                messages,
+            }));
         }
     }
 
@@ -419,15 +425,15 @@ impl<P, R> Core<P, R> {
 
     /// Handles the gain or loss of leadership.
     fn handle_role_change(&mut self) {
-        let leading = self.is_leader().then_some(self.node.raft.term);
-        if leading == self.leading {
+        let leader_term = self.is_leader().then_some(self.node.raft.term);
+        if leader_term == self.leader_term {
             return;
         }
-        if self.leading.is_some() {
+        if self.leader_term.is_some() {
             self.refuse_all();
         }
         self.lease.end();
-        match leading {
+        match leader_term {
             Some(term) => {
                 // Reads that were forwarded to the previous leader now need a round of this one.
                 self.reads.abandon_round();
@@ -436,7 +442,7 @@ impl<P, R> Core<P, R> {
             }
             None => info!(term = self.node.raft.term, "became follower"),
         }
-        self.leading = leading;
+        self.leader_term = leader_term;
     }
 
     /// Refuses all pending proposals and reads, after the loss of leadership or at shutdown.
@@ -460,17 +466,17 @@ impl<P, R> Core<P, R> {
 
     pub fn status(&self) -> Status {
         let raft = &self.node.raft;
-        let leading = self.is_leader();
-        let mut matched: Vec<(u64, u64)> =
-            raft.prs().iter().map(|(node, progress)| (*node, if leading { progress.matched } else { 0 })).collect();
-        matched.sort_unstable();
+        let is_leader = self.is_leader();
+        let mut matched_indexes: Vec<(u64, u64)> =
+            raft.prs().iter().map(|(node, progress)| (*node, if is_leader { progress.matched } else { 0 })).collect();
+        matched_indexes.sort_unstable();
         Status {
             term: raft.term,
             leader: raft.leader_id,
             commit: raft.raft_log.committed,
             first: raft.raft_log.first_index(),
             last: raft.raft_log.last_index(),
-            matched,
+            matched: matched_indexes,
             group: self.node.store().group().clone(),
         }
     }
@@ -512,13 +518,13 @@ fn config(node: u64, applied: u64) -> Config {
 /// Reads the entries that will be replayed, to detect damage before this member joins the group.
 fn check_entries(log: &dyn LogStore, first: u64, last: u64) -> Result<(), LogError> {
     const BYTES: u64 = 8 << 20;
-    let mut next = first;
-    while next <= last {
-        let entries = log.entries(next, last + 1, BYTES)?;
-        let found = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
-        match found {
-            Some((first, end)) if first == next => next = end + 1,
-            _ => return Err(LogError::Damaged(format!("entry {next} of {last} is missing"))),
+    let mut next_index = first;
+    while next_index <= last {
+        let entries = log.entries(next_index, last + 1, BYTES)?;
+        let index_range = entries.first().zip(entries.last()).map(|(first, last)| (first.index, last.index));
+        match index_range {
+            Some((first, end)) if first == next_index => next_index = end + 1,
+            _ => return Err(LogError::Damaged(format!("entry {next_index} of {last} is missing"))),
         }
     }
     Ok(())

@@ -99,7 +99,7 @@ pub fn execute_watched<P, V: View>(
     entries: Vec<Committed<P>>,
     mut watch: impl FnMut(&Overlay<'_, V>, &Request, &[RowWrite]) -> Result<(), ViewError>,
 ) -> Result<Executed<P>, ExecuteError> {
-    let mut executed = Executed::default();
+    let mut results = Executed::default();
     for Committed { entry, waiters, group } in entries {
         let index = entry.index;
         if index != state.index + 1 {
@@ -111,10 +111,10 @@ pub fn execute_watched<P, V: View>(
             (EntryType::EntryNormal, None) => {}
             (EntryType::EntryConfChangeV2, Some(group)) => {
                 state.group = group;
-                executed.regrouped = true;
+                results.regrouped = true;
                 let replies =
                     waiters.into_iter().map(|Waiter { ticket, .. }| ProposalReplies { ticket, outcomes: vec![] });
-                executed.replies.extend(replies);
+                results.replies.extend(replies);
                 continue;
             }
             (kind, _) => return Err(ExecuteError::Kind { index, kind: format!("{kind:?}") }),
@@ -126,28 +126,28 @@ pub fn execute_watched<P, V: View>(
         let batch = LogEntryBatch::decode(&entry.data).map_err(|error| ExecuteError::Decode { index, error })?;
         let mut outcomes = Vec::with_capacity(batch.requests.len());
         for request in &batch.requests {
-            executed.keys_changed |= matches!(request.command, Command::AddTokenKey(_));
-            executed.formatted |= matches!(request.command, Command::Format(_));
+            results.keys_changed |= matches!(request.command, Command::AddTokenKey(_));
+            results.formatted |= matches!(request.command, Command::Format(_));
             if let Command::SetLevel(SetLevel { level }) = request.command {
                 if level > ClusterLevel::HIGHEST {
                     return Err(ExecuteError::Level { index, level });
                 }
                 state.level = state.level.max(level);
             }
-            let applied = namespace::apply(overlay, request).map_err(|error| ExecuteError::View { index, error })?;
-            watch(overlay, request, &applied.writes).map_err(|error| ExecuteError::View { index, error })?;
-            executed.nodes_changed |= applied.writes.iter().any(RowWrite::affects_datanode);
-            overlay.absorb(applied.writes);
-            executed.effects.extend(applied.effects);
-            outcomes.push(applied.reply);
+            let output = namespace::apply(overlay, request).map_err(|error| ExecuteError::View { index, error })?;
+            watch(overlay, request, &output.writes).map_err(|error| ExecuteError::View { index, error })?;
+            results.nodes_changed |= output.writes.iter().any(RowWrite::affects_datanode);
+            overlay.absorb(output.writes);
+            results.effects.extend(output.effects);
+            outcomes.push(output.reply);
         }
-        executed.commands += batch.requests.len() as u64;
+        results.commands += batch.requests.len() as u64;
         let mut outcomes = outcomes.into_iter();
         for Waiter { requests, ticket } in waiters {
-            executed.replies.push(ProposalReplies { ticket, outcomes: outcomes.by_ref().take(requests).collect() });
+            results.replies.push(ProposalReplies { ticket, outcomes: outcomes.by_ref().take(requests).collect() });
         }
     }
-    Ok(executed)
+    Ok(results)
 }
 
 #[cfg(test)]
@@ -166,14 +166,14 @@ mod tests {
         let mut overlay = Overlay::new(&view);
         let mut state = AppliedState::new(Group::of(&[1]));
         let mut index = 0;
-        let mut changed = |command| {
+        let mut changes_nodes = |command| {
             index += 1;
             let request =
                 Request { time: Timestamp::from_nanos(index), origin: None, command, principal: None, relay: None };
             let data = LogEntryBatch { requests: vec![request] }.encode().into();
             let entry = Entry { index, data, ..Entry::default() };
             let entries = vec![Committed::<()> { entry, waiters: vec![], group: None }];
-            execute(&mut overlay, &mut state, entries).expect("one readable entry").nodes_changed
+            execute(&mut overlay, &mut state, entries).expect("the entry is valid").nodes_changed
         };
         let datanode = |number: u8| NodeRow {
             id: NodeId::new(0),
@@ -183,25 +183,26 @@ mod tests {
             storages: vec![StorageId::from_bytes([number; 16])],
             service: None,
         };
-        assert!(!changed(Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }.into()));
-        assert!(changed(RegisterDatanode { node: datanode(1), key: None }.into()));
-        assert!(changed(RegisterDatanode { node: datanode(2), key: None }.into()));
+        assert!(!changes_nodes(Format { cluster: ClusterId::from_bytes([1; 16]), owner: None }.into()));
+        assert!(changes_nodes(RegisterDatanode { node: datanode(1), key: None }.into()));
+        assert!(changes_nodes(RegisterDatanode { node: datanode(2), key: None }.into()));
         let node = NodeId::new(100);
         let by = Some("root".to_owned());
-        let mut serve = |service| changed(SetService { node, service, only_if: None, by: by.clone() }.into());
-        assert!(serve(ServiceState::Decommissioning));
-        assert!(!serve(ServiceState::Decommissioning), "a repeated command must not set the flag");
+        let mut set_service =
+            |service| changes_nodes(SetService { node, service, only_if: None, by: by.clone() }.into());
+        assert!(set_service(ServiceState::Decommissioning));
+        assert!(!set_service(ServiceState::Decommissioning), "a repeated command must not set the flag");
         let order = namespace::job::JobOrder::Cancel { job: types::JobId::new(1), by: "root".to_owned() };
-        assert!(changed(Job { order }.into()), "the datanode returns to service");
-        changed(SetService { node, service: ServiceState::Decommissioned, only_if: None, by: None }.into());
-        assert!(changed(ForgetDatanode { node }.into()));
-        assert!(!changed(ExpireTrash { limit: 1 }.into()));
+        assert!(changes_nodes(Job { order }.into()), "the datanode returns to service");
+        changes_nodes(SetService { node, service: ServiceState::Decommissioned, only_if: None, by: None }.into());
+        assert!(changes_nodes(ForgetDatanode { node }.into()));
+        assert!(!changes_nodes(ExpireTrash { limit: 1 }.into()));
     }
 
     #[test]
     fn unsupported_level_stops_member() {
         let view = MemoryView::new();
-        let raise = |levels: &[u32]| {
+        let set_levels = |levels: &[u32]| {
             let request = |level: &u32| Request {
                 time: Timestamp::from_nanos(1),
                 origin: None,
@@ -219,12 +220,12 @@ mod tests {
             execute(&mut overlay, &mut state, vec![Committed::<()> { entry, waiters: vec![], group: None }])?;
             Ok((state.level.get(), namespace::query::level(&overlay).expect("the in-memory view is readable").get()))
         };
-        assert_eq!(raise(&[]), Ok((1, 1)));
-        assert_eq!(raise(&[2, 1, 2]), Ok((2, 2)), "the level must not decrease");
-        let unsupported = ClusterLevel::HIGHEST.get() + 1;
+        assert_eq!(set_levels(&[]), Ok((1, 1)));
+        assert_eq!(set_levels(&[2, 1, 2]), Ok((2, 2)), "the level must not decrease");
+        let unsupported_level = ClusterLevel::HIGHEST.get() + 1;
         assert_eq!(
-            raise(&[2, unsupported]),
-            Err(ExecuteError::Level { index: 1, level: ClusterLevel::new(unsupported) })
+            set_levels(&[2, unsupported_level]),
+            Err(ExecuteError::Level { index: 1, level: ClusterLevel::new(unsupported_level) })
         );
     }
 
@@ -232,23 +233,23 @@ mod tests {
     #[test]
     fn entry_type_must_match_membership_change() {
         let view = MemoryView::new();
-        let before = AppliedState { index: 4, term: 1, ..AppliedState::new(Group::of(&[1])) };
+        let initial_state = AppliedState { index: 4, term: 1, ..AppliedState::new(Group::of(&[1])) };
         let run = |index, kind, group| {
-            let mut state = before.clone();
+            let mut state = initial_state.clone();
             let entry = Entry { entry_type: kind, index, term: 1, ..Entry::default() };
             let entries = vec![Committed::<()> { entry, waiters: vec![], group }];
             execute(&mut Overlay::new(&view), &mut state, entries).map(|executed| (executed.regrouped, state.group))
         };
-        let old = Group::of(&[1]);
-        let new = Group::of(&[1, 2]);
-        assert_eq!(run(5, EntryType::EntryNormal, None), Ok((false, old)));
-        assert_eq!(run(5, EntryType::EntryConfChangeV2, Some(new.clone())), Ok((true, new.clone())));
+        let old_group = Group::of(&[1]);
+        let new_group = Group::of(&[1, 2]);
+        assert_eq!(run(5, EntryType::EntryNormal, None), Ok((false, old_group)));
+        assert_eq!(run(5, EntryType::EntryConfChangeV2, Some(new_group.clone())), Ok((true, new_group.clone())));
         assert_eq!(run(7, EntryType::EntryNormal, None), Err(ExecuteError::Gap { last: 4, found: 7 }));
         for (kind, group) in [
             (EntryType::EntryConfChange, None),
-            (EntryType::EntryConfChange, Some(new.clone())),
+            (EntryType::EntryConfChange, Some(new_group.clone())),
             (EntryType::EntryConfChangeV2, None),
-            (EntryType::EntryNormal, Some(new)),
+            (EntryType::EntryNormal, Some(new_group)),
         ] {
             assert!(matches!(run(5, kind, group), Err(ExecuteError::Kind { index: 5, .. })), "{kind:?}");
         }

@@ -118,13 +118,13 @@ impl Group {
         }
     }
 
-    /// Returns the group after the change at `index`, which has produced `state` and carries the members in `updated`.
-    pub(crate) fn after(&self, index: u64, state: ConfState, updated: Vec<GroupMember>) -> Self {
+    /// Returns the group after the change at `index`, which has produced `state` and carries the members in `updated_members`.
+    pub(crate) fn after(&self, index: u64, state: ConfState, updated_members: Vec<GroupMember>) -> Self {
         let sorted = |mut nodes: Vec<u64>| {
             nodes.sort_unstable();
             nodes
         };
-        let mut next = Self {
+        let mut group = Self {
             voters: sorted(state.voters),
             learners: sorted(state.learners),
             outgoing: sorted(state.voters_outgoing),
@@ -134,32 +134,36 @@ impl Group {
             removed: self.removed.clone(),
             changed: index,
         };
-        for member in updated {
-            next.members.retain(|known| known.node != member.node);
-            next.members.push(member);
+        for member in updated_members {
+            group.members.retain(|existing_member| existing_member.node != member.node);
+            group.members.push(member);
         }
-        let belongs = |node: u64| {
-            [&next.voters, &next.learners, &next.outgoing, &next.learners_next].iter().any(|list| list.contains(&node))
+        let has_role = |node: u64| {
+            [&group.voters, &group.learners, &group.outgoing, &group.learners_next]
+                .iter()
+                .any(|list| list.contains(&node))
         };
-        let (mut members, removed): (Vec<GroupMember>, Vec<GroupMember>) =
-            std::mem::take(&mut next.members).into_iter().partition(|member| belongs(member.node));
+        let (mut members, removed_members): (Vec<GroupMember>, Vec<GroupMember>) =
+            std::mem::take(&mut group.members).into_iter().partition(|member| has_role(member.node));
         members.sort_by_key(|member| member.node);
-        next.members = members;
-        next.removed.extend(removed.iter().map(|member| member.node));
-        next.removed.sort_unstable();
-        next
+        group.members = members;
+        group.removed.extend(removed_members.iter().map(|member| member.node));
+        group.removed.sort_unstable();
+        group
     }
 
     /// Validates a change against this group, and builds the entry for the leader `proposer`.
     pub(crate) fn propose(&self, proposer: u64, change: &MembershipChange) -> Result<ConfChangeV2, ChangeError> {
         use ConfChangeTransition::{Auto, Implicit};
         use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
-        let (kind, node, transition, updated) = match change {
+        let (kind, node, transition, updated_members) = match change {
             MembershipChange::Add(member) if self.removed.contains(&member.node) => {
                 return Err(ChangeError::Removed(member.node));
             }
             MembershipChange::Add(member) => match self.member(member.node) {
-                Some(known) if known.disk != member.disk => return Err(ChangeError::Taken(member.node)),
+                Some(existing_member) if existing_member.disk != member.disk => {
+                    return Err(ChangeError::Taken(member.node));
+                }
                 Some(_) => {
                     return self
                         .propose(proposer, &MembershipChange::Record(vec![(member.node, member.address.clone())]));
@@ -178,25 +182,25 @@ impl Group {
             MembershipChange::Record(addresses) => (AddNode, proposer, Auto, self.with_addresses(addresses)),
         };
         let single = ConfChangeSingle { change_type: kind, node_id: node, ..ConfChangeSingle::default() };
-        let context = encode(&updated).into();
+        let context = encode(&updated_members).into();
         let mut change = ConfChangeV2 { changes: vec![single].into(), context, ..ConfChangeV2::default() };
         change.set_transition(transition);
         Ok(change)
     }
 
     fn with_addresses(&self, addresses: &[(u64, String)]) -> Vec<GroupMember> {
-        let updated = |(node, address): &(u64, String)| {
+        let with_address = |(node, address): &(u64, String)| {
             let member = self.member(*node)?;
             Some(GroupMember { address: address.clone(), ..member.clone() })
         };
-        addresses.iter().filter_map(updated).collect()
+        addresses.iter().filter_map(with_address).collect()
     }
 
     /// Returns the voters after `change` has completed.
     pub(crate) fn voters_after(&self, change: &MembershipChange) -> Vec<u64> {
         let mut voters = self.voters.clone();
         match change {
-            MembershipChange::Remove(removed) => voters.retain(|node| node != removed),
+            MembershipChange::Remove(removed_node) => voters.retain(|node| node != removed_node),
             MembershipChange::Promote(node) => voters.push(*node),
             MembershipChange::Add(_) | MembershipChange::Record(_) => {}
         }
@@ -204,9 +208,9 @@ impl Group {
     }
 }
 
-fn encode(updated: &[GroupMember]) -> Vec<u8> {
+fn encode(updated_members: &[GroupMember]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    minicbor::encode(updated, &mut bytes).expect("writing to memory does not fail");
+    minicbor::encode(updated_members, &mut bytes).expect("writing to memory does not fail");
     bytes
 }
 
@@ -214,8 +218,9 @@ fn encode(updated: &[GroupMember]) -> Vec<u8> {
 pub(crate) fn read(data: &[u8]) -> Option<(ConfChangeV2, Vec<GroupMember>)> {
     // The library's own entry, which ends a joint change, is empty.
     let change = ConfChangeV2::parse_from_bytes(data).ok()?;
-    let updated = if change.context.is_empty() { Vec::new() } else { minicbor::decode(&change.context).ok()? };
-    Some((change, updated))
+    let updated_members =
+        if change.context.is_empty() { Vec::new() } else { minicbor::decode(&change.context).ok()? };
+    Some((change, updated_members))
 }
 
 #[cfg(test)]

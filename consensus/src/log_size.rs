@@ -16,10 +16,10 @@ pub(crate) struct LogSizeEstimate {
 impl LogSizeEstimate {
     /// Adds an entry of `bytes` bytes, which replaces the entries from `index` on.
     pub(crate) fn add(&mut self, index: u64, bytes: u64) {
-        while let Some((_, before)) = self.marks.pop_back_if(|(marked, _)| *marked >= index) {
-            self.total = before;
+        while let Some((_, bytes_before)) = self.marks.pop_back_if(|(mark_index, _)| *mark_index >= index) {
+            self.total = bytes_before;
         }
-        if self.marks.back().is_none_or(|(_, before)| self.total - before >= MARK_INTERVAL) {
+        if self.marks.back().is_none_or(|(_, bytes_before)| self.total - bytes_before >= MARK_INTERVAL) {
             self.marks.push_back((index, self.total));
         }
         self.total += bytes;
@@ -27,14 +27,14 @@ impl LogSizeEstimate {
 
     /// Drops the marks of a prefix that was truncated up to `index`.
     pub(crate) fn truncate(&mut self, index: u64) {
-        while self.marks.get(1).is_some_and(|(marked, _)| *marked <= index + 1) {
+        while self.marks.get(1).is_some_and(|(mark_index, _)| *mark_index <= index + 1) {
             self.marks.pop_front();
         }
     }
 
-    /// Returns the truncation index that leaves about `keep` bytes, or 0 if the log is not larger than that.
-    pub(crate) fn floor(&self, keep: u64) -> u64 {
-        match self.marks.partition_point(|(_, before)| self.total - before > keep) {
+    /// Returns the truncation index that leaves about `keep_bytes` bytes, or 0 if the log is not larger than that.
+    pub(crate) fn floor(&self, keep_bytes: u64) -> u64 {
+        match self.marks.partition_point(|(_, bytes_before)| self.total - bytes_before > keep_bytes) {
             0 => 0,
             count => self.marks.get(count).or(self.marks.back()).map_or(0, |(index, _)| index - 1),
         }
@@ -42,9 +42,9 @@ impl LogSizeEstimate {
 
     /// Estimates the bytes that a truncation up to `index` frees.
     pub(crate) fn bytes_up_to(&self, index: u64) -> u64 {
-        let first = self.marks.front().map_or(0, |(_, before)| *before);
-        let count = self.marks.partition_point(|(marked, _)| *marked <= index + 1);
-        count.checked_sub(1).map_or(0, |last| self.marks[last].1 - first)
+        let start_bytes = self.marks.front().map_or(0, |(_, bytes_before)| *bytes_before);
+        let count = self.marks.partition_point(|(mark_index, _)| *mark_index <= index + 1);
+        count.checked_sub(1).map_or(0, |position| self.marks[position].1 - start_bytes)
     }
 }
 
@@ -54,19 +54,19 @@ mod tests {
 
     #[test]
     fn floor_leaves_requested_number_of_bytes() {
-        let mut length = LogSizeEstimate::default();
-        assert_eq!((length.floor(0), length.bytes_up_to(9)), (0, 0));
+        let mut estimate = LogSizeEstimate::default();
+        assert_eq!((estimate.floor(0), estimate.bytes_up_to(9)), (0, 0));
         for index in 1..=100 {
-            length.add(index, MARK_INTERVAL);
+            estimate.add(index, MARK_INTERVAL);
         }
-        assert_eq!((length.floor(u64::MAX), length.floor(100 * MARK_INTERVAL)), (0, 0));
-        assert_eq!(length.floor(10 * MARK_INTERVAL), 90);
-        assert_eq!(length.floor(0), 99);
-        assert_eq!(length.bytes_up_to(40), 40 * MARK_INTERVAL);
-        length.truncate(40);
-        assert_eq!((length.floor(10 * MARK_INTERVAL), length.bytes_up_to(90)), (90, 50 * MARK_INTERVAL));
+        assert_eq!((estimate.floor(u64::MAX), estimate.floor(100 * MARK_INTERVAL)), (0, 0));
+        assert_eq!(estimate.floor(10 * MARK_INTERVAL), 90);
+        assert_eq!(estimate.floor(0), 99);
+        assert_eq!(estimate.bytes_up_to(40), 40 * MARK_INTERVAL);
+        estimate.truncate(40);
+        assert_eq!((estimate.floor(10 * MARK_INTERVAL), estimate.bytes_up_to(90)), (90, 50 * MARK_INTERVAL));
         // An entry of a new leader replaces the tail.
-        length.add(95, MARK_INTERVAL);
-        assert_eq!(length.floor(10 * MARK_INTERVAL), 85);
+        estimate.add(95, MARK_INTERVAL);
+        assert_eq!(estimate.floor(10 * MARK_INTERVAL), 85);
     }
 }

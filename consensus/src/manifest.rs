@@ -70,6 +70,7 @@ impl AppliedState {
         bytes
     }
 
+    /// Decodes a state of any format version. Fails if it is malformed or has an unsupported version or level.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         match bytes.split_first() {
             Some((&(FIRST_LEVEL | LEVELLED), body)) => {
@@ -77,8 +78,12 @@ impl AppliedState {
                 check_supported(state.level).map(|()| state)
             }
             Some((&VOTERS_ONLY, body)) => {
-                let old: AppliedState1 = minicbor::decode(body).map_err(|error| error.to_string())?;
-                Ok(Self { index: old.index, term: old.term, ..Self::new(Group::of(&old.voters)) })
+                let legacy_state: AppliedState1 = minicbor::decode(body).map_err(|error| error.to_string())?;
+                Ok(Self {
+                    index: legacy_state.index,
+                    term: legacy_state.term,
+                    ..Self::new(Group::of(&legacy_state.voters))
+                })
             }
             Some((version, _)) => Err(format!("its version {version} is unknown")),
             None => Err("it is empty".to_owned()),
@@ -160,18 +165,21 @@ impl Manifest {
 
     /// Decodes a manifest. Fails if it is damaged, has an unsupported version or level, or has an unsafe file name.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
-        let split = bytes.len().checked_sub(4).ok_or("it is too short")?;
-        let (head, crc) = bytes.split_at(split);
+        let crc_offset = bytes.len().checked_sub(4).ok_or("it is too short")?;
+        let (head, crc) = bytes.split_at(crc_offset);
         if crc != crc32fast::hash(head).to_be_bytes() {
             return Err("its checksum does not match".to_owned());
         }
         let manifest: Self = match head.split_first() {
             Some((&(FIRST_LEVEL | LEVELLED), body)) => minicbor::decode(body).map_err(|error| error.to_string())?,
             Some((&VOTERS_ONLY, body)) => {
-                let old: Manifest1 = minicbor::decode(body).map_err(|error| error.to_string())?;
-                let applied =
-                    AppliedState { index: old.index, term: old.term, ..AppliedState::new(Group::of(&old.voters)) };
-                Self::new(applied, old.files)
+                let legacy_manifest: Manifest1 = minicbor::decode(body).map_err(|error| error.to_string())?;
+                let applied = AppliedState {
+                    index: legacy_manifest.index,
+                    term: legacy_manifest.term,
+                    ..AppliedState::new(Group::of(&legacy_manifest.voters))
+                };
+                Self::new(applied, legacy_manifest.files)
             }
             Some((version, _)) => return Err(format!("its version {version} is unknown")),
             None => return Err("it is empty".to_owned()),
@@ -211,9 +219,9 @@ mod tests {
         assert_eq!(bytes[..bytes.len() - 4], golden);
         assert_eq!(Manifest::decode(&bytes), Ok(manifest("CURRENT")));
         for offset in 0..bytes.len() {
-            let mut damaged = bytes.clone();
-            damaged[offset] ^= 1;
-            assert!(Manifest::decode(&damaged).is_err(), "byte {offset}");
+            let mut corrupt_bytes = bytes.clone();
+            corrupt_bytes[offset] ^= 1;
+            assert!(Manifest::decode(&corrupt_bytes).is_err(), "byte {offset}");
             assert!(Manifest::decode(&bytes[..offset]).is_err(), "length {offset}");
         }
     }
@@ -234,18 +242,18 @@ mod tests {
     #[test]
     fn higher_level_is_encoded_as_version_3() {
         let state_at = |level| AppliedState { index: 5, term: 2, level, ..AppliedState::new(Group::of(&[1, 2])) };
-        let second = ClusterLevel::new(2);
-        let unsupported = ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1);
+        let second_level = ClusterLevel::new(2);
+        let unsupported_level = ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1);
         assert_eq!(
-            state_at(second).encode(),
+            state_at(second_level).encode(),
             b"\x03\x84\x05\x02\x88\x82\x01\x02\x80\x80\x80\xf4\x82\x82\x01\x60\x82\x02\x60\x80\x00\x02"
         );
-        assert_eq!(AppliedState::decode(&state_at(second).encode()), Ok(state_at(second)));
-        let refused = AppliedState::decode(&state_at(unsupported).encode()).expect_err("the level is unsupported");
-        assert!(refused.contains("run a later version"), "{refused}");
-        let manifest = Manifest::new(state_at(second), vec![]);
+        assert_eq!(AppliedState::decode(&state_at(second_level).encode()), Ok(state_at(second_level)));
+        let error = AppliedState::decode(&state_at(unsupported_level).encode()).expect_err("the level is unsupported");
+        assert!(error.contains("run a later version"), "{error}");
+        let manifest = Manifest::new(state_at(second_level), vec![]);
         assert_eq!((manifest.encode()[0], Manifest::decode(&manifest.encode())), (3, Ok(manifest)));
-        assert!(Manifest::decode(&Manifest::new(state_at(unsupported), vec![]).encode()).is_err());
+        assert!(Manifest::decode(&Manifest::new(state_at(unsupported_level), vec![]).encode()).is_err());
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub(crate) struct Storage {
     /// The newest entries, contiguous up to `last`. May be empty.
     cache: VecDeque<Entry>,
     cached_bytes: u64,
-    length: LogSizeEstimate,
+    size_estimate: LogSizeEstimate,
     snapshots: Arc<dyn Snapshots>,
 }
 
@@ -57,8 +57,8 @@ impl Storage {
         snapshots: Arc<dyn Snapshots>,
     ) -> Self {
         let cache = VecDeque::new();
-        let length = LogSizeEstimate::default();
-        Self { log, hard_state, group, truncated, last, cache, cached_bytes: 0, length, snapshots }
+        let size_estimate = LogSizeEstimate::default();
+        Self { log, hard_state, group, truncated, last, cache, cached_bytes: 0, size_estimate, snapshots }
     }
 
     /// Caches entries that are about to be written to the log (invariants 1 and 2).
@@ -70,22 +70,22 @@ impl Storage {
         );
         while self.cache.back().is_some_and(|entry| entry.index >= first.index) {
             let entry = self.cache.pop_back().expect("the cache is not empty");
-            self.cached_bytes -= size(&entry);
+            self.cached_bytes -= entry_size(&entry);
         }
         assert!(self.cache.back().is_none_or(|entry| entry.index + 1 == first.index), "the cache has no holes");
         for entry in entries {
-            self.length.add(entry.index, size(entry));
-            self.cached_bytes += size(entry);
+            self.size_estimate.add(entry.index, entry_size(entry));
+            self.cached_bytes += entry_size(entry);
             self.cache.push_back(entry.clone());
         }
-        self.last = entries.last().expect("not empty").index;
+        self.last = entries.last().expect("there is at least one entry").index;
     }
 
-    /// Evicts entries up to `durable` while the cache exceeds its size (invariant 3).
-    pub(crate) fn shrink(&mut self, durable: u64) {
-        while self.cached_bytes > CACHE_BYTES && self.cache.front().is_some_and(|entry| entry.index <= durable) {
+    /// Evicts entries up to `durable_index` while the cache exceeds its size (invariant 3).
+    pub(crate) fn shrink(&mut self, durable_index: u64) {
+        while self.cached_bytes > CACHE_BYTES && self.cache.front().is_some_and(|entry| entry.index <= durable_index) {
             let entry = self.cache.pop_front().expect("the cache is not empty");
-            self.cached_bytes -= size(&entry);
+            self.cached_bytes -= entry_size(&entry);
         }
     }
 
@@ -94,10 +94,10 @@ impl Storage {
     pub(crate) fn truncate(&mut self, index: u64) -> raft::Result<u64> {
         let term = raft::Storage::term(self, index)?;
         self.truncated = (index, term);
-        self.length.truncate(index);
+        self.size_estimate.truncate(index);
         while self.cache.front().is_some_and(|entry| entry.index <= index) {
             let entry = self.cache.pop_front().expect("the cache is not empty");
-            self.cached_bytes -= size(&entry);
+            self.cached_bytes -= entry_size(&entry);
         }
         Ok(term)
     }
@@ -107,7 +107,7 @@ impl Storage {
         (self.truncated, self.last, self.group) = ((index, term), index, group);
         self.cache.clear();
         self.cached_bytes = 0;
-        self.length = LogSizeEstimate::default();
+        self.size_estimate = LogSizeEstimate::default();
     }
 
     /// Returns the group as of the last entry that was output to be applied.
@@ -119,8 +119,8 @@ impl Storage {
         self.group = group;
     }
 
-    pub(crate) fn length(&self) -> &LogSizeEstimate {
-        &self.length
+    pub(crate) fn size_estimate(&self) -> &LogSizeEstimate {
+        &self.size_estimate
     }
 
     pub(crate) fn snapshots(&self) -> &dyn Snapshots {
@@ -136,17 +136,17 @@ impl Storage {
         self.truncated.0
     }
 
-    fn cached(&self, index: u64) -> Option<&Entry> {
+    fn cached_entry(&self, index: u64) -> Option<&Entry> {
         let first = self.cache.front()?.index;
         self.cache.get(usize::try_from(index.checked_sub(first)?).ok()?)
     }
 }
 
-fn size(entry: &Entry) -> u64 {
+fn entry_size(entry: &Entry) -> u64 {
     u64::from(entry.compute_size())
 }
 
-fn unavailable(error: impl std::error::Error + Send + Sync + 'static) -> raft::Error {
+fn storage_error(error: impl std::error::Error + Send + Sync + 'static) -> raft::Error {
     raft::Error::Store(StorageError::Other(Box::new(error)))
 }
 
@@ -173,15 +173,15 @@ impl raft::Storage for Storage {
         let mut entries = Vec::new();
         if low < first_cached {
             let end = high.min(first_cached);
-            entries = self.log.entries(low, end, budget).map_err(unavailable)?;
+            entries = self.log.entries(low, end, budget).map_err(storage_error)?;
             if (entries.len() as u64) < end - low {
                 return Ok(entries);
             }
-            budget = budget.saturating_sub(entries.iter().map(size).sum());
+            budget = budget.saturating_sub(entries.iter().map(entry_size).sum());
         }
         for index in low.max(first_cached)..high {
-            let entry = self.cached(index).expect("the cache reaches the end of the log without holes");
-            let size = size(entry);
+            let entry = self.cached_entry(index).expect("the cache reaches the end of the log without holes");
+            let size = entry_size(entry);
             // Return the first entry regardless of its size, or a follower would never get it.
             if size > budget && !entries.is_empty() {
                 break;
@@ -202,10 +202,10 @@ impl raft::Storage for Storage {
         if index > self.last {
             return Err(raft::Error::Store(StorageError::Unavailable));
         }
-        if let Some(entry) = self.cached(index) {
+        if let Some(entry) = self.cached_entry(index) {
             return Ok(entry.term);
         }
-        let entries = self.log.entries(index, index + 1, u64::MAX).map_err(unavailable)?;
+        let entries = self.log.entries(index, index + 1, u64::MAX).map_err(storage_error)?;
         entries.first().map(|entry| entry.term).ok_or(raft::Error::Store(StorageError::Unavailable))
     }
 
@@ -296,8 +296,8 @@ mod tests {
             0,
             Arc::new(NoSnapshots),
         );
-        let big = |index| Entry { data: vec![0; (CACHE_BYTES / 2) as usize].into(), ..entry(index, 1) };
-        storage.append_unstable(&[big(1), big(2), big(3)]);
+        let large_entry = |index| Entry { data: vec![0; (CACHE_BYTES / 2) as usize].into(), ..entry(index, 1) };
+        storage.append_unstable(&[large_entry(1), large_entry(2), large_entry(3)]);
         storage.shrink(0);
         assert_eq!(storage.cache.len(), 3);
         storage.shrink(1);

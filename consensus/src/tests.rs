@@ -35,16 +35,16 @@ impl LogStore for FixedLog {
     }
 
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
-        let mut remaining = budget;
-        let all = self.0.lock();
-        let range = all[low as usize - 1..high as usize - 1].iter().enumerate();
-        let fitting = range.take_while(|(index, entry)| {
+        let mut remaining_bytes = budget;
+        let log = self.0.lock();
+        let range = log[low as usize - 1..high as usize - 1].iter().enumerate();
+        let entries = range.take_while(|(index, entry)| {
             let size = u64::from(entry.compute_size());
-            let fits = *index == 0 || size <= remaining;
-            remaining = remaining.saturating_sub(size);
+            let fits = *index == 0 || size <= remaining_bytes;
+            remaining_bytes = remaining_bytes.saturating_sub(size);
             fits
         });
-        Ok(fitting.map(|(_, entry)| entry.clone()).collect())
+        Ok(entries.map(|(_, entry)| entry.clone()).collect())
     }
 
     fn append(&self, _: &LogAppend) -> Result<u64, LogError> {

@@ -23,8 +23,8 @@ mod tests {
     /// Two members that time out together split the vote; they must not do so term after term.
     #[test]
     fn timeouts_fill_the_range_and_members_differ() {
-        let drawn: BTreeSet<usize> = (0..1000).map(|term| election_timeout(7, term, 16)).collect();
-        assert_eq!(drawn, (16..32).collect());
+        let timeouts: BTreeSet<usize> = (0..1000).map(|term| election_timeout(7, term, 16)).collect();
+        assert_eq!(timeouts, (16..32).collect());
         let collisions =
             (0..1000).filter(|term| election_timeout(1, *term, 16) == election_timeout(2, *term, 16)).count();
         assert!(collisions < 120, "{collisions} of 1000 terms");

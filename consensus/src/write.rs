@@ -58,13 +58,13 @@ mod tests {
         let entry = |index, term| Entry { index, term, ..Entry::default() };
         let write =
             |number, entries, hard_state, sync| LogWrite { number, entries, hard_state, sync, messages: vec![] };
-        let mut merged = LogWriteBatch::default();
-        merged.add(write(1, vec![entry(1, 1), entry(2, 1), entry(3, 1)], None, true));
-        merged.add(write(2, vec![entry(2, 4)], Some(HardState { term: 4, ..HardState::default() }), true));
-        merged.add(write(3, vec![], Some(HardState { term: 4, commit: 2, ..HardState::default() }), false));
-        assert_eq!(merged.append.entries, [entry(1, 1), entry(2, 4)]);
-        assert_eq!((merged.number, merged.sync), (3, true));
-        let hard_state = merged.append.hard_state.expect("the batch has a hard state");
+        let mut batch = LogWriteBatch::default();
+        batch.add(write(1, vec![entry(1, 1), entry(2, 1), entry(3, 1)], None, true));
+        batch.add(write(2, vec![entry(2, 4)], Some(HardState { term: 4, ..HardState::default() }), true));
+        batch.add(write(3, vec![], Some(HardState { term: 4, commit: 2, ..HardState::default() }), false));
+        assert_eq!(batch.append.entries, [entry(1, 1), entry(2, 4)]);
+        assert_eq!((batch.number, batch.sync), (3, true));
+        let hard_state = batch.append.hard_state.expect("the batch has a hard state");
         assert_eq!(
             (hard_state.term, hard_state.commit),
             (4, 0),

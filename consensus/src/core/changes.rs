@@ -28,7 +28,7 @@ impl<P, R> Core<P, R> {
         let index = self.node.raft.raft_log.last_index();
         let term = self.node.raft.term;
         let waiters = vec![Waiter { requests: 0, ticket: ticket() }];
-        self.waiting.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
+        self.pending_entries.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
         Ok(())
     }
 
@@ -44,11 +44,11 @@ impl<P, R> Core<P, R> {
             return Err(ChangeError::Pending);
         }
         let voters = group.voters_after(change);
-        let live: Vec<u64> =
+        let live_voters: Vec<u64> =
             voters.iter().copied().filter(|node| self.is_active_within(now, *node, ALIVE_TICKS)).collect();
-        let needed = voters.len() / 2 + 1;
-        if voters != group.voters && live.len() < needed {
-            return Err(ChangeError::NoQuorum { voters, live, needed });
+        let quorum = voters.len() / 2 + 1;
+        if voters != group.voters && live_voters.len() < quorum {
+            return Err(ChangeError::NoQuorum { voters, live: live_voters, needed: quorum });
         }
         // The library drops the proposal if too much is uncommitted or a leadership transfer is in progress.
         self.node.propose_conf_change(Vec::new(), entry).map_err(|_| ChangeError::Pending)?;
@@ -71,19 +71,19 @@ impl<P, R> Core<P, R> {
         if !self.is_leader() || raft.has_pending_conf() {
             return;
         }
-        let last = raft.raft_log.last_index();
+        let last_index = raft.raft_log.last_index();
         let learners = self.node.store().group().learners.iter().copied();
-        let ready = learners.clone().find(|node| {
+        let candidate = learners.clone().find(|node| {
             let progress = raft.prs().get(*node);
             // After a snapshot, a member stays in the probe state until the next entry, which may take a long time.
             self.is_alive(self.now, *node)
                 && progress.is_some_and(|progress| {
                     let is_caught_up =
-                        progress.state == ProgressState::Replicate && progress.matched + MAX_LEARNER_LAG >= last;
-                    is_caught_up || progress.matched == last
+                        progress.state == ProgressState::Replicate && progress.matched + MAX_LEARNER_LAG >= last_index;
+                    is_caught_up || progress.matched == last_index
                 })
         });
-        if let Some(node) = ready {
+        if let Some(node) = candidate {
             // A refusal is harmless, because a later tick retries.
             let _ = self.propose_change(self.now, &MembershipChange::Promote(node));
         }
@@ -93,14 +93,14 @@ impl<P, R> Core<P, R> {
     /// if the entry cannot be decoded.
     pub(super) fn apply_membership_change(&mut self, entry: &Entry) -> Option<Group> {
         self.last_change = entry.index;
-        let (change, updated) = group::read(&entry.data)?;
-        let before = self.node.store().group().clone();
+        let (change, updated_members) = group::read(&entry.data)?;
+        let old_group = self.node.store().group().clone();
         let group = match self.node.raft.apply_conf_change(&change) {
-            Ok(state) => before.after(entry.index, state, updated),
+            Ok(state) => old_group.after(entry.index, state, updated_members),
             // The error is deterministic, so all members keep the same group.
             Err(error) => {
                 warn!(index = entry.index, %error, "membership change has no effect");
-                before
+                old_group
             }
         };
         self.node.mut_store().set_group(group.clone());

@@ -22,13 +22,13 @@ const TRANSFER_TICKS: u64 = 3 * ELECTION_TICKS as u64;
 #[derive(Debug)]
 pub(super) struct LeadershipTransfer {
     /// The requested target, or `None` for any voter.
-    to: Option<u64>,
+    target: Option<u64>,
     /// The targets that have been tried in this round.
-    tried: BTreeSet<u64>,
+    tried_targets: BTreeSet<u64>,
     /// The tick at which the next target is tried.
-    next: u64,
+    retry_tick: u64,
     /// The tick at which the transfer is abandoned.
-    end: u64,
+    deadline_tick: u64,
 }
 
 impl<P, R> Core<P, R> {
@@ -36,10 +36,10 @@ impl<P, R> Core<P, R> {
     /// transfer times out. Does nothing unless this member is the leader and a target is alive.
     pub fn transfer(&mut self, now: Duration, to: Option<u64>) {
         let transfer = LeadershipTransfer {
-            to,
-            tried: BTreeSet::new(),
-            next: self.ticks + ATTEMPT_TICKS,
-            end: self.ticks + TRANSFER_TICKS,
+            target: to,
+            tried_targets: BTreeSet::new(),
+            retry_tick: self.ticks + ATTEMPT_TICKS,
+            deadline_tick: self.ticks + TRANSFER_TICKS,
         };
         if let Some(node) = self.next_target(now, &transfer).filter(|_| self.is_leader()) {
             self.lease.disable_for_term(self.node.raft.term);
@@ -57,8 +57,8 @@ impl<P, R> Core<P, R> {
             node != own_id
                 && voters.contains(&node)
                 && self.is_alive(now, node)
-                && transfer.to.is_none_or(|to| node == to)
-                && !transfer.tried.contains(&node)
+                && transfer.target.is_none_or(|target| node == target)
+                && !transfer.tried_targets.contains(&node)
         };
         let candidates = self.node.raft.prs().iter().filter(|(node, _)| is_eligible(**node));
         let best = candidates
@@ -69,7 +69,7 @@ impl<P, R> Core<P, R> {
     fn try_target(&mut self, node: u64) {
         info!(node, "transferring leadership");
         if let Some(transfer) = &mut self.active_transfer {
-            transfer.tried.insert(node);
+            transfer.tried_targets.insert(node);
         }
         // The library ignores a repeated request for the same target unless the first is aborted.
         self.node.raft.abort_leader_transfer();
@@ -81,20 +81,22 @@ impl<P, R> Core<P, R> {
         if !self.is_leader() {
             self.active_transfer = None;
         }
-        let Some(mut transfer) = self.active_transfer.take_if(|transfer| self.ticks >= transfer.next) else { return };
-        if self.ticks >= transfer.end {
+        let Some(mut transfer) = self.active_transfer.take_if(|transfer| self.ticks >= transfer.retry_tick) else {
+            return;
+        };
+        if self.ticks >= transfer.deadline_tick {
             info!("no member took over leadership");
             self.node.raft.abort_leader_transfer();
             return;
         }
-        let next = self.next_target(self.now, &transfer).or_else(|| {
+        let next_target = self.next_target(self.now, &transfer).or_else(|| {
             debug!("all leadership transfer targets tried; retrying");
-            transfer.tried.clear();
+            transfer.tried_targets.clear();
             self.next_target(self.now, &transfer)
         });
-        transfer.next = self.ticks + ATTEMPT_TICKS;
+        transfer.retry_tick = self.ticks + ATTEMPT_TICKS;
         self.active_transfer = Some(transfer);
-        if let Some(node) = next {
+        if let Some(node) = next_target {
             self.try_target(node);
         }
     }

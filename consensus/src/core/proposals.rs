@@ -35,14 +35,14 @@ impl<P, R> Core<P, R> {
     /// Returns whether the caller must propose `Format`, because this member leads an unformatted cluster. Returns
     /// `true` at most once per term.
     pub fn format_due(&mut self) -> bool {
-        let due = self.is_leader()
+        let is_due = self.is_leader()
             && self.node.raft.apply_to_current_term()
             && !self.progress.formatted
             && self.format_proposed != self.node.raft.term;
-        if due {
+        if is_due {
             self.format_proposed = self.node.raft.term;
         }
-        due
+        is_due
     }
 
     pub(super) fn propose(&mut self) {
@@ -51,16 +51,16 @@ impl<P, R> Core<P, R> {
         }
         let proposals = std::mem::take(&mut self.proposals);
         if !self.is_leader() {
-            let refused =
+            let refusals =
                 proposals.into_iter().map(|proposal| CoreOutput::Refused(proposal.ticket, RaftRefusal::NotLeader));
-            self.outputs.extend(refused);
+            self.outputs.extend(refusals);
             return;
         }
         let mut batch = LogEntryBatch::default();
         let mut bytes = 0;
         let mut waiters = Vec::new();
         for proposal in proposals {
-            if self.waiting_requests + batch.requests.len() >= MAX_PENDING_REQUESTS {
+            if self.pending_requests + batch.requests.len() >= MAX_PENDING_REQUESTS {
                 self.outputs.push(CoreOutput::Refused(proposal.ticket, RaftRefusal::Busy));
                 continue;
             }
@@ -93,8 +93,8 @@ impl<P, R> Core<P, R> {
         if batch.requests.iter().any(announce::is_urgent) {
             self.last_urgent = index;
         }
-        self.waiting_requests += requests;
-        self.waiting.push_back(PendingEntry { index, term, waiters, requests, change: false });
+        self.pending_requests += requests;
+        self.pending_entries.push_back(PendingEntry { index, term, waiters, requests, change: false });
     }
 
     /// Pairs a committed entry with its waiters, and refuses those whose entry was replaced (invariant 3). A membership
@@ -102,29 +102,30 @@ impl<P, R> Core<P, R> {
     pub(super) fn match_waiters(&mut self, entry: Entry) -> Committed<P> {
         let is_change = entry.get_entry_type() == EntryType::EntryConfChangeV2;
         let mut waiters = Vec::new();
-        while self.waiting.front().is_some_and(|waiting| waiting.index <= entry.index) {
-            let waiting = self.waiting.pop_front().expect("the queue is not empty");
-            self.waiting_requests -= waiting.requests;
-            let refusal = if (waiting.index, waiting.term) != (entry.index, entry.term) {
+        while self.pending_entries.front().is_some_and(|pending_entry| pending_entry.index <= entry.index) {
+            let pending_entry = self.pending_entries.pop_front().expect("the queue is not empty");
+            self.pending_requests -= pending_entry.requests;
+            let refusal = if (pending_entry.index, pending_entry.term) != (entry.index, entry.term) {
                 RaftRefusal::Unknown
-            } else if waiting.change != is_change {
+            } else if pending_entry.change != is_change {
                 RaftRefusal::Busy
             } else {
-                waiters = waiting.waiters;
+                waiters = pending_entry.waiters;
                 continue;
             };
-            self.outputs.extend(waiting.waiters.into_iter().map(|waiter| CoreOutput::Refused(waiter.ticket, refusal)));
+            self.outputs
+                .extend(pending_entry.waiters.into_iter().map(|waiter| CoreOutput::Refused(waiter.ticket, refusal)));
         }
         let group = if is_change { self.apply_membership_change(&entry) } else { None };
         Committed { entry, waiters, group }
     }
 
     pub(super) fn refuse_proposals(&mut self) {
-        let proposed = std::mem::take(&mut self.proposals).into_iter().map(|proposal| proposal.ticket);
-        let waiting = std::mem::take(&mut self.waiting).into_iter().flat_map(|waiting| waiting.waiters);
-        let tickets = proposed.chain(waiting.map(|waiter| waiter.ticket));
+        let queued_tickets = std::mem::take(&mut self.proposals).into_iter().map(|proposal| proposal.ticket);
+        let waiters = std::mem::take(&mut self.pending_entries).into_iter().flat_map(|entry| entry.waiters);
+        let tickets = queued_tickets.chain(waiters.map(|waiter| waiter.ticket));
         self.outputs.extend(tickets.map(|ticket| CoreOutput::Refused(ticket, RaftRefusal::NotLeader)));
-        self.waiting_requests = 0;
+        self.pending_requests = 0;
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) struct ForwardedReads {
     /// The tick at which it was sent.
     sent_at: u64,
     /// The tick since which reads have been waiting without a response.
-    since: u64,
+    waiting_since: u64,
 }
 
 impl<P, R> Core<P, R> {
@@ -36,9 +36,9 @@ impl<P, R> Core<P, R> {
 
     pub(super) fn begin_reads(&mut self) {
         if self.is_leader() {
-            self.forwarded = None;
+            self.forwarded_reads = None;
             self.confirm_leadership();
-        } else if self.leading.is_none() {
+        } else if self.leader_term.is_none() {
             self.request_read_index();
         }
     }
@@ -51,13 +51,13 @@ impl<P, R> Core<P, R> {
         }
         let now = self.now;
         let tick = self.settings.tick;
-        let committed = self.node.raft.raft_log.committed;
-        let granted = if self.lease.is_valid(now) { self.reads.grant(committed, self.ticks) } else { None };
-        let renew = granted.is_some() && self.lease.needs_renewal(now, tick);
-        if let Some(requesters) = granted {
-            self.send_read_index(requesters, committed);
+        let commit_index = self.node.raft.raft_log.committed;
+        let lease_requesters = if self.lease.is_valid(now) { self.reads.grant(commit_index, self.ticks) } else { None };
+        let needs_renewal = lease_requesters.is_some() && self.lease.needs_renewal(now, tick);
+        if let Some(requesters) = lease_requesters {
+            self.send_read_index(requesters, commit_index);
         }
-        if let Some(context) = self.reads.begin(renew) {
+        if let Some(context) = self.reads.begin(needs_renewal) {
             self.lease.start_round(now);
             self.node.read_index(context);
         }
@@ -97,34 +97,35 @@ impl<P, R> Core<P, R> {
     /// Handles a read index response. The index is valid even if the leader has changed since the round began.
     pub(super) fn handle_read_response(&mut self, message: &Message) {
         if !self.is_leader() && self.reads.confirm_round(&message.context, message.index, self.ticks).is_some() {
-            self.forwarded = None;
+            self.forwarded_reads = None;
         }
     }
 
     fn request_read_index(&mut self) {
         let ticks = self.ticks;
         let target = (self.node.raft.leader_id, self.node.raft.term);
-        let previous = self.forwarded.filter(|_| self.reads.has_unconfirmed());
-        let since =
-            previous.map_or(ticks, |forwarded| forwarded.since).min(self.reads.oldest_confirmed().unwrap_or(ticks));
-        if ticks - since >= READ_TIMEOUT_TICKS {
+        let previous_request = self.forwarded_reads.filter(|_| self.reads.has_unconfirmed());
+        let waiting_since = previous_request
+            .map_or(ticks, |request| request.waiting_since)
+            .min(self.reads.oldest_confirmed().unwrap_or(ticks));
+        if ticks - waiting_since >= READ_TIMEOUT_TICKS {
             debug!(leader = target.0, "timed out waiting for a read index, or for the state to reach it");
-            self.forwarded = None;
+            self.forwarded_reads = None;
             self.refuse_reads();
             return;
         }
         if !self.reads.has_unconfirmed() {
-            self.forwarded = None;
+            self.forwarded_reads = None;
             return;
         }
         let is_in_flight =
-            previous.is_some_and(|forwarded| forwarded.target == target && ticks - forwarded.sent_at < RETRY_TICKS);
+            previous_request.is_some_and(|request| request.target == target && ticks - request.sent_at < RETRY_TICKS);
         if !is_in_flight {
             self.reads.abandon_round();
         }
         let new_round = if target.0 == 0 { None } else { self.reads.begin(false) };
-        let sent_at = if is_in_flight { previous.map_or(ticks, |forwarded| forwarded.sent_at) } else { ticks };
-        self.forwarded = Some(ForwardedReads { target, sent_at, since });
+        let sent_at = if is_in_flight { previous_request.map_or(ticks, |request| request.sent_at) } else { ticks };
+        self.forwarded_reads = Some(ForwardedReads { target, sent_at, waiting_since });
         if let Some(context) = new_round {
             let request = Message { context: context.into(), ..self.message(MessageType::MsgReadIndex, target.0) };
             self.send(vec![request]);

@@ -17,7 +17,7 @@ impl<P, R> Core<P, R> {
         let metadata = message.get_snapshot().get_metadata();
         let index = metadata.index;
         let term = metadata.term;
-        if self.staged.is_some() {
+        if self.staged_snapshot.is_some() {
             return;
         }
         let raft = &self.node.raft;
@@ -51,7 +51,7 @@ impl<P, R> Core<P, R> {
         };
         // After a failure, the leader gets no response and resends the message.
         if succeeded {
-            self.staged = Some(manifest);
+            self.staged_snapshot = Some(manifest);
             if let Err(error) = self.node.step(message) {
                 debug!(%error, "snapshot refused");
             }
@@ -64,17 +64,17 @@ impl<P, R> Core<P, R> {
         let metadata = ready.snapshot().get_metadata();
         let position = (metadata.index, metadata.term);
         let manifest = self
-            .staged
+            .staged_snapshot
             .take()
             .filter(|manifest| manifest.at() == position)
             .expect("the snapshot is staged (invariant 8)");
         self.outputs.push(CoreOutput::Install(manifest.clone()));
-        self.installing = Some((ready, manifest));
+        self.suspended_ready = Some((ready, manifest));
     }
 
     /// Reports that the snapshot of [`CoreOutput::Install`] has replaced the state and the log.
     pub fn installed(&mut self) {
-        let Some((ready, manifest)) = self.installing.take() else { return };
+        let Some((ready, manifest)) = self.suspended_ready.take() else { return };
         let (index, term) = manifest.at();
         self.node.mut_store().reset(index, term, manifest.group);
         self.finish_ready(ready);
@@ -83,14 +83,14 @@ impl<P, R> Core<P, R> {
 
     /// Makes Raft resend a snapshot, possibly a newer one, to the members that are not fetching theirs.
     pub(super) fn watch_snapshots(&mut self) {
-        let idle = self.node.store().snapshots().idle();
-        if !self.is_leader() || idle.is_some_and(|idle| idle < self.settings.tick * PULL_TICKS) {
+        let idle_time = self.node.store().snapshots().idle();
+        if !self.is_leader() || idle_time.is_some_and(|idle_time| idle_time < self.settings.tick * PULL_TICKS) {
             return;
         }
         let in_snapshot_state =
             |(node, progress): (&u64, &raft::Progress)| (progress.state == ProgressState::Snapshot).then_some(*node);
-        let stalled: Vec<u64> = self.node.raft.prs().iter().filter_map(in_snapshot_state).collect();
-        for node in stalled {
+        let stalled_nodes: Vec<u64> = self.node.raft.prs().iter().filter_map(in_snapshot_state).collect();
+        for node in stalled_nodes {
             debug!(node, "member is not fetching its snapshot");
             self.node.report_snapshot(node, SnapshotStatus::Failure);
         }

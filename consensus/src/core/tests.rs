@@ -64,11 +64,11 @@ impl CoreFixture {
 
     /// Takes the messages that were sent to `node`, and returns their types.
     pub(super) fn sent(&mut self, node: u64) -> Vec<MessageType> {
-        let kinds = self.extract(|output| match output {
+        let messages = self.extract(|output| match output {
             CoreOutput::Send(messages) => Some(messages.extract_if(.., |message| message.to == node).collect()),
             _ => None,
         });
-        kinds.iter().map(Message::get_msg_type).collect()
+        messages.iter().map(Message::get_msg_type).collect()
     }
 
     /// Takes the messages that wait for a log write, and returns their types.
@@ -88,7 +88,7 @@ impl CoreFixture {
 
     /// Wins an election with the vote of member 2, and commits the first entry.
     pub(super) fn become_leader(&mut self) {
-        self.core.node.campaign().expect("campaigns");
+        self.core.node.campaign().expect("the campaign starts");
         for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
             self.complete_writes();
             self.receive(&message(kind, 1));
@@ -141,17 +141,17 @@ impl CoreFixture {
 
     /// Confirms the leader's current read round as member 2.
     pub(super) fn confirm_round(&mut self) {
-        let sent = self.extract(|output| match output {
+        let messages = self.extract(|output| match output {
             CoreOutput::Send(messages) => Some(messages.extract_if(.., |message| message.to == 2).collect()),
             _ => None,
         });
-        let round = sent.iter().rfind(|message| !message.context.is_empty()).expect("a read round is in progress");
+        let round = messages.iter().rfind(|message| !message.context.is_empty()).expect("a read round is in progress");
         let context = round.context.clone();
         self.receive(&Message { context, ..message(MessageType::MsgHeartbeatResponse, 1) });
     }
 
     /// Returns the proposals that were refused since the last call.
-    fn refused(&mut self) -> Vec<(u64, RaftRefusal)> {
+    fn refused_proposals(&mut self) -> Vec<(u64, RaftRefusal)> {
         self.core.take_outputs(&mut self.outputs);
         self.extract(|output| match output {
             CoreOutput::Refused(ticket, refusal) => Some(vec![(std::mem::take(ticket), *refusal)]),
@@ -213,10 +213,10 @@ fn sole_voter_waits_for_durability_to_campaign() {
 /// Returns the time at which an isolated member requests votes, and the number of wakeups until then.
 fn campaign(mut wake: impl FnMut(&mut CoreFixture), seed: u64) -> (Duration, usize) {
     let mut fixture = CoreFixture::with_seed(&[1, 2, 3], seed);
-    for wakes in 1..=2 * ELECTION_TICKS {
+    for wakeups in 1..=2 * ELECTION_TICKS {
         wake(&mut fixture);
         if fixture.sent(2).contains(&MessageType::MsgRequestPreVote) {
-            return (fixture.now, wakes);
+            return (fixture.now, wakeups);
         }
     }
     panic!("the member did not campaign");
@@ -225,20 +225,20 @@ fn campaign(mut wake: impl FnMut(&mut CoreFixture), seed: u64) -> (Duration, usi
 #[test]
 fn skipping_idle_ticks_keeps_campaign_time() {
     for seed in 0..20 {
-        let (ticked, tick_wakeups) = campaign(CoreFixture::tick, seed);
-        let (slept, sleep_wakeups) = campaign(CoreFixture::sleep, seed);
-        assert_eq!(ticked, slept, "seed {seed}");
+        let (tick_time, tick_wakeups) = campaign(CoreFixture::tick, seed);
+        let (sleep_time, sleep_wakeups) = campaign(CoreFixture::sleep, seed);
+        assert_eq!(tick_time, sleep_time, "seed {seed}");
         assert!(3 * sleep_wakeups <= tick_wakeups + 3, "{sleep_wakeups} wakes instead of {tick_wakeups}");
     }
 }
 
 #[test]
 fn heartbeat_during_sleep_resets_timeout_on_arrival() {
-    let late = |fixture: &mut CoreFixture| fixture.now += TICK * 7 / 2;
-    let campaigned = [true, false].map(|sleeps| {
+    let advance_clock = |fixture: &mut CoreFixture| fixture.now += TICK * 7 / 2;
+    let campaign_times = [true, false].map(|sleeps| {
         let mut fixture = CoreFixture::start(&[1, 2, 3]);
         if sleeps {
-            late(&mut fixture);
+            advance_clock(&mut fixture);
         } else {
             (0..3).for_each(|_| fixture.tick());
             fixture.now += TICK / 2;
@@ -253,29 +253,29 @@ fn heartbeat_during_sleep_resets_timeout_on_arrival() {
         assert!((0..2 * ELECTION_TICKS).any(|_| requests_votes(&mut fixture)), "the member did not campaign");
         fixture.now
     });
-    assert_eq!(campaigned[0], campaigned[1]);
+    assert_eq!(campaign_times[0], campaign_times[1]);
 }
 
 /// Checks invariant 3: the entry at the index of a proposal may come from another leader.
 #[test]
 fn waiter_gets_only_entry_of_its_own_term() {
     let mut fixture = CoreFixture::start(&[1]);
-    let mut wait = |index, term| {
+    let mut add_waiter = |index, term| {
         let waiters = vec![Waiter { requests: 1, ticket: index }];
-        fixture.core.waiting.push_back(PendingEntry { index, term, waiters, requests: 1, change: false });
-        fixture.core.waiting_requests += 1;
+        fixture.core.pending_entries.push_back(PendingEntry { index, term, waiters, requests: 1, change: false });
+        fixture.core.pending_requests += 1;
     };
-    wait(5, 2);
-    wait(6, 2);
-    wait(7, 2);
-    wait(9, 2);
+    add_waiter(5, 2);
+    add_waiter(6, 2);
+    add_waiter(7, 2);
+    add_waiter(9, 2);
     assert_eq!(fixture.core.match_waiters(entry(5, 2)).waiters.len(), 1);
     assert_eq!(fixture.core.match_waiters(entry(6, 3)).waiters.len(), 0);
     assert_eq!(fixture.core.match_waiters(entry(8, 3)).waiters.len(), 0);
-    assert_eq!(fixture.refused(), [(6, RaftRefusal::Unknown), (7, RaftRefusal::Unknown)]);
+    assert_eq!(fixture.refused_proposals(), [(6, RaftRefusal::Unknown), (7, RaftRefusal::Unknown)]);
     fixture.core.refuse_all();
-    assert_eq!(fixture.refused(), [(9, RaftRefusal::NotLeader)]);
-    assert_eq!(fixture.core.waiting_requests, 0);
+    assert_eq!(fixture.refused_proposals(), [(9, RaftRefusal::NotLeader)]);
+    assert_eq!(fixture.core.pending_requests, 0);
 }
 
 /// Checks invariant 8, and that an obsolete snapshot still gets a response.
@@ -304,7 +304,7 @@ fn snapshot_waits_for_its_files_unless_obsolete() {
     fixture.core.fetched((69, 1), true);
     assert!(fixture.core.pending_snapshot.is_some());
     fixture.core.fetched((70, 1), false);
-    assert!(fixture.core.pending_snapshot.is_none() && fixture.core.staged.is_none());
+    assert!(fixture.core.pending_snapshot.is_none() && fixture.core.staged_snapshot.is_none());
 
     // Meanwhile the entries have arrived through the log.
     let entries: Vec<Entry> = (1..=80).map(|index| entry(index, 1)).collect();
@@ -371,7 +371,7 @@ fn transfer_targets_only_recently_active_members() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
     fixture.become_leader();
     for node in [2, 3] {
-        fixture.core.node.raft.mut_prs().get_mut(node).expect("a member").recent_active = false;
+        fixture.core.node.raft.mut_prs().get_mut(node).expect("the node is a member").recent_active = false;
         fixture.sent(node);
     }
     fixture.core.transfer(fixture.now, Some(3));
@@ -383,16 +383,16 @@ fn transfer_targets_only_recently_active_members() {
 }
 
 /// Returns the ticks that an isolated member waits before it campaigns, for each of the next terms.
-fn campaigns(fixture: &mut CoreFixture) -> Vec<u32> {
+fn ticks_before_campaigns(fixture: &mut CoreFixture) -> Vec<u32> {
     let mut ticks = Vec::new();
     for term in 1..60 {
-        let mut waited = 0;
+        let mut elapsed_ticks = 0;
         while ![fixture.sent(2), fixture.deferred_messages()].concat().contains(&MessageType::MsgRequestPreVote) {
             fixture.tick();
             fixture.complete_writes();
-            waited += 1;
+            elapsed_ticks += 1;
         }
-        ticks.push(waited);
+        ticks.push(elapsed_ticks);
         // Another member wins the term and then falls silent.
         fixture.receive(&message(MessageType::MsgHeartbeat, term));
         fixture.complete_writes();
@@ -403,7 +403,7 @@ fn campaigns(fixture: &mut CoreFixture) -> Vec<u32> {
 /// Checks invariant 7. The library draws timeouts from the thread's random generator, which is not reproducible.
 #[test]
 fn election_timeouts_come_from_the_seed_alone() {
-    let timeouts = |seed| campaigns(&mut CoreFixture::with_seed(&[1, 2, 3], seed));
+    let timeouts = |seed| ticks_before_campaigns(&mut CoreFixture::with_seed(&[1, 2, 3], seed));
     assert_eq!(timeouts(1), timeouts(1));
     assert_ne!(timeouts(1), timeouts(2));
     assert!(timeouts(1).iter().all(|ticks| (16..32).contains(ticks)), "{:?}", timeouts(1));
@@ -421,8 +421,8 @@ fn reads_need_no_messages_until_lease_expires() {
     fixture.now += TICK / 2;
     fixture.confirm_round();
     assert_eq!(fixture.readable(), [5]);
-    let until = fixture.core.lease().expect("the round grants a lease");
-    assert_eq!(until, round_start + TICK * 6);
+    let expiry = fixture.core.lease().expect("the round grants a lease");
+    assert_eq!(expiry, round_start + TICK * 6);
     fixture.sent(2);
     fixture.read(6);
     assert_eq!((fixture.readable(), fixture.sent(2)), (vec![6], vec![]));
@@ -465,12 +465,12 @@ fn transfer_disables_lease_for_rest_of_term() {
 /// The leader that sent the heartbeat may hold a lease for several more ticks.
 #[test]
 fn paused_member_does_not_vote_right_after_heartbeat() {
-    for late in 0..40 {
+    for half_ticks in 0..40 {
         let mut fixture = CoreFixture::start(&[1, 2, 3]);
         fixture.now += TICK * ELECTION_TICKS as u32;
         fixture.advance();
         fixture.receive(&message(MessageType::MsgHeartbeat, 9));
-        fixture.now += TICK * late / 2;
+        fixture.now += TICK * half_ticks / 2;
         // Deliver the queued messages before the core catches up on its ticks.
         let vote = Message { index: 1, log_term: 1, ..message(MessageType::MsgRequestVote, 10) };
         fixture.core.step(fixture.now, message(MessageType::MsgHeartbeat, 9));
@@ -481,8 +481,8 @@ fn paused_member_does_not_vote_right_after_heartbeat() {
             fixture.receive(&vote);
         }
         fixture.complete_writes();
-        let sent = [fixture.sent(2), fixture.deferred_messages()].concat();
-        assert!(!sent.contains(&MessageType::MsgRequestVoteResponse), "{late} half ticks late");
+        let message_types = [fixture.sent(2), fixture.deferred_messages()].concat();
+        assert!(!message_types.contains(&MessageType::MsgRequestVoteResponse), "{half_ticks} half ticks late");
     }
 }
 
@@ -490,13 +490,13 @@ fn paused_member_does_not_vote_right_after_heartbeat() {
 #[test]
 fn restarted_member_withholds_its_vote() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    let votes = |kind, term| Message { index: 1, log_term: 1, ..message(kind, term) };
+    let vote_request = |kind, term| Message { index: 1, log_term: 1, ..message(kind, term) };
     for kind in [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote] {
-        fixture.receive(&votes(kind, 2));
+        fixture.receive(&vote_request(kind, 2));
         assert_eq!([fixture.sent(2), fixture.deferred_messages()].concat(), []);
     }
     fixture.now += TICK * ELECTION_TICKS as u32;
-    fixture.receive(&votes(MessageType::MsgRequestVote, 2));
+    fixture.receive(&vote_request(MessageType::MsgRequestVote, 2));
     assert_eq!(fixture.deferred_messages(), [MessageType::MsgRequestVoteResponse]);
 }
 
@@ -505,7 +505,7 @@ fn restarted_member_withholds_its_vote() {
 #[test]
 fn resent_entries_keep_their_indexes() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.core.node.campaign().expect("campaigns");
+    fixture.core.node.campaign().expect("the campaign starts");
     for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
         fixture.complete_writes();
         fixture.receive(&message(kind, 1));
@@ -528,9 +528,9 @@ fn resent_entries_keep_their_indexes() {
         CoreOutput::Send(messages) => Some(messages.iter().filter(|message| message.to == 2).cloned().collect()),
         _ => None,
     });
-    let first = |message: &Message| message.entries.first().map(|entry| (message.index, entry.index));
-    let sent: Vec<(u64, u64)> = appends.iter().filter_map(first).collect();
-    assert_eq!(sent, [(1, 2)]);
+    let first_indexes = |message: &Message| message.entries.first().map(|entry| (message.index, entry.index));
+    let sent_indexes: Vec<(u64, u64)> = appends.iter().filter_map(first_indexes).collect();
+    assert_eq!(sent_indexes, [(1, 2)]);
 }
 
 /// Checks invariant 9. The library never syncs the commit index, so a power cut could lose it.

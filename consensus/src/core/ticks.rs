@@ -24,17 +24,17 @@ impl<P, R> Core<P, R> {
     /// Returns the number of upcoming ticks that only advance counters.
     fn idle_ticks(&self) -> u32 {
         let raft = &self.node.raft;
-        let is_waiting = self.pending_snapshot.is_some() || self.installing.is_some() || self.reads.are_pending();
+        let is_waiting = self.pending_snapshot.is_some() || self.suspended_ready.is_some() || self.reads.are_pending();
         if self.stalled || self.active_transfer.is_some() || is_waiting {
             return 0;
         }
         let ticks_until = |interval: u64| interval - self.ticks % interval;
-        let due = if self.is_leader() {
+        let ticks_until_work = if self.is_leader() {
             ticks_until(CHANGE_TICKS).min(HEARTBEAT_TICKS.saturating_sub(raft.heartbeat_elapsed()) as u64)
         } else {
             (self.election_timeout().saturating_sub(raft.election_elapsed) as u64).min(IDLE_TICKS)
         };
-        due.min(ticks_until(TRUNCATE_TICKS)).saturating_sub(1) as u32
+        ticks_until_work.min(ticks_until(TRUNCATE_TICKS)).saturating_sub(1) as u32
     }
 
     /// Counts the idle ticks that have elapsed. Other ticks wait for [`advance`](Self::advance), so that a queued
@@ -68,11 +68,11 @@ impl<P, R> Core<P, R> {
         self.node.raft.set_randomized_election_timeout(timeout);
         // A single voter wins as soon as it campaigns, and the library panics if entries are not durable by then.
         let is_sole_voter = self.node.raft.prs().is_singleton();
-        let durable = !is_sole_voter || self.progress.written >= self.last_submitted;
+        let is_durable = !is_sole_voter || self.progress.written >= self.last_submitted;
         // A stalled member could not persist its own vote, so its clock stops one tick before it would campaign.
         // Stopping earlier would make it refuse its vote to others.
         let would_campaign = self.stalled && self.node.raft.election_elapsed + 1 >= timeout;
-        if self.is_leader() || (durable && !would_campaign && !self.is_snapshot_pending()) {
+        if self.is_leader() || (is_durable && !would_campaign && !self.is_snapshot_pending()) {
             self.node.tick();
         }
     }

@@ -22,21 +22,23 @@ impl<P, R> Core<P, R> {
     pub(super) fn truncate(&mut self, persisted_by: impl Fn(u64) -> u64, min_entries: u64) {
         // The library reads the log from its own applied index, which lags while committed entries are not durable on
         // this member.
-        let own = self.progress.persisted.min(self.node.raft.raft_log.applied);
-        let mut truncatable = self.progress.truncatable;
+        let own_index = self.progress.persisted.min(self.node.raft.raft_log.applied);
+        let mut truncatable_index = self.progress.truncatable;
         if self.is_leader() {
             let storage = self.node.store();
-            let others = self.node.raft.prs().iter().map(|(node, _)| *node).filter(|node| *node != self.settings.node);
-            let min_persisted = min_persisted(own, others.map(persisted_by));
-            let index = min_persisted.max(storage.length().floor(self.settings.log_keep)).min(own);
-            truncatable = truncatable.max(storage.retention_index().map_or(index, |retained| index.min(retained)));
-            self.outputs.push(CoreOutput::Truncatable(truncatable));
+            let other_nodes =
+                self.node.raft.prs().iter().map(|(node, _)| *node).filter(|node| *node != self.settings.node);
+            let min_persisted = min_persisted(own_index, other_nodes.map(persisted_by));
+            let index = min_persisted.max(storage.size_estimate().floor(self.settings.log_keep)).min(own_index);
+            truncatable_index = truncatable_index
+                .max(storage.retention_index().map_or(index, |retention_index| index.min(retention_index)));
+            self.outputs.push(CoreOutput::Truncatable(truncatable_index));
         }
         let storage = self.node.store();
-        let index = truncatable.min(own);
+        let index = truncatable_index.min(own_index);
         let is_below_minimum = index < storage.truncated() + min_entries;
         if index <= storage.truncated()
-            || (is_below_minimum && storage.length().bytes_up_to(index) <= self.settings.log_keep / 16)
+            || (is_below_minimum && storage.size_estimate().bytes_up_to(index) <= self.settings.log_keep / 16)
         {
             return;
         }
@@ -51,8 +53,8 @@ impl<P, R> Core<P, R> {
 }
 
 /// Returns the lowest persisted index of all members. One that has not reported since this process started counts as 0.
-fn min_persisted(own: u64, others: impl Iterator<Item = u64>) -> u64 {
-    others.fold(own, u64::min)
+fn min_persisted(own_index: u64, other_indexes: impl Iterator<Item = u64>) -> u64 {
+    other_indexes.fold(own_index, u64::min)
 }
 
 #[cfg(test)]

@@ -14,22 +14,23 @@ fn member_without_any_role_is_removed() {
     assert_eq!((&joint.voters, &joint.outgoing, joint.changed), (&vec![1, 3], &vec![1, 2, 3], 8));
     assert_eq!(joint.members, group.members, "an outgoing voter must remain a member");
     assert!(joint.votes(1) && !joint.votes(2));
-    let moved = GroupMember { address: "127.0.0.1:3".to_owned(), ..member(3) };
-    let after_removal = joint.after(9, ConfState { voters: vec![1, 3], ..ConfState::default() }, vec![moved.clone()]);
-    assert_eq!((after_removal.members, after_removal.removed), (vec![member(1), moved], vec![2]));
+    let moved_member = GroupMember { address: "127.0.0.1:3".to_owned(), ..member(3) };
+    let after_removal =
+        joint.after(9, ConfState { voters: vec![1, 3], ..ConfState::default() }, vec![moved_member.clone()]);
+    assert_eq!((after_removal.members, after_removal.removed), (vec![member(1), moved_member], vec![2]));
 }
 
 /// Later versions must be able to read these golden bytes. Malformed entries are rejected.
 #[test]
 fn add_entry_encoding_is_stable() {
     let group = Group::founding(vec![member(1)]);
-    let new = GroupMember { address: "127.0.0.1:2".to_owned(), ..member(2) };
-    let change = group.propose(1, &MembershipChange::Add(new.clone())).expect("the change is valid");
+    let new_member = GroupMember { address: "127.0.0.1:2".to_owned(), ..member(2) };
+    let change = group.propose(1, &MembershipChange::Add(new_member.clone())).expect("the change is valid");
     let bytes = change.write_to_bytes().expect("encodes");
     let members = [&b"\x81\x83\x02\x6b127.0.0.1:2\x50"[..], &[2; 16]].concat();
     let golden = [&b"\x12\x04\x08\x02\x10\x02\x1a"[..], &[members.len() as u8], &members].concat();
     assert_eq!(bytes, golden);
-    assert_eq!(read(&bytes).map(|(_, members)| members), Some(vec![new]));
+    assert_eq!(read(&bytes).map(|(_, members)| members), Some(vec![new_member]));
     assert_eq!(read(&[]).map(|(change, members)| (change.changes.len(), members)), Some((0, vec![])));
     assert!(read(&bytes[..bytes.len() - 1]).is_none());
     assert!(read(b"\x1a\x01\xff").is_none());

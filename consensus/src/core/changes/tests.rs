@@ -25,13 +25,13 @@ struct TestMember {
 /// A group whose messages are delivered instantly, except to and from the members in `partitioned`.
 struct TestRaftGroup {
     nodes: BTreeMap<u64, TestMember>,
-    partitioned: Vec<u64>,
+    partitioned_members: Vec<u64>,
     /// The members that do not apply entries.
-    slow: Vec<u64>,
+    slow_members: Vec<u64>,
     now: Duration,
     replies: Vec<(u64, Result<(), RaftRefusal>)>,
     /// The type of each entry that member 1 has applied, and whether it was empty.
-    kinds: Vec<(EntryType, bool)>,
+    entry_types: Vec<(EntryType, bool)>,
 }
 
 fn member(node: u64) -> GroupMember {
@@ -43,11 +43,11 @@ impl TestRaftGroup {
         let founders = Group::founding(voters.iter().map(|node| member(*node)).collect());
         let mut cluster = Self {
             nodes: BTreeMap::new(),
-            partitioned: Vec::new(),
-            slow: Vec::new(),
+            partitioned_members: Vec::new(),
+            slow_members: Vec::new(),
             now: Duration::from_secs(1),
             replies: Vec::new(),
-            kinds: Vec::new(),
+            entry_types: Vec::new(),
         };
         voters.iter().for_each(|node| cluster.join(*node, &founders));
         cluster.run_until(|cluster| cluster.leader().is_some());
@@ -69,7 +69,7 @@ impl TestRaftGroup {
     fn leader(&self) -> Option<u64> {
         let active_leader = |(node, member): (&u64, &TestMember)| {
             let raft = &member.core.node.raft;
-            (member.core.is_leader() && raft.apply_to_current_term() && !self.partitioned.contains(node))
+            (member.core.is_leader() && raft.apply_to_current_term() && !self.partitioned_members.contains(node))
                 .then_some(*node)
         };
         self.nodes.iter().find_map(active_leader)
@@ -81,13 +81,14 @@ impl TestRaftGroup {
         let mut messages: Vec<Message> = Vec::new();
         for _ in 0..20 {
             for message in std::mem::take(&mut messages) {
-                let is_dropped = self.partitioned.contains(&message.to) || self.partitioned.contains(&message.from);
+                let is_dropped =
+                    self.partitioned_members.contains(&message.to) || self.partitioned_members.contains(&message.from);
                 if let Some(node) = self.nodes.get_mut(&message.to).filter(|_| !is_dropped) {
                     node.core.step(self.now, message);
                 }
             }
             for (id, node) in &mut self.nodes {
-                if !self.slow.contains(id) {
+                if !self.slow_members.contains(id) {
                     node.progress.applied = node.committed;
                 }
                 node.core.advance(self.now, node.progress, |_| 0);
@@ -95,7 +96,7 @@ impl TestRaftGroup {
                 node.core.take_outputs(&mut outputs);
                 for output in outputs {
                     match output {
-                        CoreOutput::Send(sent) => messages.extend(sent),
+                        CoreOutput::Send(new_messages) => messages.extend(new_messages),
                         CoreOutput::Write(write) => {
                             node.progress.written = write.number;
                             messages.extend(write.messages);
@@ -105,7 +106,7 @@ impl TestRaftGroup {
                                 node.committed = committed.entry.index;
                                 let kind = committed.entry.get_entry_type();
                                 if *id == 1 {
-                                    self.kinds.push((kind, committed.entry.data.is_empty()));
+                                    self.entry_types.push((kind, committed.entry.data.is_empty()));
                                 }
                                 if let Some(group) = committed.group {
                                     node.group = group;
@@ -133,14 +134,14 @@ impl TestRaftGroup {
     }
 
     fn change(&mut self, change: &MembershipChange, ticket: u64) -> Result<(), ChangeError> {
-        let leader = self.leader().expect("a leader");
+        let leader = self.leader().expect("the group has a leader");
         let now = self.now;
         self.nodes.get_mut(&leader).expect("the member exists").core.change(now, change, || ticket)
     }
 
     fn has_voters(&self, voters: &[u64]) -> bool {
-        let agree = |node: &TestMember| node.group.voters == voters && node.group.outgoing.is_empty();
-        voters.iter().all(|node| self.nodes.get(node).is_some_and(agree))
+        let agrees = |node: &TestMember| node.group.voters == voters && node.group.outgoing.is_empty();
+        voters.iter().all(|node| self.nodes.get(node).is_some_and(agrees))
     }
 }
 
@@ -149,19 +150,19 @@ impl TestRaftGroup {
 fn added_member_is_promoted_after_catching_up() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
-    cluster.partitioned = vec![4];
+    cluster.partitioned_members = vec![4];
     cluster.join(4, &founders);
     assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
     cluster.run_until(|cluster| cluster.replies.contains(&(7, Ok(()))));
     (0..50).for_each(|_| cluster.tick());
     assert_eq!(cluster.nodes[&1].group.learners, [4], "a learner without the log must not be promoted");
     assert_eq!(cluster.nodes[&1].group.member(4), Some(&member(4)));
-    cluster.partitioned.clear();
+    cluster.partitioned_members.clear();
     cluster.run_until(|cluster| cluster.has_voters(&[1, 2, 3, 4]));
     // Adding the same member again is harmless, but its id cannot be used with another directory.
     assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 8), Ok(()));
-    let other = GroupMember { disk: Some(DiskId::from_bytes([99; 16])), ..member(4) };
-    assert_eq!(cluster.change(&MembershipChange::Add(other), 9), Err(ChangeError::Taken(4)));
+    let other_disk = GroupMember { disk: Some(DiskId::from_bytes([99; 16])), ..member(4) };
+    assert_eq!(cluster.change(&MembershipChange::Add(other_disk), 9), Err(ChangeError::Taken(4)));
     cluster.run_until(|cluster| cluster.replies.contains(&(8, Ok(()))));
 }
 
@@ -172,7 +173,7 @@ fn probed_learner_with_full_log_is_promoted() {
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
     cluster.join(4, &founders);
     assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
-    let leader = cluster.leader().expect("a leader");
+    let leader = cluster.leader().expect("the group has a leader");
     for _ in 0..100 {
         cluster.tick();
         let raft = &mut cluster.nodes.get_mut(&leader).expect("the member exists").core.node.raft;
@@ -187,17 +188,17 @@ fn probed_learner_with_full_log_is_promoted() {
 #[test]
 fn dead_member_is_removed_and_its_id_is_not_reused() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
-    let dead = cluster.leader().expect("a leader") % 3 + 1;
-    cluster.partitioned = vec![dead];
+    let dead_node = cluster.leader().expect("the group has a leader") % 3 + 1;
+    cluster.partitioned_members = vec![dead_node];
     (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
-    assert_eq!(cluster.change(&MembershipChange::Remove(dead), 7), Ok(()));
-    let remaining: Vec<u64> = (1..=3).filter(|node| *node != dead).collect();
-    cluster.run_until(|cluster| cluster.has_voters(&remaining));
-    assert_eq!(cluster.nodes[&remaining[0]].group.removed, [dead]);
-    assert_eq!(cluster.nodes[&remaining[0]].group.member(dead), None);
-    assert_eq!(cluster.change(&MembershipChange::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
-    assert_eq!(cluster.change(&MembershipChange::Remove(dead), 8), Err(ChangeError::NotMember(dead)));
-    let leader = cluster.leader().expect("a leader");
+    assert_eq!(cluster.change(&MembershipChange::Remove(dead_node), 7), Ok(()));
+    let remaining_voters: Vec<u64> = (1..=3).filter(|node| *node != dead_node).collect();
+    cluster.run_until(|cluster| cluster.has_voters(&remaining_voters));
+    assert_eq!(cluster.nodes[&remaining_voters[0]].group.removed, [dead_node]);
+    assert_eq!(cluster.nodes[&remaining_voters[0]].group.member(dead_node), None);
+    assert_eq!(cluster.change(&MembershipChange::Add(member(dead_node)), 8), Err(ChangeError::Removed(dead_node)));
+    assert_eq!(cluster.change(&MembershipChange::Remove(dead_node), 8), Err(ChangeError::NotMember(dead_node)));
+    let leader = cluster.leader().expect("the group has a leader");
     assert_eq!(cluster.change(&MembershipChange::Remove(leader), 8), Err(ChangeError::IsLeader(leader)));
 }
 
@@ -205,15 +206,15 @@ fn dead_member_is_removed_and_its_id_is_not_reused() {
 #[test]
 fn change_that_would_lose_quorum_is_refused() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
-    let leader = cluster.leader().expect("a leader");
-    let live = leader % 3 + 1;
-    let dead = (leader + 1) % 3 + 1;
-    cluster.partitioned = vec![dead];
+    let leader = cluster.leader().expect("the group has a leader");
+    let live_node = leader % 3 + 1;
+    let dead_node = (leader + 1) % 3 + 1;
+    cluster.partitioned_members = vec![dead_node];
     (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
-    let mut voters = vec![leader, dead];
+    let mut voters = vec![leader, dead_node];
     voters.sort_unstable();
-    let refused = ChangeError::NoQuorum { voters, live: vec![leader], needed: 2 };
-    assert_eq!(cluster.change(&MembershipChange::Remove(live), 7), Err(refused));
+    let expected_error = ChangeError::NoQuorum { voters, live: vec![leader], needed: 2 };
+    assert_eq!(cluster.change(&MembershipChange::Remove(live_node), 7), Err(expected_error));
     assert!(cluster.has_voters(&[1, 2, 3]), "a refused change must have no effect");
 }
 
@@ -225,16 +226,16 @@ fn concurrent_change_is_refused() {
     assert_eq!(cluster.change(&MembershipChange::Add(member(3)), 8), Err(ChangeError::Pending));
     // Bypass the check, like a leader that does not know of the first change.
     let core = &mut cluster.nodes.get_mut(&1).expect("the member exists").core;
-    let second = Group::of(&[1]).propose(1, &MembershipChange::Add(member(3))).expect("the change is valid");
-    core.node.propose_conf_change(Vec::new(), second).expect("the library accepts the proposal");
+    let second_change = Group::of(&[1]).propose(1, &MembershipChange::Add(member(3))).expect("the change is valid");
+    core.node.propose_conf_change(Vec::new(), second_change).expect("the library accepts the proposal");
     let index = core.node.raft.raft_log.last_index();
     let term = core.node.raft.term;
     let waiters = vec![Waiter { requests: 0, ticket: 8 }];
-    core.waiting.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
-    cluster.kinds.clear();
+    core.pending_entries.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
+    cluster.entry_types.clear();
     cluster.run_until(|cluster| cluster.replies.len() == 2);
     assert_eq!(cluster.replies, [(8, Err(RaftRefusal::Busy)), (7, Ok(()))]);
-    assert_eq!(cluster.kinds, [(EntryType::EntryConfChangeV2, false), (EntryType::EntryNormal, true)]);
+    assert_eq!(cluster.entry_types, [(EntryType::EntryConfChangeV2, false), (EntryType::EntryNormal, true)]);
     assert_eq!(cluster.nodes[&1].group.learners, [2]);
 }
 
@@ -242,14 +243,14 @@ fn concurrent_change_is_refused() {
 #[test]
 fn empty_entry_that_leaves_joint_consensus_is_applied() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
-    let leader = cluster.leader().expect("a leader");
-    cluster.kinds.clear();
-    let removed = leader % 3 + 1;
-    assert_eq!(cluster.change(&MembershipChange::Remove(removed), 7), Ok(()));
-    let remaining: Vec<u64> = (1..=3).filter(|node| *node != removed).collect();
-    cluster.run_until(|cluster| cluster.has_voters(&remaining));
-    if removed != 1 {
-        let changes = cluster.kinds.iter().filter(|(kind, _)| *kind == EntryType::EntryConfChangeV2);
+    let leader = cluster.leader().expect("the group has a leader");
+    cluster.entry_types.clear();
+    let removed_node = leader % 3 + 1;
+    assert_eq!(cluster.change(&MembershipChange::Remove(removed_node), 7), Ok(()));
+    let remaining_voters: Vec<u64> = (1..=3).filter(|node| *node != removed_node).collect();
+    cluster.run_until(|cluster| cluster.has_voters(&remaining_voters));
+    if removed_node != 1 {
+        let changes = cluster.entry_types.iter().filter(|(kind, _)| *kind == EntryType::EntryConfChangeV2);
         assert_eq!(changes.map(|(_, empty)| *empty).collect::<Vec<_>>(), [false, true]);
     }
 }
@@ -258,17 +259,17 @@ fn empty_entry_that_leaves_joint_consensus_is_applied() {
 #[test]
 fn stalled_member_gives_up_and_avoids_leadership() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
-    let stalled = cluster.leader().expect("a leader");
+    let stalled_node = cluster.leader().expect("the group has a leader");
     let now = cluster.now;
-    cluster.nodes.get_mut(&stalled).expect("the member exists").core.set_stalled(now, true);
-    cluster.run_until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled));
+    cluster.nodes.get_mut(&stalled_node).expect("the member exists").core.set_stalled(now, true);
+    cluster.run_until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled_node));
     // Isolate the leader. Of the two remaining members, only the healthy one campaigns.
     for _ in 0..3 {
-        let leader = cluster.leader().expect("a leader");
-        cluster.partitioned = vec![leader];
+        let leader = cluster.leader().expect("the group has a leader");
+        cluster.partitioned_members = vec![leader];
         cluster.run_until(|cluster| cluster.leader().is_some());
-        assert_ne!(cluster.leader(), Some(stalled));
-        cluster.partitioned.clear();
+        assert_ne!(cluster.leader(), Some(stalled_node));
+        cluster.partitioned_members.clear();
         cluster.run_until(|cluster| cluster.leader().is_some());
     }
 }
@@ -277,9 +278,9 @@ fn stalled_member_gives_up_and_avoids_leadership() {
 /// common after a restart.
 fn with_slow_target() -> (TestRaftGroup, u64, u64) {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
-    let leader = cluster.leader().expect("a leader");
+    let leader = cluster.leader().expect("the group has a leader");
     let target = (1..=3).rfind(|node| *node != leader).expect("the group has a follower");
-    cluster.slow = vec![target];
+    cluster.slow_members = vec![target];
     assert_eq!(cluster.change(&MembershipChange::Record(vec![(1, "elsewhere".to_owned())]), 7), Ok(()));
     cluster.run_until(|cluster| {
         cluster.replies.contains(&(7, Ok(()))) && cluster.nodes[&target].committed == cluster.nodes[&leader].committed
@@ -304,7 +305,7 @@ fn transfer_is_retried_until_target_is_ready() {
     cluster.nodes.get_mut(&leader).expect("the member exists").core.transfer(now, Some(target));
     (0..ELECTION_TICKS).for_each(|_| cluster.tick());
     assert_eq!(cluster.leader(), Some(leader));
-    cluster.slow.clear();
+    cluster.slow_members.clear();
     cluster.run_until(|cluster| cluster.leader() == Some(target));
 }
 
@@ -348,13 +349,14 @@ fn members_await_apply_during_a_change() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     cluster.nodes.values_mut().for_each(|node| node.progress.formatted = true);
     cluster.tick();
-    let awaiting = |cluster: &TestRaftGroup| cluster.nodes.values().filter(|node| node.core.awaits_apply()).count();
-    assert_eq!(awaiting(&cluster), 0);
-    cluster.slow = vec![1, 2, 3];
+    let awaiting_count =
+        |cluster: &TestRaftGroup| cluster.nodes.values().filter(|node| node.core.awaits_apply()).count();
+    assert_eq!(awaiting_count(&cluster), 0);
+    cluster.slow_members = vec![1, 2, 3];
     assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
     cluster.tick();
-    assert_eq!(awaiting(&cluster), 3);
-    cluster.slow.clear();
+    assert_eq!(awaiting_count(&cluster), 3);
+    cluster.slow_members.clear();
     cluster.tick();
-    assert_eq!(awaiting(&cluster), 0);
+    assert_eq!(awaiting_count(&cluster), 0);
 }

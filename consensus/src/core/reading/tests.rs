@@ -26,20 +26,20 @@ fn index_response(context: &[u8], index: u64) -> Message {
 fn follower_serves_read_once_it_reaches_read_index() {
     let mut fixture = follower();
     fixture.read(5);
-    let [first] = &sent_contexts(&mut fixture)[..] else { panic!("expected one read index request") };
+    let [first_context] = &sent_contexts(&mut fixture)[..] else { panic!("expected one read index request") };
     fixture.read(6);
     fixture.read(7);
     assert_eq!(sent_contexts(&mut fixture), Vec::<Vec<u8>>::new(), "new reads must wait for the next round");
-    fixture.receive(&index_response(first, 3));
+    fixture.receive(&index_response(first_context, 3));
     assert_eq!(fixture.readable(), []);
-    let [second] = &sent_contexts(&mut fixture)[..] else { panic!("expected one request for both reads") };
+    let [second_context] = &sent_contexts(&mut fixture)[..] else { panic!("expected one request for both reads") };
     fixture.progress.applied = 3;
     fixture.advance();
     assert_eq!(fixture.readable(), [5]);
     // A duplicate response for the earlier round releases nothing.
-    fixture.receive(&index_response(first, 3));
+    fixture.receive(&index_response(first_context, 3));
     assert_eq!(fixture.readable(), []);
-    fixture.receive(&index_response(second, 3));
+    fixture.receive(&index_response(second_context, 3));
     assert_eq!(fixture.readable(), [6, 7]);
 }
 
