@@ -75,69 +75,78 @@ impl LogImage {
 
 #[derive(Debug, Default)]
 struct LogDeviceState {
-    synced: LogImage,
-    written: Vec<LogDeviceRecord>,
+    durable_log: LogImage,
+    unsynced_records: Vec<LogDeviceRecord>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct LogDevice(Mutex<LogDeviceState>);
 
 impl LogDevice {
-    fn inner(&self) -> MutexGuard<'_, LogDeviceState> {
+    fn state(&self) -> MutexGuard<'_, LogDeviceState> {
         self.0.lock()
     }
 
     pub(crate) fn write(&self, record: LogDeviceRecord) {
-        self.inner().written.push(record);
+        self.state().unsynced_records.push(record);
     }
 
     pub(crate) fn sync(&self) {
-        let mut inner = self.inner();
-        for record in std::mem::take(&mut inner.written) {
-            inner.synced.apply(record);
+        let mut state = self.state();
+        for record in std::mem::take(&mut state.unsynced_records) {
+            state.durable_log.apply(record);
         }
     }
 
     /// Simulates a power cut, which keeps a random prefix of the unsynced records. A real log discards the torn record
     /// after it when it is opened.
     pub(crate) fn crash(&self, rng: &mut SeededRng) {
-        let mut inner = self.inner();
-        let written = std::mem::take(&mut inner.written);
-        let surviving = rng.below(written.len() as u64 + 1) as usize;
-        for record in written.into_iter().take(surviving) {
-            inner.synced.apply(record);
+        let mut state = self.state();
+        let unsynced_records = std::mem::take(&mut state.unsynced_records);
+        let surviving_count = rng.below(unsynced_records.len() as u64 + 1) as usize;
+        for record in unsynced_records.into_iter().take(surviving_count) {
+            state.durable_log.apply(record);
         }
     }
 
     /// Returns the term of the durable entry at `index`, if it is known.
     pub(crate) fn term(&self, index: u64) -> Option<u64> {
-        let synced = &self.inner().synced;
-        if index == synced.truncated.0 { Some(synced.truncated.1) } else { synced.entry(index).map(|entry| entry.term) }
+        let durable_log = &self.state().durable_log;
+        if index == durable_log.truncated.0 {
+            Some(durable_log.truncated.1)
+        } else {
+            durable_log.entry(index).map(|entry| entry.term)
+        }
     }
 
     pub(crate) fn holds(&self, index: u64, term: u64) -> bool {
-        self.inner().synced.holds(index, term)
+        self.state().durable_log.holds(index, term)
     }
 }
 
 impl LogStore for LogDevice {
     fn contents(&self) -> Result<LogContents, LogError> {
-        let synced = &self.inner().synced;
-        Ok(LogContents { hard_state: synced.hard_state.clone(), truncated: synced.truncated, last: synced.last() })
+        let durable_log = &self.state().durable_log;
+        Ok(LogContents {
+            hard_state: durable_log.hard_state.clone(),
+            truncated: durable_log.truncated,
+            last: durable_log.last(),
+        })
     }
 
     /// Reads durable entries only. The core must serve the others from its cache.
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
-        let synced = &self.inner().synced;
-        let mut remaining = budget;
+        let durable_log = &self.state().durable_log;
+        let mut remaining_bytes = budget;
         let mut entries = Vec::new();
         for index in low..high {
-            let entry = synced.entry(index).ok_or_else(|| LogError::Damaged(format!("entry {index} is missing")))?;
+            let entry =
+                durable_log.entry(index).ok_or_else(|| LogError::Damaged(format!("entry {index} is missing")))?;
             let size = entry.data.len() as u64;
-            if size > remaining && !entries.is_empty() {
+            if size > remaining_bytes && !entries.is_empty() {
                 break;
             }
-            remaining = remaining.saturating_sub(size);
+            remaining_bytes = remaining_bytes.saturating_sub(size);
             entries.push(entry.clone());
         }
         Ok(entries)

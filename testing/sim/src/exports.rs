@@ -14,7 +14,7 @@ enum ExportPhase {
     None,
     Creating,
     Ready {
-        files: Arc<SimSnapshot>,
+        snapshot: Arc<SimSnapshot>,
         last_used: Duration,
     },
 }
@@ -22,44 +22,44 @@ enum ExportPhase {
 #[derive(Debug, Default)]
 struct ExportSlot {
     now: Duration,
-    current: ExportPhase,
-    requested: bool,
+    phase: ExportPhase,
+    is_requested: bool,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct SimExports(Mutex<ExportSlot>);
 
 impl SimExports {
-    fn inner(&self) -> MutexGuard<'_, ExportSlot> {
+    fn slot(&self) -> MutexGuard<'_, ExportSlot> {
         self.0.lock()
     }
 
     /// Sets the current time, and drops a snapshot that has been unused for `expiry`.
     pub(crate) fn set_time(&self, now: Duration, expiry: Duration) {
-        let mut inner = self.inner();
-        inner.now = now;
-        if matches!(&inner.current, ExportPhase::Ready { last_used, .. } if now.saturating_sub(*last_used) >= expiry) {
-            inner.current = ExportPhase::None;
+        let mut slot = self.slot();
+        slot.now = now;
+        if matches!(&slot.phase, ExportPhase::Ready { last_used, .. } if now.saturating_sub(*last_used) >= expiry) {
+            slot.phase = ExportPhase::None;
         }
     }
 
     /// Returns whether a checkpoint was requested since the last call.
     pub(crate) fn take_request(&self) -> bool {
-        std::mem::take(&mut self.inner().requested)
+        std::mem::take(&mut self.slot().is_requested)
     }
 
-    pub(crate) fn publish(&self, files: SimSnapshot) {
-        let mut inner = self.inner();
-        let last_used = inner.now;
-        inner.current = ExportPhase::Ready { files: Arc::new(files), last_used };
+    pub(crate) fn publish(&self, snapshot: SimSnapshot) {
+        let mut slot = self.slot();
+        let last_used = slot.now;
+        slot.phase = ExportPhase::Ready { snapshot: Arc::new(snapshot), last_used };
     }
 
     pub(crate) fn get(&self, position: (u64, u64)) -> Option<Arc<SimSnapshot>> {
-        let inner = &mut *self.inner();
-        match &mut inner.current {
-            ExportPhase::Ready { files, last_used } if files.manifest.at() == position => {
-                *last_used = inner.now;
-                Some(files.clone())
+        let slot = &mut *self.slot();
+        match &mut slot.phase {
+            ExportPhase::Ready { snapshot, last_used } if snapshot.manifest.at() == position => {
+                *last_used = slot.now;
+                Some(snapshot.clone())
             }
             _ => None,
         }
@@ -68,32 +68,32 @@ impl SimExports {
 
 impl Snapshots for SimExports {
     fn get_or_order(&self, min_index: u64) -> Option<Manifest> {
-        let inner = &mut *self.inner();
-        match &mut inner.current {
-            ExportPhase::Ready { files, last_used } if files.manifest.index >= min_index => {
-                *last_used = inner.now;
-                return Some(files.manifest.clone());
+        let slot = &mut *self.slot();
+        match &mut slot.phase {
+            ExportPhase::Ready { snapshot, last_used } if snapshot.manifest.index >= min_index => {
+                *last_used = slot.now;
+                return Some(snapshot.manifest.clone());
             }
             ExportPhase::Creating => return None,
             ExportPhase::Ready { .. } | ExportPhase::None => {}
         }
-        inner.current = ExportPhase::Creating;
-        inner.requested = true;
+        slot.phase = ExportPhase::Creating;
+        slot.is_requested = true;
         None
     }
 
     fn hold(&self, truncated: u64) -> Option<u64> {
-        match &self.inner().current {
+        match &self.slot().phase {
             ExportPhase::None => None,
             ExportPhase::Creating => Some(truncated),
-            ExportPhase::Ready { files, .. } => Some(files.manifest.index),
+            ExportPhase::Ready { snapshot, .. } => Some(snapshot.manifest.index),
         }
     }
 
     fn idle(&self) -> Option<Duration> {
-        let inner = self.inner();
-        match &inner.current {
-            ExportPhase::Ready { last_used, .. } => Some(inner.now.saturating_sub(*last_used)),
+        let slot = self.slot();
+        match &slot.phase {
+            ExportPhase::Ready { last_used, .. } => Some(slot.now.saturating_sub(*last_used)),
             ExportPhase::None | ExportPhase::Creating => None,
         }
     }

@@ -54,10 +54,10 @@ pub fn capture_panics() {
 pub fn run(seed: u64, verbose: bool) -> Result<RunStatistics, Violation> {
     let run = panic::catch_unwind(AssertUnwindSafe(|| Simulation::new(seed, verbose).run()));
     run.map_err(|panic| {
-        let captured = LAST_PANIC.with_borrow(Clone::clone);
+        let hook_message = LAST_PANIC.with_borrow(Clone::clone);
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
-        let message = if captured.is_empty() { text.unwrap_or_default() } else { captured };
+        let message = if hook_message.is_empty() { text.unwrap_or_default() } else { hook_message };
         Violation { seed, message }
     })
 }

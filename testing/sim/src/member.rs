@@ -156,8 +156,8 @@ impl SimMember {
 
     /// Returns whether the member holds a valid read lease at `now`, even if it is paused.
     pub(crate) fn has_lease(&self, now: Duration) -> bool {
-        let until = self.running.as_ref().and_then(|running| running.core.lease());
-        until.is_some_and(|until| until > now)
+        let expiry = self.running.as_ref().and_then(|process| process.core.lease());
+        expiry.is_some_and(|expiry| expiry > now)
     }
 
     pub(crate) fn wall_clock(&self, now: Duration) -> Timestamp {
@@ -170,13 +170,13 @@ impl SimMember {
         let manifest = self.marker.clone();
         match step {
             0 => {
-                let staged = self.staging.as_ref().expect("a snapshot is staged");
-                assert!(staged.missing().is_none(), "the staged snapshot is incomplete");
-                self.marker = Some(staged.manifest.clone());
+                let snapshot = self.staging.as_ref().expect("a snapshot is staged");
+                assert!(snapshot.missing().is_none(), "the staged snapshot is incomplete");
+                self.marker = Some(snapshot.manifest.clone());
             }
             1 => {
-                if let Some(staged) = self.staging.take() {
-                    self.store.replace(&staged);
+                if let Some(snapshot) = self.staging.take() {
+                    self.store.replace(&snapshot);
                 }
             }
             2 => {
@@ -232,6 +232,6 @@ impl SimMember {
     }
 
     pub(crate) fn formatted(&self) -> bool {
-        query::cluster(self.store.state()).expect("readable").is_some()
+        query::cluster(self.store.state()).expect("the state is readable").is_some()
     }
 }

@@ -52,20 +52,20 @@ fn finished_block(rng: &mut SeededRng, block: &NewBlock) -> BlockDone {
 }
 
 /// Returns a random operation on an open file.
-fn write_operation(rng: &mut SeededRng, open: &SimOpenFile) -> Command {
-    let inode = open.inode;
-    let last = open.block.as_ref().map(|block| finished_block(rng, block));
-    match (rng.below(4), &open.block) {
-        (0, _) => Command::AddBlock(AddBlock { inode, previous: last, targets: targets(rng), min_replicas: 1 }),
+fn write_operation(rng: &mut SeededRng, file: &SimOpenFile) -> Command {
+    let inode = file.inode;
+    let last_block = file.block.as_ref().map(|block| finished_block(rng, block));
+    match (rng.below(4), &file.block) {
+        (0, _) => Command::AddBlock(AddBlock { inode, previous: last_block, targets: targets(rng), min_replicas: 1 }),
         (1, Some(block)) => Command::AbandonBlock(AbandonBlock { inode, block: block.block }),
-        _ => Command::Complete(Complete { inode, last, min_replicas: 1, publish: None, mtime: None }),
+        _ => Command::Complete(Complete { inode, last: last_block, min_replicas: 1, publish: None, mtime: None }),
     }
 }
 
-pub(crate) fn next(rng: &mut SeededRng, open: &[SimOpenFile]) -> Command {
-    if !open.is_empty() && rng.happens(400_000) {
-        let chosen = rng.below(open.len() as u64) as usize;
-        return write_operation(rng, &open[chosen]);
+pub(crate) fn next(rng: &mut SeededRng, open_files: &[SimOpenFile]) -> Command {
+    if !open_files.is_empty() && rng.happens(400_000) {
+        let index = rng.below(open_files.len() as u64) as usize;
+        return write_operation(rng, &open_files[index]);
     }
     match rng.below(20) {
         0..4 => Command::Mkdir(Mkdir { place: path(rng), ownership: OWNER, parents: rng.happens(500_000) }),

@@ -47,7 +47,7 @@ pub(crate) struct RaftOracle {
     replies: BTreeMap<(SessionId, Sequence), (u64, Outcome)>,
     leaders: BTreeMap<u64, u64>,
     /// The content hash and the predecessor's term of each written entry, by index and term.
-    written: BTreeMap<(u64, u64), (u64, Option<u64>)>,
+    written_entries: BTreeMap<(u64, u64), (u64, Option<u64>)>,
     /// The highest applied index at which a client was sent a reply.
     acknowledged: u64,
     pub(crate) commands: u64,
@@ -61,8 +61,8 @@ fn hash_of(data: &[u8]) -> u64 {
 }
 
 /// Returns whether `holds` is true for more than half of `nodes`.
-fn is_majority(nodes: &[u64], holds: impl Fn(u64) -> bool) -> bool {
-    nodes.iter().filter(|node| holds(**node)).count() * 2 > nodes.len()
+fn is_majority(nodes: &[u64], has_entry: impl Fn(u64) -> bool) -> bool {
+    nodes.iter().filter(|node| has_entry(**node)).count() * 2 > nodes.len()
 }
 
 impl RaftOracle {
@@ -73,7 +73,7 @@ impl RaftOracle {
             groups: vec![(0, Group::of(founders))],
             replies: BTreeMap::new(),
             leaders: BTreeMap::new(),
-            written: BTreeMap::new(),
+            written_entries: BTreeMap::new(),
             acknowledged: 0,
             commands: 0,
             repeated: 0,
@@ -99,8 +99,8 @@ impl RaftOracle {
 
     /// Records that `node` is the leader of `term`, and checks invariant 1.
     pub(crate) fn check_leader(&mut self, node: u64, term: u64) {
-        let first = *self.leaders.entry(term).or_insert(node);
-        assert_eq!(first, node, "two leaders in term {term}");
+        let recorded_leader = *self.leaders.entry(term).or_insert(node);
+        assert_eq!(recorded_leader, node, "two leaders in term {term}");
     }
 
     pub(crate) fn terms(&self) -> usize {
@@ -108,34 +108,34 @@ impl RaftOracle {
     }
 
     /// Records written entries, and checks invariant 2 by induction over their predecessors.
-    pub(crate) fn check_written(&mut self, entries: &[Entry], mut before: Option<u64>) {
+    pub(crate) fn check_written(&mut self, entries: &[Entry], mut previous_term: Option<u64>) {
         for entry in entries {
-            let content = (hash_of(&entry.data), before);
-            let known = self.written.entry((entry.index, entry.term)).or_insert(content);
-            assert_eq!(known.0, content.0, "two entries at {} of term {}", entry.index, entry.term);
-            match (known.1, before) {
-                (Some(one), Some(other)) => assert_eq!(one, other, "logs differ before {}", entry.index),
-                (None, before) => known.1 = before,
+            let content = (hash_of(&entry.data), previous_term);
+            let record = self.written_entries.entry((entry.index, entry.term)).or_insert(content);
+            assert_eq!(record.0, content.0, "two entries at {} of term {}", entry.index, entry.term);
+            match (record.1, previous_term) {
+                (Some(expected), Some(actual)) => assert_eq!(expected, actual, "logs differ before {}", entry.index),
+                (None, previous_term) => record.1 = previous_term,
                 (Some(_), None) => {}
             }
-            before = Some(entry.term);
+            previous_term = Some(entry.term);
         }
     }
 
     /// Records that a member applies `entry`, and checks invariants 3 to 6 and 9. `group` is the new group if the entry
     /// changes it. `holds` returns whether the entry is on a member's disk, or was when that disk was lost.
-    pub(crate) fn commit(&mut self, entry: &Entry, group: Option<&Group>, holds: impl Fn(u64) -> bool) {
+    pub(crate) fn commit(&mut self, entry: &Entry, group: Option<&Group>, has_entry: impl Fn(u64) -> bool) {
         let position = entry.index as usize;
         let digest = (entry.term, hash_of(&entry.data));
-        if let Some(known) = self.committed.get(position - 1) {
-            assert_eq!((known.term, known.data), digest, "another entry is committed at {position}");
-            let known = self.groups.iter().find(|(index, _)| *index == entry.index).map(|(_, group)| group);
-            assert_eq!(known, group, "the membership differs at index {position}");
+        if let Some(record) = self.committed.get(position - 1) {
+            assert_eq!((record.term, record.data), digest, "another entry is committed at {position}");
+            let expected_group = self.groups.iter().find(|(index, _)| *index == entry.index).map(|(_, group)| group);
+            assert_eq!(expected_group, group, "the membership differs at index {position}");
             return;
         }
         assert_eq!(position, self.committed.len() + 1, "the committed log has a gap");
         assert!(
-            self.may_commit(entry, holds),
+            self.may_commit(entry, has_entry),
             "entry {position} is committed but not durable on a majority of {:?}",
             self.group()
         );
@@ -152,58 +152,65 @@ impl RaftOracle {
 
     /// Returns whether a valid quorum has the entry (invariant 3). A leader may not have applied the latest change yet,
     /// but it has applied all earlier ones, and also the latest before it proposes another.
-    fn may_commit(&self, entry: &Entry, holds: impl Fn(u64) -> bool) -> bool {
+    fn may_commit(&self, entry: &Entry, has_entry: impl Fn(u64) -> bool) -> bool {
         let candidates = if entry.get_entry_type() == EntryType::EntryNormal { 2 } else { 1 };
         self.groups.iter().rev().take(candidates).any(|(_, group)| {
-            is_majority(&group.voters, &holds) && (group.outgoing.is_empty() || is_majority(&group.outgoing, &holds))
+            is_majority(&group.voters, &has_entry)
+                && (group.outgoing.is_empty() || is_majority(&group.outgoing, &has_entry))
         })
     }
 
     fn apply(&mut self, index: u64, request: &Request) {
-        let applied = namespace::apply(&self.state, request).expect("the state is readable");
+        let output = namespace::apply(&self.state, request).expect("the state is readable");
         self.commands += 1;
         if let Some(CommandOrigin { session, sequence }) = request.origin {
-            if let Some((_, first)) = self.replies.get(&(session, sequence)) {
+            if let Some((_, first_reply)) = self.replies.get(&(session, sequence)) {
                 self.repeated += 1;
-                assert!(applied.writes.is_empty(), "{sequence} of {session} is applied twice");
+                assert!(output.writes.is_empty(), "{sequence} of {session} is applied twice");
                 let is_expired = matches!(
-                    applied.reply,
+                    output.reply,
                     Err(namespace::Error::SessionExpired { .. } | namespace::Error::BadSequence { .. })
                 );
-                assert!(is_expired || applied.reply == *first, "{sequence} of {session} has two different replies");
+                assert!(
+                    is_expired || output.reply == *first_reply,
+                    "{sequence} of {session} has two different replies"
+                );
             } else {
-                self.replies.insert((session, sequence), (index, applied.reply.clone()));
+                self.replies.insert((session, sequence), (index, output.reply.clone()));
             }
         }
-        self.state.store(applied.writes);
+        self.state.store(output.writes);
     }
 
     /// Checks the consistency of the reference state (invariant 5).
     pub(crate) fn check_consistency(&self) {
-        if query::cluster(&self.state).expect("readable").is_some() {
+        if query::cluster(&self.state).expect("the state is readable").is_some() {
             invariants::check(self.state.view());
         }
     }
 
     /// Checks the hash of a member's state at `index` (invariant 4).
-    pub(crate) fn check_state(&self, index: u64, state: u64) {
-        let known = index
+    pub(crate) fn check_state(&self, index: u64, state_hash: u64) {
+        let expected_hash = index
             .checked_sub(1)
             .map_or(HashedState::default().hash(), |position| self.committed[position as usize].state);
-        assert_eq!(known, state, "the state differs from the reference at index {index}");
+        assert_eq!(expected_hash, state_hash, "the state differs from the reference at index {index}");
     }
 
     /// Checks that a reply to a client is committed and equals earlier replies (invariants 3 and 6).
-    pub(crate) fn check_reply(&mut self, origin: Option<CommandOrigin>, applied: u64, outcome: &Outcome) {
-        assert!(applied <= self.committed(), "a reply was sent before its entry was committed");
-        self.acknowledged = self.acknowledged.max(applied);
+    pub(crate) fn check_reply(&mut self, origin: Option<CommandOrigin>, applied_index: u64, outcome: &Outcome) {
+        assert!(applied_index <= self.committed(), "a reply was sent before its entry was committed");
+        self.acknowledged = self.acknowledged.max(applied_index);
         if let Some(CommandOrigin { session, sequence }) = origin {
-            let known = self.replies.get(&(session, sequence));
-            let (index, first) = known.expect("an acknowledged operation has been applied");
-            assert!(*index <= applied, "the reply at index {applied} precedes the application at {index}");
+            let record = self.replies.get(&(session, sequence));
+            let (index, first_reply) = record.expect("an acknowledged operation has been applied");
+            assert!(*index <= applied_index, "the reply at index {applied_index} precedes the application at {index}");
             let is_expired =
                 matches!(outcome, Err(namespace::Error::SessionExpired { .. } | namespace::Error::BadSequence { .. }));
-            assert!(is_expired || outcome == first, "{sequence} of {session}: expected {first:?}, got {outcome:?}");
+            assert!(
+                is_expired || outcome == first_reply,
+                "{sequence} of {session}: expected {first_reply:?}, got {outcome:?}"
+            );
         }
     }
 
@@ -213,7 +220,10 @@ impl RaftOracle {
     }
 
     /// Checks that a read is not stale (invariant 8).
-    pub(crate) fn check_read(&self, min_index: u64, state: u64) {
-        assert!(min_index <= state, "stale read: index {min_index} was acknowledged, but the state is at {state}");
+    pub(crate) fn check_read(&self, min_index: u64, applied_index: u64) {
+        assert!(
+            min_index <= applied_index,
+            "stale read: index {min_index} was acknowledged, but the state is at {applied_index}"
+        );
     }
 }

@@ -26,11 +26,11 @@ fn hash_of(key: &[u8], value: &[u8]) -> u64 {
 impl HashedState {
     pub(crate) fn store(&mut self, writes: Vec<RowWrite>) {
         for RowWrite { key, value } in &writes {
-            if let Some(old) = self.rows.rows().get(key) {
-                self.hash ^= hash_of(key, old);
+            if let Some(old_value) = self.rows.rows().get(key) {
+                self.hash ^= hash_of(key, old_value);
             }
-            if let Some(new) = value {
-                self.hash ^= hash_of(key, new);
+            if let Some(new_value) = value {
+                self.hash ^= hash_of(key, new_value);
             }
             // Store each write separately, because a key may occur twice.
             self.rows.store(vec![RowWrite { key: key.clone(), value: value.clone() }]);
@@ -48,19 +48,19 @@ impl HashedState {
     /// Encodes the rows as the files of a snapshot.
     fn files(&self) -> Vec<Vec<u8>> {
         let rows: Vec<_> = self.rows.rows().iter().collect();
-        let row = |bytes: &mut Vec<u8>, part: &[u8]| {
-            bytes.extend((part.len() as u32).to_be_bytes());
-            bytes.extend(part);
+        let put_field = |bytes: &mut Vec<u8>, field: &[u8]| {
+            bytes.extend((field.len() as u32).to_be_bytes());
+            bytes.extend(field);
         };
-        let file = |rows: &[(&Vec<u8>, &Vec<u8>)]| {
+        let encode_file = |rows: &[(&Vec<u8>, &Vec<u8>)]| {
             let mut bytes = Vec::new();
             for (key, value) in rows {
-                row(&mut bytes, key);
-                row(&mut bytes, value);
+                put_field(&mut bytes, key);
+                put_field(&mut bytes, value);
             }
             bytes
         };
-        rows.chunks(FILE_ROWS).map(file).collect()
+        rows.chunks(FILE_ROWS).map(encode_file).collect()
     }
 
     fn from_files<'a>(files: impl Iterator<Item = &'a Vec<u8>>) -> Self {
@@ -107,23 +107,23 @@ pub(crate) struct SimSnapshot {
 impl SimSnapshot {
     pub(crate) fn checkpoint(state: &HashedState, applied: &AppliedState) -> Self {
         let contents = state.files();
-        let names = contents.iter().enumerate().map(|(number, bytes)| ManifestFile {
+        let entries = contents.iter().enumerate().map(|(number, bytes)| ManifestFile {
             name: format!("{number:06}.sst"),
             length: bytes.len() as u64,
             crc: crc32fast::hash(bytes),
         });
-        let manifest = Manifest::new(applied.clone(), names.collect());
+        let manifest = Manifest::new(applied.clone(), entries.collect());
         Self { manifest, files: contents.into_iter().map(Some).collect() }
     }
 
     /// Starts a fetch of `manifest`, reusing the matching files of an earlier fetch.
-    pub(crate) fn begin(manifest: &Manifest, earlier: Option<&Self>) -> Self {
-        let known = |file: &ManifestFile| {
-            let earlier = earlier?;
-            let index = earlier.manifest.files.iter().position(|known| known == file)?;
-            earlier.files[index].clone()
+    pub(crate) fn begin(manifest: &Manifest, previous_fetch: Option<&Self>) -> Self {
+        let reusable_bytes = |file: &ManifestFile| {
+            let previous_fetch = previous_fetch?;
+            let index = previous_fetch.manifest.files.iter().position(|candidate| candidate == file)?;
+            previous_fetch.files[index].clone()
         };
-        Self { manifest: manifest.clone(), files: manifest.files.iter().map(known).collect() }
+        Self { manifest: manifest.clone(), files: manifest.files.iter().map(reusable_bytes).collect() }
     }
 
     pub(crate) fn missing(&self) -> Option<usize> {
@@ -216,9 +216,9 @@ impl StateStore {
     }
 
     /// Replaces the store with a fetched snapshot.
-    pub(crate) fn replace(&mut self, files: &SimSnapshot) {
-        self.disk = files.state();
-        self.disk_applied = files.manifest.applied();
+    pub(crate) fn replace(&mut self, snapshot: &SimSnapshot) {
+        self.disk = snapshot.state();
+        self.disk_applied = snapshot.manifest.applied();
         self.crash();
     }
 }

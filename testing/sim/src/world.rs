@@ -39,7 +39,7 @@ enum ProcessStep {
 
 #[derive(Debug)]
 enum SimEvent {
-    Process { member: u64, incarnation: u64, work: ProcessStep },
+    Process { member: u64, incarnation: u64, step: ProcessStep },
     Restart { member: u64 },
     Arrival { from: SimAddress, to: SimAddress, payload: Box<NetworkMessage> },
     ClientTurn { client: u64 },
@@ -107,7 +107,7 @@ impl std::fmt::Display for RunStatistics {
 pub(crate) struct Simulation {
     now: Duration,
     events: BTreeMap<(Duration, u64), SimEvent>,
-    scheduled: u64,
+    event_sequence: u64,
     rng: SeededRng,
     plan: SimPlan,
     seed: u64,
@@ -131,10 +131,10 @@ impl Simulation {
         let members = voters.iter().map(|id| SimMember::new(*id, &voters)).collect();
         let clients = (0..plan.clients).map(|_| SimClient::new()).collect();
         let stats = RunStatistics { members: plan.members, ..RunStatistics::default() };
-        let mut world = Self {
+        let mut simulation = Self {
             now: Duration::from_secs(1),
             events: BTreeMap::new(),
-            scheduled: 0,
+            event_sequence: 0,
             rng,
             plan,
             seed,
@@ -148,18 +148,18 @@ impl Simulation {
             hasher: DefaultHasher::new(),
             verbose,
         };
-        world.trace(|world| format!("{:?}", world.plan));
+        simulation.trace(|simulation| format!("{:?}", simulation.plan));
         for member in voters {
-            world.start(member);
+            simulation.start(member);
         }
-        for client in 0..world.plan.clients {
-            world.schedule_after(Duration::from_millis(300), SimEvent::ClientTurn { client });
+        for client in 0..simulation.plan.clients {
+            simulation.schedule_after(Duration::from_millis(300), SimEvent::ClientTurn { client });
         }
-        world.schedule_after(Duration::from_secs(1), SimEvent::Fault);
-        if world.operator.is_enabled() {
-            world.schedule_after(Duration::from_secs(1), SimEvent::Churn);
+        simulation.schedule_after(Duration::from_secs(1), SimEvent::Fault);
+        if simulation.operator.is_enabled() {
+            simulation.schedule_after(Duration::from_secs(1), SimEvent::Churn);
         }
-        world
+        simulation
     }
 
     /// Runs the phase with faults, and then checks that the cluster recovers.
@@ -187,18 +187,18 @@ impl Simulation {
         self.now = now;
         self.stats.events += 1;
         match event {
-            SimEvent::Process { member, incarnation, work } => {
+            SimEvent::Process { member, incarnation, step } => {
                 let node = &self.members[member as usize - 1];
                 if node.incarnation != incarnation || node.running.is_none() {
                     return true;
                 }
                 if node.paused_until > now {
-                    let until = node.paused_until;
-                    self.schedule_at(until, SimEvent::Process { member, incarnation, work });
+                    let resume_time = node.paused_until;
+                    self.schedule_at(resume_time, SimEvent::Process { member, incarnation, step });
                     return true;
                 }
-                self.record_step(member, &work);
-                self.run_step(member, work);
+                self.record_step(member, &step);
+                self.run_step(member, step);
             }
             SimEvent::Restart { member } => self.restart(member),
             SimEvent::Arrival { from, to, payload } => self.arrive(from, to, *payload),
@@ -211,8 +211,8 @@ impl Simulation {
         true
     }
 
-    fn run_step(&mut self, member: u64, work: ProcessStep) {
-        match work {
+    fn run_step(&mut self, member: u64, step: ProcessStep) {
+        match step {
             ProcessStep::Turn => self.turn(member),
             ProcessStep::LogWritten => self.log_written(member),
             ProcessStep::LogSynced => self.log_synced(member),
@@ -228,11 +228,11 @@ impl Simulation {
     }
 
     /// Adds a step to the trace and to its hash.
-    fn record_step(&mut self, member: u64, work: &ProcessStep) {
+    fn record_step(&mut self, member: u64, step: &ProcessStep) {
         let applied = self.members[member as usize - 1].store.applied().index;
-        (self.now, member, std::mem::discriminant(work), applied).hash(&mut self.hasher);
-        if self.verbose && !matches!(work, ProcessStep::Turn) {
-            self.trace(|_| format!("member {member} {work:?}, applied {applied}"));
+        (self.now, member, std::mem::discriminant(step), applied).hash(&mut self.hasher);
+        if self.verbose && !matches!(step, ProcessStep::Turn) {
+            self.trace(|_| format!("member {member} {step:?}, applied {applied}"));
         }
     }
 
@@ -243,8 +243,8 @@ impl Simulation {
     }
 
     fn schedule_at(&mut self, time: Duration, event: SimEvent) {
-        self.scheduled += 1;
-        self.events.insert((time, self.scheduled), event);
+        self.event_sequence += 1;
+        self.events.insert((time, self.event_sequence), event);
     }
 
     fn schedule_after(&mut self, delay: Duration, event: SimEvent) {
@@ -256,9 +256,9 @@ impl Simulation {
     }
 
     /// Schedules a step for the current process of a member.
-    fn schedule_step(&mut self, member: u64, delay: Duration, work: ProcessStep) {
+    fn schedule_step(&mut self, member: u64, delay: Duration, step: ProcessStep) {
         let incarnation = self.member(member).incarnation;
-        self.schedule_after(delay, SimEvent::Process { member, incarnation, work });
+        self.schedule_after(delay, SimEvent::Process { member, incarnation, step });
     }
 
     fn send(&mut self, from: SimAddress, to: SimAddress, payload: NetworkMessage) {
@@ -269,9 +269,9 @@ impl Simulation {
 
     /// Returns a random duration for a write or a sync.
     fn disk_time(&mut self, member: u64) -> Duration {
-        let until = self.member(member).slow_until;
-        let slow = until > self.now;
-        let max_micros = self.plan.sync.as_micros() as u64 * if slow { 60 } else { 1 };
+        let slow_until = self.member(member).slow_until;
+        let is_slow = slow_until > self.now;
+        let max_micros = self.plan.sync.as_micros() as u64 * if is_slow { 60 } else { 1 };
         self.rng.micros(max_micros / 4, max_micros + 1)
     }
 }

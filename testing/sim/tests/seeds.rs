@@ -6,25 +6,25 @@ use std::ops::Range;
 const REGRESSION_SEEDS: &str = include_str!("../seeds.txt");
 
 fn run_seeds(seeds: impl Iterator<Item = u64>) -> sim::RunStatistics {
-    let mut sum = sim::RunStatistics::default();
+    let mut totals = sim::RunStatistics::default();
     for seed in seeds {
         match sim::run(seed, false) {
-            Ok(stats) => sum.add(&stats),
+            Ok(stats) => totals.add(&stats),
             Err(violation) => {
                 panic!("seed {seed}: {}; again: cargo run -p sim -- --seeds {seed} --trace", violation.message)
             }
         }
     }
-    sum
+    totals
 }
 
 fn run_with_coverage(seeds: Range<u64>) -> sim::RunStatistics {
-    let sum = run_seeds(seeds);
+    let totals = run_seeds(seeds);
     // A run in which nothing happened would prove nothing.
-    assert!(sum.acknowledged > 5_000 && sum.reads > 1_000, "{sum}");
-    assert!(sum.crashes > 100 && sum.repeated > 100 && sum.terms > 100, "{sum}");
-    assert!(sum.snapshots > 5 && sum.joined > 20 && sum.retired > 20, "{sum}");
-    sum
+    assert!(totals.acknowledged > 5_000 && totals.reads > 1_000, "{totals}");
+    assert!(totals.crashes > 100 && totals.repeated > 100 && totals.terms > 100, "{totals}");
+    assert!(totals.snapshots > 5 && totals.joined > 20 && totals.retired > 20, "{totals}");
+    totals
 }
 
 #[test]

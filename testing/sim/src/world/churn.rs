@@ -27,7 +27,7 @@ pub(super) struct SimOperator {
     /// A separate generator, so that the operator does not affect the runs of seeds without churn.
     rng: SeededRng,
     /// The probability of starting a change at each action, per million.
-    chance: u64,
+    change_probability: u64,
     joining: BTreeSet<u64>,
     leaving: BTreeSet<u64>,
 }
@@ -35,13 +35,13 @@ pub(super) struct SimOperator {
 impl SimOperator {
     pub(super) fn new(seed: u64) -> Self {
         let mut rng = SeededRng::new(seed ^ 0x6f70_6572_6174_6f72);
-        let chance = rng.one_of(&[0, 50_000, 150_000, 400_000]);
-        Self { rng, chance, joining: BTreeSet::new(), leaving: BTreeSet::new() }
+        let change_probability = rng.one_of(&[0, 50_000, 150_000, 400_000]);
+        Self { rng, change_probability, joining: BTreeSet::new(), leaving: BTreeSet::new() }
     }
 
     /// Returns whether this run has membership changes.
     pub(super) const fn is_enabled(&self) -> bool {
-        self.chance > 0
+        self.change_probability > 0
     }
 
     /// Returns whether all started changes are done.
@@ -67,14 +67,17 @@ impl Simulation {
         let group = self.oracle.group().clone();
         self.operator.drop_finished(&group);
         if self.operator.is_idle() {
-            if self.injects_faults && self.is_settled(&group) && self.operator.rng.happens(self.operator.chance) {
+            if self.injects_faults
+                && self.is_settled(&group)
+                && self.operator.rng.happens(self.operator.change_probability)
+            {
                 self.begin_change(&group);
             }
             return;
         }
-        let next = self.operator.leaving.first().copied().map(MembershipChange::Remove);
-        let joining = || self.operator.joining.first().copied().map(|node| MembershipChange::Add(group_member(node)));
-        if let Some(change) = next.or_else(joining) {
+        let removal = self.operator.leaving.first().copied().map(MembershipChange::Remove);
+        let addition = || self.operator.joining.first().copied().map(|node| MembershipChange::Add(group_member(node)));
+        if let Some(change) = removal.or_else(addition) {
             self.request_change(change);
         }
     }
@@ -136,11 +139,11 @@ impl Simulation {
     /// Returns whether `member` rejects messages from `from` as removed. If the rejection can reach `from`, that member
     /// retires.
     pub(super) fn is_refused(&mut self, member: u64, from: u64) -> bool {
-        let removed = self.member(member).store.applied().group.removed.contains(&from);
-        if removed && self.network.is_open(member, from) && self.members[from as usize - 1].running.is_some() {
+        let is_removed = self.member(member).store.applied().group.removed.contains(&from);
+        if is_removed && self.network.is_open(member, from) && self.members[from as usize - 1].running.is_some() {
             self.retire(from);
         }
-        removed
+        is_removed
     }
 }
 

@@ -40,7 +40,7 @@ pub(super) struct SimClient {
     token: u64,
     outstanding: BTreeMap<u64, PendingSimRequest>,
     leader: u64,
-    open: Vec<SimOpenFile>,
+    open_files: Vec<SimOpenFile>,
     pub(super) acknowledged: u64,
     pub(super) reads: u64,
     /// The number of successful operations.
@@ -57,7 +57,7 @@ impl SimClient {
             token: 0,
             outstanding: BTreeMap::new(),
             leader: 1,
-            open: Vec::new(),
+            open_files: Vec::new(),
             acknowledged: 0,
             reads: 0,
             succeeded: 0,
@@ -69,7 +69,7 @@ impl SimClient {
         self.outstanding.is_empty()
     }
 
-    fn oldest(&self) -> Option<u64> {
+    fn oldest_sequence(&self) -> Option<u64> {
         let sequence = |pending: &PendingSimRequest| match &pending.request {
             SimRequest::Operation(request) => request.origin.map(|origin| origin.sequence.get()),
             SimRequest::Read => None,
@@ -80,7 +80,7 @@ impl SimClient {
     fn forget_session(&mut self) {
         self.session = None;
         self.sequence = 0;
-        self.open.clear();
+        self.open_files.clear();
         self.outstanding.retain(|_, pending| matches!(&pending.request, SimRequest::Read));
     }
 
@@ -89,20 +89,20 @@ impl SimClient {
         self.succeeded += 1;
         match (&request.command, reply) {
             (Command::OpenSession(_), Reply::Session { session }) => self.session = Some(session),
-            (Command::Create(_), Reply::Created { attributes, block }) if self.open.len() < MAX_OPEN_FILES => {
-                self.open.push(SimOpenFile { inode: attributes.inode, block });
+            (Command::Create(_), Reply::Created { attributes, block }) if self.open_files.len() < MAX_OPEN_FILES => {
+                self.open_files.push(SimOpenFile { inode: attributes.inode, block });
             }
             (Command::AddBlock(AddBlock { inode, .. }), Reply::Block { block }) => {
-                if let Some(open) = self.open.iter_mut().find(|open| open.inode == *inode) {
-                    open.block = Some(block);
+                if let Some(file) = self.open_files.iter_mut().find(|file| file.inode == *inode) {
+                    file.block = Some(block);
                 }
             }
             (Command::AbandonBlock(AbandonBlock { inode, .. }), _) => {
-                if let Some(open) = self.open.iter_mut().find(|open| open.inode == *inode) {
-                    open.block = None;
+                if let Some(file) = self.open_files.iter_mut().find(|file| file.inode == *inode) {
+                    file.block = None;
                 }
             }
-            (Command::Complete(Complete { inode, .. }), _) => self.open.retain(|open| open.inode != *inode),
+            (Command::Complete(Complete { inode, .. }), _) => self.open_files.retain(|file| file.inode != *inode),
             _ => {}
         }
     }
@@ -119,7 +119,7 @@ impl Simulation {
         self.schedule_after(delay, SimEvent::ClientTurn { client });
         let limit = self.plan.outstanding;
         let state = self.client(client);
-        let is_window_full = state.oldest().is_some_and(|oldest| state.sequence - oldest >= WINDOW);
+        let is_window_full = state.oldest_sequence().is_some_and(|oldest| state.sequence - oldest >= WINDOW);
         if state.leaving || is_window_full || state.outstanding.len() >= limit {
             return;
         }
@@ -135,8 +135,8 @@ impl Simulation {
             self.submit(client, SimRequest::Read);
             return;
         }
-        let open = self.client(client).open.clone();
-        let command = operations::next(&mut self.rng, &open);
+        let open_files = self.client(client).open_files.clone();
+        let command = operations::next(&mut self.rng, &open_files);
         let state = self.client(client);
         state.sequence += 1;
         let origin = CommandOrigin { session, sequence: Sequence::new(state.sequence) };
@@ -148,12 +148,12 @@ impl Simulation {
         state.token += 1;
         let token = state.token;
         state.outstanding.insert(token, PendingSimRequest { request, attempt: 0 });
-        self.attempt(client, token);
+        self.send_attempt(client, token);
     }
 
-    fn attempt(&mut self, client: u64, token: u64) {
+    fn send_attempt(&mut self, client: u64, token: u64) {
         // Any member can serve a read.
-        let any = self.rng.happens(500_000).then(|| self.any_member());
+        let random_member = self.rng.happens(500_000).then(|| self.any_member());
         let state = self.client(client);
         let leader = state.leader;
         let Some(pending) = state.outstanding.get_mut(&token) else { return };
@@ -167,7 +167,7 @@ impl Simulation {
         let call = SimCall { client: Some(client), token, origin };
         let (to, payload) = match request {
             SimRequest::Operation(request) => (leader, NetworkMessage::Operation { call, request }),
-            SimRequest::Read => (any.unwrap_or(leader), NetworkMessage::Read { call }),
+            SimRequest::Read => (random_member.unwrap_or(leader), NetworkMessage::Read { call }),
         };
         self.send(SimAddress::Client(client), SimAddress::Member(to), payload);
         let delay = self.rng.micros(RETRY.0, RETRY.1);
@@ -177,11 +177,11 @@ impl Simulation {
     /// Retries at a random member after a timeout. The outcome is unknown, but the sequence number prevents a second
     /// application.
     pub(super) fn client_retry(&mut self, client: u64, token: u64, attempt: u64) {
-        let other = self.any_member();
+        let random_member = self.any_member();
         let state = self.client(client);
         if state.outstanding.get(&token).is_some_and(|pending| pending.attempt == attempt) {
-            state.leader = other;
-            self.attempt(client, token);
+            state.leader = random_member;
+            self.send_attempt(client, token);
         }
     }
 
@@ -227,7 +227,7 @@ impl Simulation {
 
     pub(super) fn client_redirect(&mut self, client: u64, token: u64, attempt: u64) {
         if self.client(client).outstanding.get(&token).is_some_and(|pending| pending.attempt == attempt) {
-            self.attempt(client, token);
+            self.send_attempt(client, token);
         }
     }
 

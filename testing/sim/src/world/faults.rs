@@ -48,16 +48,17 @@ impl Simulation {
     }
 
     pub(super) fn any_member(&mut self) -> u64 {
-        let active: Vec<u64> = self.members.iter().filter(|member| !member.retired).map(|member| member.id).collect();
-        self.rng.one_of(&active)
+        let active_ids: Vec<u64> =
+            self.members.iter().filter(|member| !member.retired).map(|member| member.id).collect();
+        self.rng.one_of(&active_ids)
     }
 
     pub(super) fn current_leader(&self) -> Option<u64> {
-        let leads = |member: &crate::member::SimMember| {
-            let leadership = member.running.as_ref().map(|running| running.core.leadership());
+        let is_leader = |member: &crate::member::SimMember| {
+            let leadership = member.running.as_ref().map(|process| process.core.leadership());
             leadership.is_some_and(|leadership| leadership.leader == member.id)
         };
-        self.members.iter().find(|member| leads(member)).map(|member| member.id)
+        self.members.iter().find(|member| is_leader(member)).map(|member| member.id)
     }
 
     pub(super) fn fault(&mut self) {
@@ -83,21 +84,21 @@ impl Simulation {
                 let inward = self.rng.happens(500_000);
                 self.isolate(member, inward, !inward);
             }
-            7 => self.split(),
+            7 => self.partition_network(),
             8 | 9 => {
                 self.trace(|_| "the network heals".to_owned());
                 self.network.heal();
             }
             10 => {
-                let hours = 3_600_000_000_000;
-                let offset = self.rng.below(4 * hours) as i64 - 2 * hours as i64;
+                let hour_nanos = 3_600_000_000_000;
+                let offset = self.rng.below(4 * hour_nanos) as i64 - 2 * hour_nanos as i64;
                 self.trace(|_| format!("the wall clock of member {member} jumps to {offset}"));
                 self.member(member).wall_offset = offset;
             }
             11 => {
-                let until = self.now + self.rng.micros(100_000, 2_000_000);
+                let slow_until = self.now + self.rng.micros(100_000, 2_000_000);
                 self.trace(|_| format!("the disk of member {member} is slow"));
-                self.member(member).slow_until = until;
+                self.member(member).slow_until = slow_until;
             }
             12 => self.expire_random_session(),
             _ => {
@@ -111,9 +112,9 @@ impl Simulation {
 
     /// Pauses a member for a random time, like SIGSTOP and SIGCONT.
     fn pause(&mut self, member: u64) {
-        let until = self.now + self.rng.micros(50_000, 2_500_000);
-        self.trace(|_| format!("member {member} is stopped until {:.3}", until.as_secs_f64()));
-        self.member(member).paused_until = until;
+        let resume_time = self.now + self.rng.micros(50_000, 2_500_000);
+        self.trace(|_| format!("member {member} is stopped until {:.3}", resume_time.as_secs_f64()));
+        self.member(member).paused_until = resume_time;
     }
 
     /// Blocks the incoming or outgoing messages of a member, or both.
@@ -129,13 +130,13 @@ impl Simulation {
         }
     }
 
-    fn split(&mut self) {
+    fn partition_network(&mut self) {
         let sides = self.rng.number();
         self.trace(|_| format!("the network splits, {sides:b}"));
-        for one in self.ids() {
-            for other in self.ids() {
-                if (sides >> one ^ sides >> other) & 1 == 1 {
-                    self.network.block(one, other);
+        for sender in self.ids() {
+            for receiver in self.ids() {
+                if (sides >> sender ^ sides >> receiver) & 1 == 1 {
+                    self.network.block(sender, receiver);
                 }
             }
         }

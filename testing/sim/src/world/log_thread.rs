@@ -13,18 +13,18 @@ impl Simulation {
     }
 
     fn begin_log_job(&mut self, member: u64) {
-        let running = self.member(member).running();
-        if running.log_job.is_some() {
+        let process = self.member(member).running();
+        if process.log_job.is_some() {
             return;
         }
-        running.log_job = running.next_job();
-        let Some(job) = &running.log_job else { return };
-        let sync = job.merged.sync;
-        let number = job.merged.number;
-        if sync {
+        process.log_job = process.next_job();
+        let Some(job) = &process.log_job else { return };
+        let must_sync = job.merged.sync;
+        let ready_number = job.merged.number;
+        if must_sync {
             let delay = self.disk_time(member) / 4;
             self.schedule_step(member, delay, ProcessStep::LogWritten);
-        } else if number > 0 {
+        } else if ready_number > 0 {
             let delay = self.rng.micros(5, 50);
             self.schedule_step(member, delay, ProcessStep::LogSynced);
         } else {
@@ -37,8 +37,8 @@ impl Simulation {
             return;
         }
         let node = &mut self.members[member as usize - 1];
-        let running = node.running.as_mut().expect("the member is running");
-        let append = &running.log_job.as_ref().expect("a log job is in progress").merged.append;
+        let process = node.running.as_mut().expect("the member is running");
+        let append = &process.log_job.as_ref().expect("a log job is in progress").merged.append;
         if let Some(first) = append.entries.first() {
             self.oracle.check_written(&append.entries, node.device.term(first.index - 1));
         }
@@ -58,10 +58,10 @@ impl Simulation {
         if self.maybe_crash(member) {
             return;
         }
-        let running = self.member(member).running();
-        let merged = &mut running.log_job.as_mut().expect("a log job is in progress").merged;
-        let messages = std::mem::take(&mut merged.messages);
-        running.progress.written = running.progress.written.max(merged.number);
+        let process = self.member(member).running();
+        let batch = &mut process.log_job.as_mut().expect("a log job is in progress").merged;
+        let messages = std::mem::take(&mut batch.messages);
+        process.progress.written = process.progress.written.max(batch.number);
         self.send_messages(member, messages);
         self.wake(member);
         self.truncate_or_finish(member);
@@ -69,8 +69,8 @@ impl Simulation {
 
     fn truncate_or_finish(&mut self, member: u64) {
         let node = self.member(member);
-        let truncate = node.running().log_job.as_mut().expect("a log job is in progress").truncate.take();
-        if let Some((index, term)) = truncate {
+        let truncation = node.running().log_job.as_mut().expect("a log job is in progress").truncate.take();
+        if let Some((index, term)) = truncation {
             node.device.write(LogDeviceRecord::Truncate { index, term });
             let delay = self.disk_time(member);
             self.schedule_step(member, delay, ProcessStep::LogTruncated);
@@ -84,18 +84,18 @@ impl Simulation {
             return;
         }
         self.member(member).device.sync();
-        let truncated = self.member(member).device.contents().expect("readable").truncated.0;
-        self.trace(|_| format!("member {member} truncated its log at {truncated}"));
+        let truncation_index = self.member(member).device.contents().expect("the log is readable").truncated.0;
+        self.trace(|_| format!("member {member} truncated its log at {truncation_index}"));
         if !self.maybe_crash(member) {
             self.end_log_job(member);
         }
     }
 
     fn end_log_job(&mut self, member: u64) {
-        let running = self.member(member).running();
-        let job = running.log_job.take().expect("a log job is in progress");
+        let process = self.member(member).running();
+        let job = process.log_job.take().expect("a log job is in progress");
         if job.barrier
-            && let Some(installation) = &mut running.installation
+            && let Some(installation) = &mut process.installation
         {
             installation.log_idle = true;
             self.begin_installation(member);

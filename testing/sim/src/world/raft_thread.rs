@@ -29,13 +29,13 @@ impl Simulation {
         let plan = self.plan.clone();
         let seed = self.seed;
         self.member(member).start(now, &plan, seed);
-        let applied = self.member(member).store.applied().index;
+        let applied_index = self.member(member).store.applied().index;
         let hash = self.member(member).store.state().hash();
-        self.oracle.check_state(applied, hash);
-        self.trace(|_| format!("member {member} starts at {applied}"));
-        self.turn_at(member, now);
-        let flush = self.plan.flush_interval;
-        self.schedule_step(member, flush, ProcessStep::FlushBegins);
+        self.oracle.check_state(applied_index, hash);
+        self.trace(|_| format!("member {member} starts at {applied_index}"));
+        self.schedule_turn(member, now);
+        let flush_interval = self.plan.flush_interval;
+        self.schedule_step(member, flush_interval, ProcessStep::FlushBegins);
         self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::BackgroundTasks);
     }
 
@@ -50,9 +50,9 @@ impl Simulation {
                 if node.running.is_none() {
                     return;
                 }
-                let until = node.paused_until;
-                if until > self.now {
-                    self.schedule_at(until, SimEvent::Arrival { from, to, payload: Box::new(payload) });
+                let resume_time = node.paused_until;
+                if resume_time > self.now {
+                    self.schedule_at(resume_time, SimEvent::Arrival { from, to, payload: Box::new(payload) });
                     return;
                 }
                 if let (SimAddress::Member(from), NetworkMessage::Raft { .. } | NetworkMessage::Pull { .. }) =
@@ -77,13 +77,13 @@ impl Simulation {
 
     pub(super) fn wake(&mut self, member: u64) {
         let time = self.now + self.rng.micros(5, 60);
-        self.turn_at(member, time);
+        self.schedule_turn(member, time);
     }
 
-    fn turn_at(&mut self, member: u64, time: Duration) {
-        let running = self.member(member).running();
-        if running.turn_at.is_none_or(|known| time < known) {
-            running.turn_at = Some(time);
+    fn schedule_turn(&mut self, member: u64, time: Duration) {
+        let process = self.member(member).running();
+        if process.turn_at.is_none_or(|scheduled_time| time < scheduled_time) {
+            process.turn_at = Some(time);
             let delay = time.saturating_sub(self.now);
             self.schedule_step(member, delay, ProcessStep::Turn);
         }
@@ -92,18 +92,18 @@ impl Simulation {
     pub(super) fn turn(&mut self, member: u64) {
         let now = self.now;
         let expiry = self.plan.snapshot_expiry;
-        let running = self.member(member).running();
+        let process = self.member(member).running();
         // Skip a turn that an earlier one has superseded. That of a paused process is late, and still runs.
-        if running.turn_at.is_none_or(|time| time > now) {
+        if process.turn_at.is_none_or(|time| time > now) {
             return;
         }
-        running.turn_at = None;
-        running.exports.set_time(now, expiry);
-        if running.installation.is_some() {
+        process.turn_at = None;
+        process.exports.set_time(now, expiry);
+        if process.installation.is_some() {
             // The end of the installation wakes the thread again.
             return;
         }
-        let inputs = std::mem::take(&mut running.inbox);
+        let inputs = std::mem::take(&mut process.inbox);
         for input in inputs {
             self.handle_input(member, input);
         }
@@ -118,22 +118,22 @@ impl Simulation {
             self.schedule_step(member, delay, ProcessStep::Checkpoint);
         }
         let deadline = self.member(member).running().core.deadline();
-        self.turn_at(member, deadline.max(now));
+        self.schedule_turn(member, deadline.max(now));
     }
 
     fn handle_input(&mut self, member: u64, input: RaftThreadInput) {
         let now = self.now;
-        let acknowledged = self.oracle.acknowledged();
+        let acknowledged_index = self.oracle.acknowledged();
         let time = self.member(member).wall_clock(now);
-        let running = self.member(member).running();
-        let leadership = running.core.leadership();
+        let process = self.member(member).running();
+        let leadership = process.core.leadership();
         let refusal = consensus::RaftRefusal::NotLeader;
         let (from, payload) = match input {
-            RaftThreadInput::Fetched { position, succeeded } => return running.core.fetched(position, succeeded),
-            RaftThreadInput::Transfer => return running.core.transfer(now, None),
+            RaftThreadInput::Fetched { position, succeeded } => return process.core.fetched(position, succeeded),
+            RaftThreadInput::Transfer => return process.core.transfer(now, None),
             RaftThreadInput::Change(change) => {
                 // The operator retries a refused change.
-                let _ = running.core.change(now, &change, || SimCall { client: None, token: 0, origin: None });
+                let _ = process.core.change(now, &change, || SimCall { client: None, token: 0, origin: None });
                 return;
             }
             RaftThreadInput::NetworkMessage(from, payload) => (from, *payload),
@@ -141,20 +141,20 @@ impl Simulation {
         match payload {
             NetworkMessage::Raft { messages, persisted, truncatable } => {
                 if let SimAddress::Member(from) = from {
-                    let known = running.persisted_by.entry(from).or_default();
-                    *known = persisted.max(*known);
+                    let persisted_index = process.persisted_by.entry(from).or_default();
+                    *persisted_index = persisted.max(*persisted_index);
                 }
-                running.progress.truncatable = running.progress.truncatable.max(truncatable);
-                messages.into_iter().for_each(|message| running.core.step(now, message));
+                process.progress.truncatable = process.progress.truncatable.max(truncatable);
+                messages.into_iter().for_each(|message| process.core.step(now, message));
             }
             NetworkMessage::Operation { call, .. } if !leadership.serving => {
                 self.send_reply(member, call, SimReply::Refused { refusal, leader: leadership.leader });
             }
             NetworkMessage::Operation { call, request } => {
                 let request = Request { time, ..*request };
-                running.core.submit(Proposal { requests: vec![request], ticket: call });
+                process.core.submit(Proposal { requests: vec![request], ticket: call });
             }
-            NetworkMessage::Read { call } => running.core.read(SimRead { call, min_index: acknowledged }),
+            NetworkMessage::Read { call } => process.core.read(SimRead { call, min_index: acknowledged_index }),
             NetworkMessage::Pull { .. } | NetworkMessage::File { .. } | NetworkMessage::Reply { .. } => {
                 unreachable!("the message is not for the Raft thread")
             }
@@ -171,10 +171,10 @@ impl Simulation {
 
     fn advance(&mut self, member: u64) {
         let now = self.now;
-        let running = self.member(member).running();
-        let progress = running.progress;
-        let persisted_by = &running.persisted_by;
-        running.core.advance(now, progress, |node| persisted_by.get(&node).copied().unwrap_or_default());
+        let process = self.member(member).running();
+        let progress = process.progress;
+        let persisted_by = &process.persisted_by;
+        process.core.advance(now, progress, |node| persisted_by.get(&node).copied().unwrap_or_default());
     }
 
     pub(super) fn perform_outputs(&mut self, member: u64) {
@@ -207,19 +207,19 @@ impl Simulation {
                 panic!("the log of member {member} ends at {last}, but {acknowledged} was acknowledged")
             }
             CoreOutput::Truncatable(index) => {
-                let known = &mut self.member(member).running().progress.truncatable;
-                *known = index.max(*known);
+                let truncatable_index = &mut self.member(member).running().progress.truncatable;
+                *truncatable_index = index.max(*truncatable_index);
             }
             CoreOutput::Refused(call, refusal) => {
                 let leader = self.member(member).running().core.leadership().leader;
                 self.send_reply(member, call, SimReply::Refused { refusal, leader });
             }
-            CoreOutput::Readable(SimRead { call, min_index }, applied) => {
+            CoreOutput::Readable(SimRead { call, min_index }, applied_index) => {
                 assert!(
-                    applied <= self.member(member).store.applied().index,
+                    applied_index <= self.member(member).store.applied().index,
                     "the read index exceeds the applied index"
                 );
-                self.oracle.check_read(min_index, applied);
+                self.oracle.check_read(min_index, applied_index);
                 self.send_reply(member, call, SimReply::Read);
             }
             CoreOutput::ReadRefused(SimRead { call, .. }, refusal) => {
@@ -260,15 +260,15 @@ impl Simulation {
         }
         let view = self.member(member).store.state();
         let mut commands = Vec::new();
-        if query::garbage_pending(view).expect("readable") {
+        if query::garbage_pending(view).expect("the state is readable") {
             commands.push(Command::GcStep(GcStep { limit: GC_STEP, grace_nanos: 0 }));
         }
-        let time = query::time(view).expect("readable");
-        if query::trash_is_due(view, time).expect("readable") {
+        let time = query::time(view).expect("the state is readable");
+        if query::trash_is_due(view, time).expect("the state is readable") {
             commands.push(Command::ExpireTrash(ExpireTrash { limit: GC_STEP }));
         }
         for storage in (0..STORAGES).map(storage) {
-            let replicas = query::due_deletes(view, storage, time, 9).expect("readable");
+            let replicas = query::due_deletes(view, storage, time, 9).expect("the state is readable");
             if !replicas.is_empty() {
                 commands.push(Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }));
             }

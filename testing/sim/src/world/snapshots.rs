@@ -19,11 +19,11 @@ impl Simulation {
             return;
         }
         let node = self.member(member);
-        let files = node.store.checkpoint();
-        let persisted = node.store.persisted();
-        let running = node.running();
-        running.exports.publish(files);
-        running.progress.persisted = running.progress.persisted.max(persisted);
+        let snapshot = node.store.checkpoint();
+        let persisted_index = node.store.persisted();
+        let process = node.running();
+        process.exports.publish(snapshot);
+        process.progress.persisted = process.progress.persisted.max(persisted_index);
         self.wake(member);
     }
 
@@ -39,10 +39,10 @@ impl Simulation {
     fn continue_fetch(&mut self, member: u64) {
         let node = self.member(member);
         let Some(pull) = &mut node.running.as_mut().expect("the member is running").pull else { return };
-        let missing = node.staging.as_ref().expect("a snapshot is being staged").missing();
-        let Some(file) = missing.filter(|_| pull.attempts < MAX_ATTEMPTS) else {
+        let missing_file = node.staging.as_ref().expect("a snapshot is being staged").missing();
+        let Some(file) = missing_file.filter(|_| pull.attempts < MAX_ATTEMPTS) else {
             let position = pull.position;
-            let succeeded = missing.is_none();
+            let succeeded = missing_file.is_none();
             node.running().pull = None;
             self.input(member, RaftThreadInput::Fetched { position, succeeded });
             return;
@@ -62,7 +62,7 @@ impl Simulation {
 
     pub(super) fn serve_file(&mut self, member: u64, from: SimAddress, position: (u64, u64), file: usize) {
         let export = self.member(member).running().exports.get(position);
-        let bytes = export.and_then(|files| files.files[file].clone());
+        let bytes = export.and_then(|snapshot| snapshot.files[file].clone());
         self.send(SimAddress::Member(member), from, NetworkMessage::File { position, file, bytes });
     }
 
@@ -89,11 +89,11 @@ impl Simulation {
 
     /// Starts a pending installation once the log thread and the apply thread are idle.
     pub(super) fn begin_installation(&mut self, member: u64) {
-        let running = self.member(member).running();
-        let idle = running.apply_queue.is_empty() && !running.applying;
-        if let Some(installation) = &mut running.installation
+        let process = self.member(member).running();
+        let is_apply_idle = process.apply_queue.is_empty() && !process.applying;
+        if let Some(installation) = &mut process.installation
             && installation.log_idle
-            && idle
+            && is_apply_idle
             && !installation.started
         {
             installation.started = true;
@@ -119,18 +119,18 @@ impl Simulation {
             return;
         }
         let node = self.member(member);
-        let applied = node.store.applied().clone();
+        let applied_state = node.store.applied().clone();
         let hash = node.store.state().hash();
         let formatted = node.formatted();
-        let running = node.running();
-        let installation = running.installation.take().expect("an installation is in progress");
-        assert_eq!(applied, installation.manifest.applied(), "the installed state differs from the manifest");
-        (running.progress.applied, running.progress.persisted) = (applied.index, applied.index);
-        running.progress.formatted = formatted;
-        running.core.installed();
+        let process = node.running();
+        let installation = process.installation.take().expect("an installation is in progress");
+        assert_eq!(applied_state, installation.manifest.applied(), "the installed state differs from the manifest");
+        (process.progress.applied, process.progress.persisted) = (applied_state.index, applied_state.index);
+        process.progress.formatted = formatted;
+        process.core.installed();
         self.stats.snapshots += 1;
-        self.trace(|_| format!("member {member} has installed the snapshot at {}", applied.index));
-        self.oracle.check_state(applied.index, hash);
+        self.trace(|_| format!("member {member} has installed the snapshot at {}", applied_state.index));
+        self.oracle.check_state(applied_state.index, hash);
         self.perform_outputs(member);
         self.wake(member);
     }
