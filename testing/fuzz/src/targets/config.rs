@@ -2,7 +2,8 @@ use std::path::Path;
 
 use config_tree::{ConfigNode, ValueOrigin};
 
-/// Parses the input as a configuration section, and each of its lines as a command-line override.
+/// Parses the input as a configuration section, and each of its lines as a command-line override. Returns whether the
+/// input is a valid section.
 ///
 /// The namenode's settings are omitted because its crate links RocksDB. They have the same value types.
 pub(crate) fn configuration(input: &[u8]) -> bool {

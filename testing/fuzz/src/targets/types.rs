@@ -7,6 +7,7 @@ use types::token::datanode::DatanodeKeys;
 use types::token::{Key, Keys, Right, Secret, Subject, Token};
 use types::{BlockId, ByteSize, ClusterId, GenStamp, InodeId, JobId, NodeId, Path, Timestamp, duration, text};
 
+/// Returns whether the input is an ACL in the format of an extended attribute, and checks that it round-trips.
 pub(crate) fn acl(input: &[u8]) -> bool {
     let Ok(Some(acl)) = Acl::of_xattr(input) else { return false };
     assert_eq!(Acl::of_xattr(&acl.to_xattr()), Ok(Some(acl.clone())));
@@ -14,36 +15,37 @@ pub(crate) fn acl(input: &[u8]) -> bool {
     true
 }
 
-/// Checks that a token is accepted only if it was signed with the key.
+/// Returns whether the input is accepted as a block token, and checks that it is only if it was signed with the key.
 pub(crate) fn block_token(input: &[u8]) -> bool {
     let block = BlockId::new(InodeId::new(0x12_3456), 3);
     let subject = Subject { cluster: ClusterId::from_bytes([7; 16]), block, generation: GenStamp::new(5) };
     let token = Token::from_bytes(input);
     let key = Key::new(2, &Secret::from_bytes([2; 32]));
-    let expires = Timestamp::from_nanos(1_700_000_000_000_000_000);
-    let valid = key.sign(&subject, Right::Write, expires);
+    let expiry = Timestamp::from_nanos(1_700_000_000_000_000_000);
+    let valid_token = key.sign(&subject, Right::Write, expiry);
     let keys: Keys = std::iter::once(key.clone()).collect();
-    let accepted = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
-    assert_eq!(accepted, token == valid);
+    let is_accepted = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
+    assert_eq!(is_accepted, token == valid_token);
 
     // A token may have codes for several datanodes. Only the first code for this datanode is checked.
     let node = NodeId::new(3);
     let node_key = Key::new(2, &key.secret_of(&[3; 32]));
-    let valid = key.sign_for(&subject, Right::Write, expires, [(node, &node_key)]);
+    let valid_token = key.sign_for(&subject, Right::Write, expiry, [(node, &node_key)]);
     let keys = DatanodeKeys::own(node, std::iter::once(node_key).collect());
-    let accepted_by_node = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
-    let filtered = token.only_for(|other| other == node);
+    let is_accepted_by_node = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
+    let node_token = token.only_for(|other| other == node);
     // `only_for` leaves a malformed token unchanged. It is rejected even if it starts with a valid token.
     let is_well_formed = token.only_for(|_| false) != token;
-    assert_eq!(accepted_by_node, is_well_formed && filtered.as_bytes().starts_with(valid.as_bytes()));
-    accepted || accepted_by_node
+    assert_eq!(is_accepted_by_node, is_well_formed && node_token.as_bytes().starts_with(valid_token.as_bytes()));
+    is_accepted || is_accepted_by_node
 }
 
-/// Checks that the records of a journal encode to the bytes from which they were read.
+/// Returns whether the input is a journal with at least one record, and checks that each record header encodes to the
+/// bytes from which it was read.
 pub(crate) fn journal(input: &[u8]) -> bool {
-    let read = |position: u64| input[position as usize..].first_chunk().copied().ok_or(position);
-    let records =
-        journal::records(PREAMBLE.len() as u64, input.len() as u64, read).expect("all reads are within the input");
+    let read_header = |position: u64| input[position as usize..].first_chunk().copied().ok_or(position);
+    let records = journal::records(PREAMBLE.len() as u64, input.len() as u64, read_header)
+        .expect("all reads are within the input");
     let mut position = PREAMBLE.len();
     for record in &records {
         assert!(input[position..].starts_with(&record.encode()));
@@ -58,8 +60,8 @@ pub(crate) fn byte_size(input: &[u8]) -> bool {
 }
 
 pub(crate) fn duration(input: &[u8]) -> bool {
-    let Some(parsed) = str::from_utf8(input).ok().and_then(|text| duration::parse(text).ok()) else { return false };
-    assert_eq!(duration::parse(&humantime::format_duration(parsed).to_string()), Ok(parsed));
+    let Some(value) = str::from_utf8(input).ok().and_then(|text| duration::parse(text).ok()) else { return false };
+    assert_eq!(duration::parse(&humantime::format_duration(value).to_string()), Ok(value));
     true
 }
 
@@ -83,9 +85,9 @@ pub(crate) fn path(input: &[u8]) -> bool {
 }
 
 pub(crate) fn text_file(input: &[u8]) -> bool {
-    let Ok(parsed) = text::decode(input) else { return false };
+    let Ok(content) = text::decode(input) else { return false };
     // A second byte-order mark is a character of the text.
-    assert!(parsed.starts_with('\u{feff}') || text::decode(parsed.as_bytes()).as_ref() == Ok(&parsed));
+    assert!(content.starts_with('\u{feff}') || text::decode(content.as_bytes()).as_ref() == Ok(&content));
     true
 }
 
