@@ -62,10 +62,10 @@ impl ClusterMonitor {
 }
 
 async fn serve_requests(config: Config, mut receiver: mpsc::Receiver<AssessmentSender>) {
-    let mut latest: Option<(Instant, Arc<Assessment>)> = None;
+    let mut cache: Option<(Instant, Arc<Assessment>)> = None;
     while let Some(request) = receiver.recv().await {
-        let assessment = match latest.take().filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL) {
-            Some(cached) => cached,
+        let assessment = match cache.take().filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL) {
+            Some(entry) => entry,
             None => {
                 let assessment = Arc::new(Assessment::ask(&config).await);
                 (Instant::now(), assessment)
@@ -73,6 +73,6 @@ async fn serve_requests(config: Config, mut receiver: mpsc::Receiver<AssessmentS
         };
         // The caller may have been cancelled.
         let _ = request.send(Arc::clone(&assessment.1));
-        latest = Some(assessment);
+        cache = Some(assessment);
     }
 }

@@ -83,17 +83,17 @@ mod tests {
 
     /// Returns the status and `Location` of the rejection, or `None` if the request is accepted.
     fn check_request(
-        from: &str,
+        peer_address: &str,
         tls: Option<TlsSession>,
         line: &str,
         headers: &[(&str, &str)],
     ) -> Option<(u16, Option<String>)> {
-        let (method, path) = line.split_once(' ').expect("a method and a path");
+        let (method, path) = line.split_once(' ').expect("the request line has a method and a path");
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let peer = HttpPeer { address: from.parse().expect("valid address"), tls };
+        let peer = HttpPeer { address: peer_address.parse().expect("valid address"), tls };
         let response = screen_request(&request.body(()).expect("valid"), peer, true)?;
         let location =
             response.headers().get(LOCATION).map(|location| location.to_str().expect("ASCII header").to_owned());
@@ -105,7 +105,8 @@ mod tests {
         const OTHER: &str = "10.0.0.9:9";
         let host = ("host", "nn1.example:8030");
         for line in ["GET /", "GET /metrics", "HEAD /files/a?b=c", "GET /api/v1/status"] {
-            let location = format!("https://nn1.example:8030{}", line.split_once(' ').expect("a path").1);
+            let location =
+                format!("https://nn1.example:8030{}", line.split_once(' ').expect("the request line has a path").1);
             assert_eq!(check_request(OTHER, None, line, &[host]), Some((308, Some(location))), "invariant 1");
             assert_eq!(check_request(OTHER, TLS, line, &[host]), None);
         }
@@ -124,8 +125,8 @@ mod tests {
         let foreign_host = ("host", "evil.example:8030");
         assert_eq!(check_request(LOCAL, None, "GET /metrics", &[foreign_host]), Some((421, None)), "invariant 3");
         // A proxy has its own host name and terminates TLS.
-        let forwarded = [("host", "storage.example"), ("x-forwarded-for", "10.0.0.9")];
-        assert_eq!(check_request(LOCAL, None, "GET /", &forwarded), None);
+        let proxy_headers = [("host", "storage.example"), ("x-forwarded-for", "10.0.0.9")];
+        assert_eq!(check_request(LOCAL, None, "GET /", &proxy_headers), None);
         for (site, status) in
             [("cross-site", Some(403)), ("same-site", Some(403)), ("same-origin", None), ("none", None)]
         {

@@ -95,8 +95,7 @@ impl HttpServer {
         let listen_error = |source| Error::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
-        let NodeEndpoints { verdict_of, mut registry, refresh_metrics: observe, health_probe: judge, pages } =
-            endpoints;
+        let NodeEndpoints { verdict_of, mut registry, refresh_metrics, health_probe, pages } = endpoints;
         let site = match (pages, &settings.secrets_key) {
             (Some(SiteBackend { cluster, config }), Some(path)) => {
                 Some(Site::new(config, cluster, SealingKey::load(path)?, settings.session_timeout))
@@ -105,7 +104,8 @@ impl HttpServer {
         };
         let metrics = HttpConnectionMetrics::default();
         metrics.register(registry.sub_registry_with_prefix("ashlar_http"));
-        let mut router = router(Arc::new(Probes::new(registry, verdict_of, observe, judge, site.clone())));
+        let mut router =
+            router(Arc::new(Probes::new(registry, verdict_of, refresh_metrics, health_probe, site.clone())));
         if let Some(site) = &site {
             router = router.merge(site::router(Arc::clone(site)));
         }

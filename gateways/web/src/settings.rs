@@ -95,9 +95,9 @@ mod tests {
             .check()
             .expect_err("TLS is required (invariant 1)");
         assert!(error.contains("configure a certificate with `tls`"), "{error}");
-        let encrypted =
+        let tls_settings =
             "listen = \"0.0.0.0:8030\"\ntls = { certificate = \"c\", key = \"k\" }\nmetrics_from = [\"10.0.0.0/8\"]";
-        assert_eq!(settings(encrypted).expect("valid").check(), Ok(()));
+        assert_eq!(settings(tls_settings).expect("valid").check(), Ok(()));
         assert!(
             settings("metrics_from = [\"example.com\"]")
                 .expect_err("a host name is not a network")

@@ -84,7 +84,7 @@ pub(crate) struct Site {
     config: Config,
     client: OnceCell<Client>,
     cluster: ClusterMonitor,
-    sealing: SealingKey,
+    sealing_key: SealingKey,
     sessions: SessionStore,
     attempts: SignInLimiter,
 }
@@ -101,14 +101,14 @@ impl Site {
     pub(crate) fn new(
         config: Config,
         cluster: ClusterMonitor,
-        sealing: SealingKey,
+        sealing_key: SealingKey,
         session_timeout: Duration,
     ) -> Arc<Self> {
         let user = User { uid: 0, gid: 0, groups: Vec::new() };
         let config = Config { user, op_timeout: LEADER_TIMEOUT.min(config.op_timeout), ..config };
         let sessions = SessionStore::new(session_timeout);
         let attempts = SignInLimiter::default();
-        Arc::new(Self { config, client: OnceCell::new(), cluster, sealing, sessions, attempts })
+        Arc::new(Self { config, client: OnceCell::new(), cluster, sealing_key, sessions, attempts })
     }
 
     /// Returns the superuser's client. It connects on first use, because the cluster may have no leader when this
@@ -178,8 +178,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
     ]
 }
 
-async fn asset(kind: &'static str, text: &'static str) -> Response {
-    ([(CONTENT_TYPE, kind), (CACHE_CONTROL, "max-age=300")], text).into_response()
+async fn asset(content_type: &'static str, text: &'static str) -> Response {
+    ([(CONTENT_TYPE, content_type), (CACHE_CONTROL, "max-age=300")], text).into_response()
 }
 
 /// Adds the security and cache headers that every response carries.

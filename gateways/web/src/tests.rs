@@ -83,7 +83,7 @@ async fn metrics_include_samples_and_health() {
         "ashlar_datanode_health_reasons 1",
         "ashlar_http_connections 1",
     ] {
-        assert!(text.lines().any(|found| found == line), "{line} in {text}");
+        assert!(text.lines().any(|actual| actual == line), "{line} in {text}");
     }
     server.close().await;
 }
@@ -97,14 +97,18 @@ async fn documented_metrics_exist() {
         .expect("an address is set");
     let metrics = get(&server, "/metrics").await;
     for prefix in ["ashlar_cluster_", "ashlar_http_"] {
-        let exported = telemetry::names_in(&metrics, prefix);
+        let exported_names = telemetry::names_in(&metrics, prefix);
         for text in [
             include_str!("../../../docs/operations/alerts.yml"),
             include_str!("../../../docs/operations/grafana.json"),
             include_str!("../../../docs/operations/monitoring.md"),
         ] {
-            let referenced = telemetry::names_in(text, prefix);
-            assert!(referenced.is_subset(&exported), "{:?}", referenced.difference(&exported).collect::<Vec<_>>());
+            let documented_names = telemetry::names_in(text, prefix);
+            assert!(
+                documented_names.is_subset(&exported_names),
+                "{:?}",
+                documented_names.difference(&exported_names).collect::<Vec<_>>()
+            );
         }
     }
     server.close().await;
@@ -124,12 +128,13 @@ async fn server_survives_malformed_requests() {
         assert!(response.starts_with("HTTP/1.1 200"), "{response}");
     }
     assert!(get(&server, "/no/such/page").await.starts_with("HTTP/1.1 404"));
-    let post =
+    let post_response =
         send(&server, "POST /healthz HTTP/1.1\r\nhost: 127.0.0.1\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
             .await;
-    assert!(post.starts_with("HTTP/1.1 405"), "{post}");
-    let large = format!("GET / HTTP/1.1\r\nhost: localhost\r\nx: {}\r\nconnection: close\r\n\r\n", "y".repeat(20_000));
-    assert!(send(&server, &large).await.starts_with("HTTP/1.1 431"));
+    assert!(post_response.starts_with("HTTP/1.1 405"), "{post_response}");
+    let large_request =
+        format!("GET / HTTP/1.1\r\nhost: localhost\r\nx: {}\r\nconnection: close\r\n\r\n", "y".repeat(20_000));
+    assert!(send(&server, &large_request).await.starts_with("HTTP/1.1 431"));
     assert!(send(&server, "\0\u{1}rubbish\r\n\r\n").await.starts_with("HTTP/1.1 400"));
     assert!(get(&server, "/livez").await.ends_with("alive\n"), "invariant 4");
     server.close().await;
@@ -137,15 +142,15 @@ async fn server_survives_malformed_requests() {
 
 #[tokio::test]
 async fn listening_is_optional_and_needs_loopback_or_tls() {
-    let public = HttpSettings { listen: Some(([0, 0, 0, 0], 0).into()), ..HttpSettings::default() };
-    let error = HttpServer::open(&public, endpoints(), CancellationToken::new())
+    let public_settings = HttpSettings { listen: Some(([0, 0, 0, 0], 0).into()), ..HttpSettings::default() };
+    let error = HttpServer::open(&public_settings, endpoints(), CancellationToken::new())
         .await
         .expect_err("TLS is required (invariant 1)");
     assert!(matches!(error, Error::Config(_)), "{error}");
-    let disabled = HttpServer::open(&HttpSettings::default(), endpoints(), CancellationToken::new())
+    let server = HttpServer::open(&HttpSettings::default(), endpoints(), CancellationToken::new())
         .await
         .expect("valid settings");
-    assert!(disabled.is_none());
+    assert!(server.is_none());
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl FromRequestParts<Arc<Site>> for ApiCaller {
 fn json_response(value: Result<impl Serialize, PageError>) -> Response {
     match value {
         Ok(value) => axum::Json(value).into_response(),
-        Err(failure) => failure.json(),
+        Err(error) => error.json(),
     }
 }
 
@@ -61,11 +61,11 @@ impl Site {
 }
 
 pub(super) async fn status(State(site): State<Arc<Site>>, caller: ApiCaller) -> Response {
-    json_response(site.assess().await.map(|cluster| visible_overview(&cluster, &caller.session)))
+    json_response(site.assess().await.map(|assessment| visible_overview(&assessment, &caller.session)))
 }
 
 pub(super) async fn datanodes(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
-    let to_reports = |cluster: Arc<Assessment>| match &cluster.facts.datanodes {
+    let to_reports = |assessment: Arc<Assessment>| match &assessment.facts.datanodes {
         Ok(reports) => Ok(reports.clone()),
         Err(reason) => Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, reason.clone())),
     };
@@ -83,13 +83,13 @@ struct NamenodeJson {
 }
 
 pub(super) async fn namenodes(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
-    let namenodes = site.assess().await.map(|cluster| {
+    let namenodes = site.assess().await.map(|assessment| {
         let to_json = |namenode: &client::health::Answer| NamenodeJson {
             address: namenode.address.clone(),
             status: namenode.status.as_ref().ok().cloned(),
             error: namenode.status.as_ref().err().cloned(),
         };
-        cluster.facts.namenodes.iter().map(to_json).collect::<Vec<_>>()
+        assessment.facts.namenodes.iter().map(to_json).collect::<Vec<_>>()
     });
     json_response(namenodes)
 }
@@ -180,13 +180,13 @@ pub(super) async fn file(State(site): State<Arc<Site>>, caller: ApiCaller, uri: 
         let mut blocks = None;
         match attributes.kind {
             Kind::Directory => {
-                let (found, has_more) = client.list_page(&path, &after).await?;
-                entries = Some(found);
+                let (page, has_more) = client.list_page(&path, &after).await?;
+                entries = Some(page);
                 more = Some(has_more);
             }
             Kind::File => {
-                let (found, _) = site.blocks(&client, &path).await?;
-                blocks = Some(found.into_iter().map(BlockJson::from).collect());
+                let (file_blocks, _) = site.blocks(&client, &path).await?;
+                blocks = Some(file_blocks.into_iter().map(BlockJson::from).collect());
             }
             Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => {}
         }

@@ -49,13 +49,13 @@ impl SignInLimiter {
             counts.retain(|_, failures| failures.count_at(now) > 0.0);
         }
         let sources = sources_of(address, key);
-        let highest = sources
+        let max_failures = sources
             .iter()
             .filter_map(|source| counts.get(source))
             .map(|failures| failures.count_at(now))
             .fold(0.0, f64::max);
-        if highest + 1.0 > BURST {
-            return Err(DECAY_INTERVAL.mul_f64(highest + 1.0 - BURST));
+        if max_failures + 1.0 > BURST {
+            return Err(DECAY_INTERVAL.mul_f64(max_failures + 1.0 - BURST));
         }
         if counts.len() + sources.len() > MAX_TRACKED {
             return Err(DECAY_INTERVAL);
@@ -88,30 +88,30 @@ mod tests {
 
     #[test]
     fn failures_are_limited_and_decay_over_time() {
-        let attempts = SignInLimiter::default();
+        let limiter = SignInLimiter::default();
         let [address, other_address]: [IpAddr; 2] =
             ["127.0.0.1", "127.0.0.2"].map(|text| text.parse().expect("valid address"));
         let now = Instant::now();
         for _ in 0..10 {
-            assert_eq!(attempts.begin(address, "K", now), Ok(()));
+            assert_eq!(limiter.begin(address, "K", now), Ok(()));
         }
-        let wait = attempts.begin(address, "OTHER", now).expect_err("the address has reached the limit");
+        let wait = limiter.begin(address, "OTHER", now).expect_err("the address has reached the limit");
         assert!(wait <= DECAY_INTERVAL, "{wait:?}");
-        assert!(attempts.begin(other_address, "K", now).is_err(), "the key has reached the limit");
-        assert_eq!(attempts.begin(other_address, "OTHER", now), Ok(()));
+        assert!(limiter.begin(other_address, "K", now).is_err(), "the key has reached the limit");
+        assert_eq!(limiter.begin(other_address, "OTHER", now), Ok(()));
         let later = now + DECAY_INTERVAL + Duration::from_secs(1);
-        assert_eq!(attempts.begin(address, "K", later), Ok(()));
-        assert!(attempts.begin(address, "K", later).is_err());
+        assert_eq!(limiter.begin(address, "K", later), Ok(()));
+        assert!(limiter.begin(address, "K", later).is_err());
     }
 
     #[test]
     fn successful_attempts_are_not_limited() {
-        let attempts = SignInLimiter::default();
+        let limiter = SignInLimiter::default();
         let address = "127.0.0.1".parse().expect("valid address");
         let now = Instant::now();
         for _ in 0..100 {
-            assert_eq!(attempts.begin(address, "K", now), Ok(()));
-            attempts.record_success(address, "K", now);
+            assert_eq!(limiter.begin(address, "K", now), Ok(()));
+            limiter.record_success(address, "K", now);
         }
     }
 }

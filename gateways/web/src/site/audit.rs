@@ -35,7 +35,7 @@ struct AuditRow {
 
 impl From<&AuditEntry> for AuditRow {
     fn from(entry: &AuditEntry) -> Self {
-        let denied = entry.refused.is_some_and(|code| code.kind() == types::ErrorKind::Denied);
+        let is_denied = entry.refused.is_some_and(|code| code.kind() == types::ErrorKind::Denied);
         Self {
             time: format_time(entry.time),
             user: match entry.uid {
@@ -48,7 +48,7 @@ impl From<&AuditEntry> for AuditRow {
             path: printable(&entry.path),
             to: printable(&entry.to),
             result: entry.refused.map_or_else(|| "ok".to_owned(), |code| code.to_string()),
-            tone: match (denied, entry.refused) {
+            tone: match (is_denied, entry.refused) {
                 (true, _) => "bad",
                 (false, Some(_)) => "warn",
                 (false, None) => "good",
@@ -71,9 +71,9 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
     }
     match site.recent_audit(&session).await {
         Ok(entries) => {
-            let lines = entries.iter().map(AuditRow::from).collect();
-            ok(&AuditPage { frame: PageFrame::new("Audit", "audit", &session), lines })
+            let rows = entries.iter().map(AuditRow::from).collect();
+            ok(&AuditPage { frame: PageFrame::new("Audit", "audit", &session), lines: rows })
         }
-        Err(failure) => failure.page(&session),
+        Err(error) => error.page(&session),
     }
 }

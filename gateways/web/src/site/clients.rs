@@ -111,7 +111,7 @@ struct ClientSessionRow {
 impl ClientSessionRow {
     fn new(session: &ClientSession) -> Self {
         let files: Vec<_> = session.locked.iter().take(MAX_LOCKED_FILES).map(|path| printable(path)).collect();
-        let others = if session.locked.len() > files.len() { " and other files" } else { "" };
+        let suffix = if session.locked.len() > files.len() { " and other files" } else { "" };
         let locks = thousands(session.locks.into());
         Self {
             id: session.id.get(),
@@ -119,21 +119,21 @@ impl ClientSessionRow {
             opened: format_time(session.opened),
             silent: age(session.silent),
             open_files: thousands(session.open_files.into()),
-            locks: if files.is_empty() { locks } else { format!("{locks} in {}{others}", files.join(", ")) },
+            locks: if files.is_empty() { locks } else { format!("{locks} in {}{suffix}", files.join(", ")) },
         }
     }
 }
 
 async fn list_sessions(
     site: &Site,
-    cluster: &Assessment,
+    assessment: &Assessment,
     viewer: &WebSession,
     after: Option<u64>,
 ) -> Result<SessionListing, PageError> {
     viewer.check_confirmed()?;
     let no_leader = || PageError::new(StatusCode::SERVICE_UNAVAILABLE, "no leader has reported them");
     // The list takes several requests, and each first waits for all configured namenodes, even a hung one.
-    let namenodes = vec![cluster.facts.leader_address().ok_or_else(no_leader)?];
+    let namenodes = vec![assessment.facts.leader_address().ok_or_else(no_leader)?];
     let admin = Admin::unconnected(&Config { namenodes, ..site.config.clone() });
     // Fetch one extra row to detect a next page.
     let request = admin.sessions_after(after.map(SessionId::new), MAX_ROWS + 1);
@@ -157,16 +157,16 @@ pub(super) async fn page(
     if !session.superuser {
         return PageError::superusers_only().page(&session);
     }
-    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
-    let sessions = list_sessions(&site, &cluster, &session, after).await;
+    let Some(assessment) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
+    let sessions = list_sessions(&site, &assessment, &session, after).await;
     // Mirrors name directories, which requires confirmed rights (invariant 6).
-    let mirrors = cluster.mirrors().filter(|_| session.check_confirmed().is_ok());
+    let mirrors = assessment.mirrors().filter(|_| session.check_confirmed().is_ok());
     ok(&ClientsPage {
         frame: PageFrame::new("Clients", "clients", &session),
-        gateways: cluster.gateways().map(gateway_rows).ok_or_else(|| "no namenode has reported them".to_owned()),
+        gateways: assessment.gateways().map(gateway_rows).ok_or_else(|| "no namenode has reported them".to_owned()),
         mirrors: mirrors.map(mirror_rows).ok_or_else(|| "no leader has reported them".to_owned()),
         sessions: sessions.map_err(|error| error.message),
-        session_count: cluster.facts.leader().map(|_| thousands(cluster.overview().sessions)),
+        session_count: assessment.facts.leader().map(|_| thousands(assessment.overview().sessions)),
         is_first_page: after.is_none(),
     })
 }

@@ -73,7 +73,7 @@ impl DatanodeCard {
     fn new(report: &DatanodeReport, details: &[VolumeDetails]) -> Self {
         let shows_media = details.iter().any(|details| details.medium != Medium::default());
         let details: Vec<_> = details.iter().filter(|details| details.node == report.node).collect();
-        let unavailable = details.iter().filter(|details| details.storage.is_none());
+        let unavailable_volumes = details.iter().filter(|details| details.storage.is_none());
         let (state, tone) = match report.liveness {
             Liveness::Alive => ("alive", "good"),
             Liveness::Suspect => ("silent", "warn"),
@@ -82,8 +82,8 @@ impl DatanodeCard {
         let service = match report.service {
             Service::InService => None,
             Service::Decommissioning => {
-                let left = report.tally.map(|tally| format!(": {} blocks left", thousands(tally.left())));
-                Some(format!("leaving{}", left.unwrap_or_default()))
+                let progress = report.tally.map(|tally| format!(": {} blocks left", thousands(tally.left())));
+                Some(format!("leaving{}", progress.unwrap_or_default()))
             }
             Service::Decommissioned => Some("decommissioned".to_owned()),
             Service::Maintenance { until } => Some(format!("maintenance until {}", format_time(until))),
@@ -109,7 +109,7 @@ impl DatanodeCard {
                     VolumeView::new(storage, volume, shows_media)
                 })
                 .collect(),
-            unavailable: unavailable
+            unavailable: unavailable_volumes
                 .map(|volume| (volume.path.display().to_string(), volume.failure.clone().unwrap_or_default()))
                 .collect(),
         }
@@ -169,8 +169,8 @@ fn troubled_racks(reports: &[&DatanodeReport]) -> Vec<String> {
         *affected += usize::from(needs_attention(report));
         *total += 1;
     }
-    let affected = racks.into_iter().filter(|(_, (affected, _))| *affected > 0);
-    affected.map(|(rack, (affected, total))| format!("{affected} of {total} in rack {rack}")).collect()
+    let affected_racks = racks.into_iter().filter(|(_, (affected, _))| *affected > 0);
+    affected_racks.map(|(rack, (affected, total))| format!("{affected} of {total} in rack {rack}")).collect()
 }
 
 pub(super) async fn page(
@@ -178,8 +178,8 @@ pub(super) async fn page(
     session: WebSession,
     Query(PageQuery { skip }): Query<PageQuery>,
 ) -> Response {
-    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
-    let mut reports: Vec<_> = cluster.facts.datanodes.iter().flatten().collect();
+    let Some(assessment) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
+    let mut reports: Vec<_> = assessment.facts.datanodes.iter().flatten().collect();
     let total = reports.len();
     let skip = if total > PAGE_SIZE { skip.min(total - 1) } else { 0 };
     let end = total.min(skip + PAGE_SIZE);
@@ -194,8 +194,8 @@ pub(super) async fn page(
     });
     ok(&DatanodesPage {
         frame: PageFrame::new("Datanodes", "datanodes", &session),
-        datanodes: reports[skip..end].iter().map(|report| DatanodeCard::new(report, &cluster.volumes)).collect(),
-        alert: cluster.facts.datanodes.as_ref().err().cloned(),
+        datanodes: reports[skip..end].iter().map(|report| DatanodeCard::new(report, &assessment.volumes)).collect(),
+        alert: assessment.facts.datanodes.as_ref().err().cloned(),
         pages,
     })
 }

@@ -83,10 +83,11 @@ impl DirectoryEntryView {
 impl ListingView {
     async fn read(client: &Client, target: &RequestPath, attributes: &Attributes) -> Result<Self, PageError> {
         let RequestPath { path, after } = target;
-        let (entries, more) = client.list_page(path, after).await?;
+        let (entries, has_more) = client.list_page(path, after).await?;
         let users = client.user_names().await?;
-        let after =
-            |last: &client::Entry| format!("/files/{}?after={}", encode(path), encode_query(last.name.as_bytes()));
+        let next_page_url = |last_entry: &client::Entry| {
+            format!("/files/{}?after={}", encode(path), encode_query(last_entry.name.as_bytes()))
+        };
         let usage = attributes.usage.unwrap_or_default();
         let summary = format!(
             "{} and {} below, {}",
@@ -94,7 +95,7 @@ impl ListingView {
             count(usage.directories, "directory", "directories"),
             size(usage.bytes)
         );
-        let next = entries.last().filter(|_| more).map(after);
+        let next = entries.last().filter(|_| has_more).map(next_page_url);
         let is_in_snapshot = client::is_in_snapshot(attributes.inode);
         let details = if is_in_snapshot { None } else { Some(Box::pin(DirectoryDetails::read(client, path)).await) };
         let entries = entries.iter().map(|entry| DirectoryEntryView::new(path, entry, &users)).collect();
@@ -111,7 +112,7 @@ pub(super) async fn page(
     status: StatusCode,
     forms: FormState,
 ) -> Response {
-    let listing = ListingView::read(client, target, attributes).await.map_err(|failure| failure.message);
+    let listing = ListingView::read(client, target, attributes).await.map_err(|error| error.message);
     render_page(session, target, listing, status, forms)
 }
 
@@ -123,7 +124,7 @@ pub(super) fn render_page(
     status: StatusCode,
     forms: FormState,
 ) -> Response {
-    let here = PathView::new(&target.path);
-    let frame = PageFrame::new(here.printable.clone(), "files", session);
-    render(status, &DirectoryPage { frame, here, listing, later: !target.after.is_empty(), forms })
+    let path_view = PathView::new(&target.path);
+    let frame = PageFrame::new(path_view.printable.clone(), "files", session);
+    render(status, &DirectoryPage { frame, here: path_view, listing, later: !target.after.is_empty(), forms })
 }

@@ -97,7 +97,7 @@ async fn read_snapshots(client: &Client, path: &Path) -> Option<SnapshotsCard> {
     // Older namenodes do not support this request.
     let directory = client.snapshots(path).await.ok()??;
     let newest = directory.snapshots.iter().rev().take(NEWEST_SNAPSHOTS);
-    let newest: Vec<_> = newest.map(|snapshot| measure(client, path, snapshot)).collect();
+    let newest: Vec<_> = newest.map(|snapshot| snapshot_link(client, path, snapshot)).collect();
     Some(SnapshotsCard {
         count: format!("{} of at most {}", thousands(directory.count.into()), thousands(directory.limit.into())),
         schedules: directory.schedules.iter().map(describe_schedule).collect(),
@@ -107,11 +107,15 @@ async fn read_snapshots(client: &Client, path: &Path) -> Option<SnapshotsCard> {
 }
 
 fn describe_schedule(schedule: &SnapshotSchedule) -> String {
-    let kept = count(schedule.keep.into(), "snapshot", "snapshots");
-    format!("Every {}, keeping {kept}; the next is due at {}", interval(schedule.every), format_time(schedule.next))
+    let retention = count(schedule.keep.into(), "snapshot", "snapshots");
+    format!(
+        "Every {}, keeping {retention}; the next is due at {}",
+        interval(schedule.every),
+        format_time(schedule.next)
+    )
 }
 
-async fn measure(client: &Client, directory: &Path, snapshot: &Snapshot) -> SnapshotLink {
+async fn snapshot_link(client: &Client, directory: &Path, snapshot: &Snapshot) -> SnapshotLink {
     let [held, exclusive] = match tokio::time::timeout(MEASURE_TIMEOUT, client.snapshot_space(snapshot)).await {
         Ok(Ok(space)) => [space.held.get(), space.exclusive.get()].map(size),
         Ok(Err(_)) | Err(_) => ["unknown"; 2].map(str::to_owned),

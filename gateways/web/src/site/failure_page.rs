@@ -38,9 +38,9 @@ struct ErrorPage {
 
 /// Handles unknown routes. Without a session, the response has no body and thus reveals no navigation.
 pub(super) async fn not_found(session: Option<WebSession>) -> Response {
-    let failure = PageError::new(StatusCode::NOT_FOUND, "page not found");
+    let error = PageError::new(StatusCode::NOT_FOUND, "page not found");
     match session {
-        Some(session) => failure.page(&session),
+        Some(session) => error.page(&session),
         None => StatusCode::NOT_FOUND.into_response(),
     }
 }

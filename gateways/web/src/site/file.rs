@@ -79,13 +79,13 @@ impl BlockView {
             true => replica(location, "", "unreachable"),
             false => replica(location, "good", ""),
         });
-        let damaged = block.bad.iter().map(|location| replica(location, "bad", "damaged"));
+        let damaged_replicas = block.bad.iter().map(|location| replica(location, "bad", "damaged"));
         Self {
             id: block.block.to_string(),
             range: format!("{} at {}", size(block.length.get()), size(block.offset)),
             tone,
             state,
-            replicas: replicas.chain(damaged).collect(),
+            replicas: replicas.chain(damaged_replicas).collect(),
         }
     }
 }
@@ -114,17 +114,17 @@ impl Site {
         client.access(path, READ).await?;
         let mut check = client.admin().fsck(path, true, false).await?;
         let mut blocks = Vec::new();
-        let mut more = 0;
+        let mut omitted_blocks = 0;
         while let Some((findings, _)) = check.next_detailed().await? {
             for DetailedFinding { finding, stripe, .. } in findings {
                 match finding.what {
                     Found::Block(block) if blocks.len() < MAX_BLOCKS => blocks.push((block, stripe)),
-                    Found::Block(_) => more += 1,
+                    Found::Block(_) => omitted_blocks += 1,
                     Found::Broken(_) => {}
                 }
             }
         }
-        Ok((blocks, more))
+        Ok((blocks, omitted_blocks))
     }
 }
 
@@ -137,7 +137,7 @@ pub(super) async fn page(
     status: StatusCode,
     forms: FormState,
 ) -> Response {
-    let here = PathView::new(path);
+    let path_view = PathView::new(path);
     let is_file = attributes.kind == Kind::File;
     // The page must render even if the cluster fails. Owners are then shown as numbers.
     let users = client.user_names().await.unwrap_or_default();
@@ -162,31 +162,34 @@ pub(super) async fn page(
     }
     let (blocks, more_blocks) = match is_file {
         true => match site.blocks(client, path).await {
-            Ok((blocks, more)) => {
-                let cluster = site.cluster.assess().await;
-                let datanodes = cluster.as_deref().map_or(&[][..], datanodes);
+            Ok((blocks, omitted_blocks)) => {
+                let assessment = site.cluster.assess().await;
+                let datanodes = assessment.as_deref().map_or(&[][..], datanodes);
                 (
                     Ok(blocks
                         .iter()
                         .map(|(block, stripe)| BlockView::new(block, stripe.as_ref(), datanodes))
                         .collect()),
-                    more,
+                    omitted_blocks,
                 )
             }
-            Err(failure) => (Err(failure.message), 0),
+            Err(error) => (Err(error.message), 0),
         },
         false => (Ok(Vec::new()), 0),
     };
-    let frame = PageFrame::new(here.printable.clone(), "files", session);
-    let download = is_file.then(|| format!("/download/{}", here.encoded));
+    let frame = PageFrame::new(path_view.printable.clone(), "files", session);
+    let download = is_file.then(|| format!("/download/{}", path_view.encoded));
     let more_blocks = (more_blocks > 0).then(|| count(more_blocks, "block", "blocks"));
     let is_in_snapshot = client::is_in_snapshot(attributes.inode);
     let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
-    render(status, &FilePage { frame, here, facts, download, versions, blocks, more_blocks, forms, is_in_snapshot })
+    render(
+        status,
+        &FilePage { frame, here: path_view, facts, download, versions, blocks, more_blocks, forms, is_in_snapshot },
+    )
 }
 
-fn datanodes(cluster: &Assessment) -> &[DatanodeReport] {
-    cluster.facts.datanodes.as_deref().unwrap_or_default()
+fn datanodes(assessment: &Assessment) -> &[DatanodeReport] {
+    assessment.facts.datanodes.as_deref().unwrap_or_default()
 }
 
 #[cfg(test)]

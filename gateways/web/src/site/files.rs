@@ -30,7 +30,7 @@ pub(super) async fn root(state: State<Arc<Site>>, session: WebSession, uri: Uri)
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     match RequestPath::from_uri(&uri, "/files/") {
         Ok(target) => render_page(&site, &session, target, StatusCode::OK, FormState::default()).await,
-        Err(failure) => failure.page(&session),
+        Err(error) => error.page(&session),
     }
 }
 
@@ -42,9 +42,9 @@ pub(super) async fn render_page(
     status: StatusCode,
     forms: FormState,
 ) -> Response {
-    let error_page = |failure: PageError, ancestor: &Path| match forms.has_error() {
-        true => Err(failure.message),
-        false => Ok(failure.page_at(session, &target.path, ancestor)),
+    let error_page = |error: PageError, ancestor: &Path| match forms.has_error() {
+        true => Err(error.message),
+        false => Ok(error.page_at(session, &target.path, ancestor)),
     };
     let response = match site.client_for(session).await {
         Ok(client) => match client.lstat(&target.path).await {
@@ -56,19 +56,21 @@ pub(super) async fn render_page(
             }
             Err(error) => error_page(error.into(), &deepest_directory(&client, &target.path).await),
         },
-        Err(failure) => error_page(failure, &Path::root()),
+        Err(error) => error_page(error, &Path::root()),
     };
     response.unwrap_or_else(|reason| directory::render_page(session, &target, Err(reason), status, forms))
 }
 
 /// Returns the longest prefix of `path` that is an existing directory.
 async fn deepest_directory(client: &Client, path: &Path) -> Path {
-    let mut last = Path::root();
+    let mut ancestor = Path::root();
     for name in path.names() {
-        match last.join(name.clone()) {
-            Ok(next) if client.lstat(&next).await.is_ok_and(|found| found.is_directory()) => last = next,
+        match ancestor.join(name.clone()) {
+            Ok(child) if client.lstat(&child).await.is_ok_and(|attributes| attributes.is_directory()) => {
+                ancestor = child
+            }
             _ => break,
         }
     }
-    last
+    ancestor
 }

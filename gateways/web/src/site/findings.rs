@@ -39,8 +39,8 @@ impl From<&HealthFinding> for FindingCard {
 }
 
 /// Returns the overview for a session. The assessment was made as the superuser, so other users get it without paths.
-pub(super) fn visible_overview(cluster: &Assessment, session: &WebSession) -> DetailedOverview {
-    let mut overview = cluster.detailed_overview();
+pub(super) fn visible_overview(assessment: &Assessment, session: &WebSession) -> DetailedOverview {
+    let mut overview = assessment.detailed_overview();
     if !session.superuser || session.check_confirmed().is_err() {
         remove_paths(&mut overview);
     }

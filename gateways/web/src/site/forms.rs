@@ -44,9 +44,9 @@ pub(super) async fn make_directory(
 ) -> Response {
     let mut target = match RequestPath::from_uri(&uri, "/make-directory/") {
         Ok(target) => target,
-        Err(failure) => return failure.page(&session),
+        Err(error) => return error.page(&session),
     };
-    let created = async {
+    let operation = async {
         session.check(&form.form_token)?;
         form.directory.as_deref().map_or(Ok(()), |directory| target.set_path(directory))?;
         let path = child(&target.path, form.name.as_bytes())?;
@@ -54,7 +54,7 @@ pub(super) async fn make_directory(
         client.mkdir(&path, MkdirOptions { mode: 0o755, ..MkdirOptions::default() }).await?;
         Ok::<_, PageError>(path)
     };
-    match created.await {
+    match operation.await {
         Ok(path) => redirect_to(&path),
         Err(PageError { status, message }) => {
             let reason = match status {
@@ -83,13 +83,13 @@ pub(super) async fn take_snapshot(
 ) -> Response {
     let target = match RequestPath::from_uri(&uri, "/take-snapshot/") {
         Ok(target) => target,
-        Err(failure) => return failure.page(&session),
+        Err(error) => return error.page(&session),
     };
-    let created = async {
+    let operation = async {
         session.check(&form.form_token)?;
         Ok::<_, PageError>(site.client_for(&session).await?.create_snapshot(&target.path, &form.name).await?)
     };
-    match created.await {
+    match operation.await {
         Ok(_) => redirect_to(&target.path),
         Err(PageError { status, message }) => {
             render_page(&site, &session, target, status, FormState { snapshot: Some(message), ..FormState::default() })
@@ -113,18 +113,18 @@ pub(super) async fn rename(
 ) -> Response {
     let target = match RequestPath::from_uri(&uri, "/rename/") {
         Ok(target) => target,
-        Err(failure) => return failure.page(&session),
+        Err(error) => return error.page(&session),
     };
-    let moved = async {
+    let operation = async {
         session.check(&form.form_token)?;
         let bad_request =
             |error| PageError::new(StatusCode::BAD_REQUEST, format!("{}: {error}", printable(form.to.as_bytes())));
-        let to = Path::parse(form.to.as_bytes()).map_err(bad_request)?;
-        site.client_for(&session).await?.rename(&target.path, &to, false).await?;
-        Ok::<_, PageError>(to)
+        let destination = Path::parse(form.to.as_bytes()).map_err(bad_request)?;
+        site.client_for(&session).await?.rename(&target.path, &destination, false).await?;
+        Ok::<_, PageError>(destination)
     };
-    match moved.await {
-        Ok(to) => redirect_to(&to),
+    match operation.await {
+        Ok(destination) => redirect_to(&destination),
         Err(PageError { status, message }) => {
             let reason = match status {
                 StatusCode::CONFLICT => {
@@ -152,14 +152,14 @@ pub(super) async fn remove(
 ) -> Response {
     let target = match RequestPath::from_uri(&uri, "/remove/") {
         Ok(target) => target,
-        Err(failure) => return failure.page(&session),
+        Err(error) => return error.page(&session),
     };
-    let removed = async {
+    let operation = async {
         session.check(&form.form_token)?;
         site.client_for(&session).await?.trash(&target.path, true).await?;
         Ok::<_, PageError>(target.path.split_last().map_or_else(Path::root, |(parent, _)| parent))
     };
-    match removed.await {
+    match operation.await {
         Ok(parent) => redirect_to(&parent),
         Err(PageError { status, message }) => {
             render_page(&site, &session, target, status, FormState { change: Some(message), ..FormState::default() })

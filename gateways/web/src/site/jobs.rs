@@ -54,7 +54,7 @@ struct JobCard {
     more_held: u64,
 }
 
-fn describe(plan: &JobPlan) -> String {
+fn describe_plan(plan: &JobPlan) -> String {
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             let percent = f64::from(*threshold_permille) / 10.0;
@@ -70,7 +70,7 @@ fn describe(plan: &JobPlan) -> String {
 }
 
 /// Formats the progress in bytes or blocks. Returns an empty string if the job has no measurable progress.
-fn progress(job: &Job) -> String {
+fn format_progress(job: &Job) -> String {
     if job.total == 0 {
         return String::new();
     }
@@ -85,7 +85,7 @@ impl From<&Job> for JobCard {
     fn from(job: &Job) -> Self {
         Self {
             number: job.id.get(),
-            description: describe(&job.plan),
+            description: describe_plan(&job.plan),
             owner: job.owner.clone(),
             reason: job.reason.clone(),
             state: job.state.word(),
@@ -107,13 +107,13 @@ impl From<&Job> for JobCard {
                 JobPlan::Scrub { .. } => "The remaining replicas are checked later, at the usual rate.",
             },
             percent: percent(job.done, job.total),
-            progress: progress(job),
+            progress: format_progress(job),
             eta: job.eta.map(age),
             note: job.note.clone(),
             started: format_time(job.started),
             ended: format_time(job.changed),
             result: job.result.clone().unwrap_or_default(),
-            held: job.held.iter().map(|held| (printable(held.name().as_bytes()), held.why())).collect(),
+            held: job.held.iter().map(|blocker| (printable(blocker.name().as_bytes()), blocker.why())).collect(),
             more_held: job.held_total.saturating_sub(job.held.len() as u64),
         }
     }
@@ -133,18 +133,18 @@ async fn render_page(site: &Site, session: &WebSession, alert: Option<PageError>
     let (jobs, tasks) = tokio::join!(site.jobs(), TasksCard::read(site));
     let jobs = match jobs {
         Ok(jobs) => jobs,
-        Err(failure) => return alert.unwrap_or(failure).page(session),
+        Err(error) => return alert.unwrap_or(error).page(session),
     };
-    let (ended, running): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.state.has_ended());
-    let status = alert.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let (ended_jobs, running_jobs): (Vec<&Job>, Vec<&Job>) = jobs.iter().partition(|job| job.state.has_ended());
+    let status = alert.as_ref().map_or(StatusCode::OK, |error| error.status);
     let page = JobsPage {
         frame: PageFrame::new("Jobs", "jobs", session),
-        running: running.into_iter().map(JobCard::from).collect(),
+        running: running_jobs.into_iter().map(JobCard::from).collect(),
         // Show the newest first.
-        ended: ended.into_iter().rev().map(JobCard::from).collect(),
+        ended: ended_jobs.into_iter().rev().map(JobCard::from).collect(),
         tasks: tasks.map_err(|error| error.message),
         may_control: session.superuser,
-        alert: alert.map(|failure| failure.message),
+        alert: alert.map(|error| error.message),
     };
     render(status, &page)
 }
@@ -160,7 +160,7 @@ pub(super) struct JobForm {
 pub(super) async fn control(State(site): State<Arc<Site>>, session: WebSession, Form(form): Form<JobForm>) -> Response {
     match form.execute(&site, &session).await {
         Ok(()) => Redirect::to("/jobs").into_response(),
-        Err(failure) => render_page(&site, &session, Some(failure)).await,
+        Err(error) => render_page(&site, &session, Some(error)).await,
     }
 }
 

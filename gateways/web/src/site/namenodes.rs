@@ -41,23 +41,24 @@ struct NamenodeCard {
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
-    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
-    let facts = &cluster.facts;
+    let Some(assessment) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
+    let facts = &assessment.facts;
     let leader = facts.leader();
     let group = leader.or_else(|| facts.namenodes.iter().find_map(|namenode| namenode.status.as_ref().ok()));
     let member = |namenode: &Answer| {
         let address = namenode.address.clone();
-        let configured = group.and_then(|group| group.members.iter().find(|member| member.address == address));
+        let configured_member = group.and_then(|group| group.members.iter().find(|member| member.address == address));
         match &namenode.status {
             Ok(status) => {
                 let is_leader = facts.claimed_leader().is_some_and(|leader| leader.node == status.node);
-                let votes = group.and_then(|group| group.members.iter().find(|member| member.node == status.node));
+                let group_member =
+                    group.and_then(|group| group.members.iter().find(|member| member.node == status.node));
                 NamenodeCard {
                     name: format!("nn{}", status.node.get()),
                     address,
                     state: if is_leader { "leader" } else { "follower" },
                     tone: if is_leader { "lead" } else { "good" },
-                    votes: votes.is_none_or(|member| member.voter),
+                    votes: group_member.is_none_or(|member| member.voter),
                     stalled: status.stalled,
                     error: None,
                     term: status.term.to_string(),
@@ -74,11 +75,11 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
                 }
             }
             Err(error) => NamenodeCard {
-                name: configured.map_or_else(|| "?".to_owned(), |member| format!("nn{}", member.node.get())),
+                name: configured_member.map_or_else(|| "?".to_owned(), |member| format!("nn{}", member.node.get())),
                 address,
                 state: "unreachable",
                 tone: "bad",
-                votes: configured.is_none_or(|member| member.voter),
+                votes: configured_member.is_none_or(|member| member.voter),
                 stalled: false,
                 error: Some(error.clone()),
                 term: String::new(),
@@ -101,7 +102,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
             .namenodes
             .iter()
             .filter_map(|namenode| namenode.status.as_ref().ok())
-            .map(|s| s.term)
+            .map(|status| status.term)
             .max()
             .unwrap_or(0),
         members,

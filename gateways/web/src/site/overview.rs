@@ -79,7 +79,7 @@ struct RedundancyCard {
 }
 
 /// Describes the space that removed files still occupy, and when it is freed.
-fn removed(occupancy: &Occupancy) -> Vec<String> {
+fn describe_removed_space(occupancy: &Occupancy) -> Vec<String> {
     let trash = (occupancy.trash > 0).then(|| format!("{} in the trash", size(occupancy.trash)));
     let deleted = occupancy.deleted_until.map(|until| {
         let bytes = if occupancy.deleted == 0 { "replicas".to_owned() } else { size(occupancy.deleted) };
@@ -104,10 +104,10 @@ fn summarize(findings: &[HealthFinding]) -> String {
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
-    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
+    let Some(assessment) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let DetailedOverview {
         overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, ..
-    } = visible_overview(&cluster, &session);
+    } = visible_overview(&assessment, &session);
     let members = overview.members.iter().map(|member| NamenodeRow {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
@@ -126,15 +126,15 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
     });
     let space = overview.space.as_ref().map(|space| {
         let used_percent = percent(space.used, space.capacity);
-        let taken = percent(space.capacity.saturating_sub(space.free), space.capacity);
+        let taken_percent = percent(space.capacity.saturating_sub(space.free), space.capacity);
         SpaceCard {
             used: size(space.used),
             free: size(space.free),
             capacity: size(space.capacity),
             used_percent,
-            taken_percent: taken.max(used_percent),
+            taken_percent: taken_percent.max(used_percent),
             others: occupancy.as_ref().map(|occupancy| size(occupancy.others)),
-            removed: occupancy.as_ref().map(removed).unwrap_or_default(),
+            removed: occupancy.as_ref().map(describe_removed_space).unwrap_or_default(),
             snapshots: occupancy.as_ref().map(|occupancy| occupancy.snapshots).filter(|bytes| *bytes > 0).map(size),
         }
     });

@@ -108,10 +108,10 @@ pub(super) fn format_time(time: Timestamp) -> String {
 
 /// Formats permission bits as `rwxr-x---`.
 pub(super) fn mode(mode: u32) -> String {
-    let special = [(0o4000, 2, 's', 'S'), (0o2000, 5, 's', 'S'), (0o1000, 8, 't', 'T')];
+    let special_bits = [(0o4000, 2, 's', 'S'), (0o2000, 5, 's', 'S'), (0o1000, 8, 't', 'T')];
     let mut text: Vec<char> =
         (0..9).map(|index| if mode & (0o400 >> index) == 0 { '-' } else { ['r', 'w', 'x'][index % 3] }).collect();
-    for (bit, index, executable, not_executable) in special {
+    for (bit, index, executable, not_executable) in special_bits {
         if mode & bit != 0 {
             text[index] = if text[index] == 'x' { executable } else { not_executable };
         }

@@ -42,7 +42,7 @@ pub(crate) struct WebSession {
     /// Whether the user is root or a member of the supergroup.
     pub(crate) superuser: bool,
     /// The error, if the key could not be looked up for this request.
-    unconfirmed: Option<String>,
+    lookup_error: Option<String>,
     last_used: Instant,
 }
 
@@ -59,7 +59,7 @@ impl WebSession {
     /// Returns a session for one request that carries an access key. It has no form token, so it cannot change
     /// anything.
     pub(super) fn for_request(user: User, access_key: String, superuser: bool) -> Self {
-        Self { user, access_key, form_token: String::new(), superuser, unconfirmed: None, last_used: Instant::now() }
+        Self { user, access_key, form_token: String::new(), superuser, lookup_error: None, last_used: Instant::now() }
     }
 
     /// Rejects a form that lacks this session's token (invariant 3 of the site).
@@ -69,7 +69,7 @@ impl WebSession {
 
     /// Fails unless the key was validated for this request (invariant 6 of the site).
     pub(super) fn check_confirmed(&self) -> Result<(), PageError> {
-        self.unconfirmed.clone().map_or(Ok(()), |reason| Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, reason)))
+        self.lookup_error.clone().map_or(Ok(()), |reason| Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, reason)))
     }
 
     pub(crate) fn has_form_token(&self, form_token: &str) -> bool {
@@ -80,16 +80,16 @@ impl WebSession {
 /// The open sessions, by the token in their cookie.
 pub(super) struct SessionStore {
     timeout: Duration,
-    open: Mutex<HashMap<String, WebSession>>,
+    sessions: Mutex<HashMap<String, WebSession>>,
 }
 
 impl SessionStore {
     pub(super) fn new(timeout: Duration) -> Self {
-        Self { timeout, open: Mutex::default() }
+        Self { timeout, sessions: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, WebSession>> {
-        self.open.lock()
+        self.sessions.lock()
     }
 
     /// Opens a session and returns its `Set-Cookie` value.
@@ -103,34 +103,34 @@ impl SessionStore {
         let token = random_token()?;
         let form_token = random_token()?;
         let now = Instant::now();
-        let mut open = self.lock();
-        open.retain(|_, session| now - session.last_used < self.timeout);
-        if open.len() >= MAX_SESSIONS
+        let mut sessions = self.lock();
+        sessions.retain(|_, session| now - session.last_used < self.timeout);
+        if sessions.len() >= MAX_SESSIONS
             && let Some(oldest) =
-                open.iter().min_by_key(|(_, session)| session.last_used).map(|(token, _)| token.clone())
+                sessions.iter().min_by_key(|(_, session)| session.last_used).map(|(token, _)| token.clone())
         {
-            open.remove(&oldest);
+            sessions.remove(&oldest);
         }
-        open.insert(
+        sessions.insert(
             token.clone(),
-            WebSession { user, access_key, form_token, superuser, unconfirmed: None, last_used: now },
+            WebSession { user, access_key, form_token, superuser, lookup_error: None, last_used: now },
         );
         Ok(cookie(&token, encrypted, ""))
     }
 
     /// Returns the unexpired session of a request, and resets its idle time.
     pub(super) fn find(&self, headers: &HeaderMap, encrypted: bool) -> Option<WebSession> {
-        let token = token(headers, encrypted)?;
-        let mut open = self.lock();
+        let token = session_token(headers, encrypted)?;
+        let mut sessions = self.lock();
         // The lookup need not take constant time: its duration does not help to guess 256 random bits.
-        let session = open.get_mut(&token).filter(|session| session.last_used.elapsed() < self.timeout)?;
+        let session = sessions.get_mut(&token).filter(|session| session.last_used.elapsed() < self.timeout)?;
         session.last_used = Instant::now();
         Some(session.clone())
     }
 
     /// Ends the session of a request, and returns the `Set-Cookie` value that deletes its cookie.
     pub(super) fn end(&self, headers: &HeaderMap, encrypted: bool) -> HeaderValue {
-        if let Some(token) = token(headers, encrypted) {
+        if let Some(token) = session_token(headers, encrypted) {
             self.lock().remove(&token);
         }
         cookie("", encrypted, "; Max-Age=0")
@@ -149,7 +149,7 @@ impl Site {
                 self.sessions.end(&parts.headers, encrypted);
                 None
             }
-            Err(error) => Some(WebSession { unconfirmed: Some(error.to_string()), ..session }),
+            Err(error) => Some(WebSession { lookup_error: Some(error.to_string()), ..session }),
         }
     }
 
@@ -168,16 +168,16 @@ fn cookie_name(encrypted: bool) -> &'static str {
     if encrypted { ENCRYPTED_COOKIE_NAME } else { COOKIE_NAME }
 }
 
-fn cookie(token: &str, encrypted: bool, rest: &str) -> HeaderValue {
+fn cookie(token: &str, encrypted: bool, attributes: &str) -> HeaderValue {
     let secure = if encrypted { "; Secure" } else { "" };
-    let text = format!("{}={token}; Path=/; SameSite=Strict; HttpOnly{secure}{rest}", cookie_name(encrypted));
+    let text = format!("{}={token}; Path=/; SameSite=Strict; HttpOnly{secure}{attributes}", cookie_name(encrypted));
     HeaderValue::from_str(&text).expect("the cookie is a valid header value")
 }
 
-fn token(headers: &HeaderMap, encrypted: bool) -> Option<String> {
+fn session_token(headers: &HeaderMap, encrypted: bool) -> Option<String> {
     let cookies = headers.get_all(COOKIE).iter().filter_map(|value| value.to_str().ok());
     let mut pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    let (_, token) = pairs.find(|(found, _)| *found == cookie_name(encrypted))?;
+    let (_, token) = pairs.find(|(name, _)| *name == cookie_name(encrypted))?;
     (token.len() == 2 * TOKEN_BYTES).then(|| token.to_owned())
 }
 
@@ -239,7 +239,13 @@ mod tests {
     }
 
     fn headers(cookie: &HeaderValue) -> HeaderMap {
-        let pair = cookie.to_str().expect("ASCII header").split(';').next().expect("a name-value pair").to_owned();
+        let pair = cookie
+            .to_str()
+            .expect("ASCII header")
+            .split(';')
+            .next()
+            .expect("the cookie has a name and a value")
+            .to_owned();
         let mut headers = HeaderMap::new();
         headers.insert(COOKIE, format!("other=1; {pair}").parse().expect("valid header"));
         headers
@@ -248,11 +254,11 @@ mod tests {
     #[test]
     fn cookie_identifies_session_until_sign_out() {
         let sessions = SessionStore::new(Duration::from_secs(60));
-        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
+        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("the session starts");
         let text = cookie.to_str().expect("ASCII header");
         assert!(text.contains("HttpOnly") && text.contains("SameSite=Strict") && text.contains("Path=/"), "{text}");
         let headers = headers(&cookie);
-        let session = sessions.find(&headers, false).expect("signed in");
+        let session = sessions.find(&headers, false).expect("the session exists");
         assert_eq!((session.user.uid, session.access_key.as_str()), (7, "K"));
         assert!(
             session.has_form_token(&session.form_token) && !session.has_form_token("") && !session.has_form_token("x")
@@ -267,27 +273,28 @@ mod tests {
     #[test]
     fn tls_cookie_is_secure_and_host_only() {
         let sessions = SessionStore::new(Duration::from_secs(60));
-        let cookie = sessions.begin(user(), "K".to_owned(), false, true).expect("random bytes");
+        let cookie = sessions.begin(user(), "K".to_owned(), false, true).expect("the session starts");
         let text = cookie.to_str().expect("ASCII header");
         assert!(text.starts_with("__Host-ashlar_session=") && text.contains("; Secure"), "{text}");
         assert!(sessions.find(&headers(&cookie), true).is_some());
-        let unprefixed = HeaderValue::from_str(text.trim_start_matches("__Host-")).expect("valid header");
+        let unprefixed_cookie = HeaderValue::from_str(text.trim_start_matches("__Host-")).expect("valid header");
         assert!(
-            sessions.find(&headers(&unprefixed), true).is_none() && sessions.find(&headers(&cookie), false).is_none()
+            sessions.find(&headers(&unprefixed_cookie), true).is_none()
+                && sessions.find(&headers(&cookie), false).is_none()
         );
     }
 
     #[test]
     fn sessions_expire_and_are_bounded() {
         let sessions = SessionStore::new(Duration::ZERO);
-        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
+        let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("the session starts");
         assert!(sessions.find(&headers(&cookie), false).is_none());
         let sessions = SessionStore::new(Duration::from_secs(60));
-        let first = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
+        let first_cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("the session starts");
         for _ in 0..MAX_SESSIONS {
-            sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
+            sessions.begin(user(), "K".to_owned(), false, false).expect("the session starts");
         }
         assert_eq!(sessions.lock().len(), MAX_SESSIONS);
-        assert!(sessions.find(&headers(&first), false).is_none(), "the oldest is evicted");
+        assert!(sessions.find(&headers(&first_cookie), false).is_none(), "the oldest is evicted");
     }
 }

@@ -94,12 +94,12 @@ impl Site {
             return Err(SignInError::RateLimited(wait.as_secs() + 1));
         }
         let client = self.superuser().await.map_err(|error| SignInError::Failed(error.into()))?;
-        let found = match client.objects().access_key(id).await {
-            Ok(found) => Some(found),
+        let stored_key = match client.objects().access_key(id).await {
+            Ok(key) => Some(key),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => None,
             Err(error) => return Err(SignInError::Failed(error.into())),
         };
-        let expected = found.as_ref().and_then(|key| match self.sealing.open(id, &key.sealed) {
+        let expected = stored_key.as_ref().and_then(|key| match self.sealing_key.open(id, &key.sealed) {
             Ok(expected) => Some(expected),
             Err(error) => {
                 warn!(access_key = id, %error, "cannot decrypt a secret");
@@ -110,7 +110,7 @@ impl Site {
         let expected = Sha256::digest(expected.as_ref().map_or("", |expected| expected.as_str()));
         let is_match = bool::from(expected.as_slice().ct_eq(Sha256::digest(secret).as_slice()));
         // The key of a disabled user is treated as unknown.
-        match found.filter(|key| is_match && !secret.is_empty() && !key.disabled) {
+        match stored_key.filter(|key| is_match && !secret.is_empty() && !key.disabled) {
             Some(key) => {
                 self.attempts.record_success(from.ip(), id, Instant::now());
                 Ok(key.user)
@@ -154,7 +154,7 @@ pub(super) async fn submit(
     let SignInForm { access_key, secret_key, next } = form;
     let access_key = access_key.trim().to_owned();
     let next = local_path(&next).to_owned();
-    let signed_in = async {
+    let sign_in = async {
         let user = site.authenticate(from, &access_key, secret_key.trim()).await?;
         let superuser = site.is_superuser(&user).await.map_err(|error| SignInError::Failed(error.into()))?;
         info!(%from, access_key, uid = user.uid, "signed in");
@@ -165,7 +165,7 @@ pub(super) async fn submit(
             ))
         })
     };
-    match signed_in.await {
+    match sign_in.await {
         Ok(cookie) => with_cookie(Redirect::to(&next).into_response(), cookie),
         Err(rejection) => {
             let alert = Some(rejection.message());

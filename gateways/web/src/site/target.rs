@@ -24,8 +24,8 @@ impl PathView {
         let mut prefix = Path::root();
         for name in path.names() {
             // A prefix of a valid path is valid.
-            let Ok(joined) = prefix.join(name.clone()) else { break };
-            prefix = joined;
+            let Ok(next_prefix) = prefix.join(name.clone()) else { break };
+            prefix = next_prefix;
             crumbs.push((printable(name.as_bytes()), format!("/files/{}", encode(&prefix))));
         }
         let printable = printable(&path.to_bytes());
@@ -58,10 +58,10 @@ pub(super) struct RequestPath {
 
 impl RequestPath {
     pub(super) fn from_uri(uri: &Uri, prefix: &str) -> Result<Self, PageError> {
-        let rest = uri.path().strip_prefix(prefix).unwrap_or_default();
+        let encoded_path = uri.path().strip_prefix(prefix).unwrap_or_default();
         let after =
             uri.query().into_iter().flat_map(|query| query.split('&')).find_map(|pair| pair.strip_prefix("after="));
-        Ok(Self { path: parse(rest)?, after: after.map(decode).unwrap_or_default() })
+        Ok(Self { path: parse(encoded_path)?, after: after.map(decode).unwrap_or_default() })
     }
 
     /// Replaces the path with the value of a form field. Programs that post to plain `/upload` or `/make-directory`

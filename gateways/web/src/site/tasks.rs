@@ -33,13 +33,13 @@ pub(super) struct TaskRow {
 impl TasksCard {
     pub(super) async fn read(site: &Site) -> Result<Self, PageError> {
         let admin = site.superuser().await?.admin();
-        let (tasks, cluster) = tokio::join!(admin.background_tasks(), site.cluster.assess());
+        let (tasks, assessment) = tokio::join!(admin.background_tasks(), site.cluster.assess());
         let (period, mut tasks) = tasks?;
         tasks.sort_by_key(|task| task.pause.is_none() && task.blocked.is_empty() && task.left == 0);
         Ok(Self {
             period: age(period),
             rows: tasks.iter().map(TaskRow::new).collect(),
-            backlog: cluster.as_deref().map(backlog).unwrap_or_default(),
+            backlog: assessment.as_deref().map(backlog).unwrap_or_default(),
         })
     }
 }
@@ -65,19 +65,19 @@ impl TaskRow {
     }
 }
 
-fn backlog(cluster: &Assessment) -> Vec<String> {
+fn backlog(assessment: &Assessment) -> Vec<String> {
     let nonzero = |number, singular, plural| (number > 0).then(|| count(number, singular, plural));
     let mut lines = Vec::new();
-    if let Some(blocks) = cluster.overview().redundancy {
+    if let Some(blocks) = assessment.overview().redundancy {
         lines.extend(nonzero(blocks.missing, "missing block", "missing blocks"));
         lines.extend(nonzero(blocks.under_replicated, "under-replicated block", "under-replicated blocks"));
         lines.extend(nonzero(blocks.corrupt_replicas, "damaged replica", "damaged replicas"));
     }
-    if let Some(stripes) = &cluster.stripes {
+    if let Some(stripes) = &assessment.stripes {
         lines.extend(nonzero(stripes.degraded(), "degraded stripe", "degraded stripes"));
         lines.extend(nonzero(stripes.retiring, "stripe to retire", "stripes to retire"));
-        let uncoded: u64 = stripes.waiting.iter().map(|waiting| waiting.bytes).sum();
-        lines.extend((uncoded > 0).then(|| format!("{} to code", size(uncoded))));
+        let uncoded_bytes: u64 = stripes.waiting.iter().map(|entry| entry.bytes).sum();
+        lines.extend((uncoded_bytes > 0).then(|| format!("{} to code", size(uncoded_bytes))));
     }
     lines
 }

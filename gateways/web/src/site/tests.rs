@@ -13,12 +13,12 @@ use crate::origin::RequestOrigin;
 /// Returns a site whose cluster is unreachable.
 fn site() -> Arc<Site> {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let sealing = SealingKey::create(&dir.path().join("secrets.key")).expect("a key");
+    let sealing_key = SealingKey::create(&dir.path().join("secrets.key")).expect("the key file is created");
     // Nothing listens on port 1.
     let op_timeout = Duration::from_millis(20);
     let config = Config { namenodes: vec!["127.0.0.1:1".to_owned()], op_timeout, ..Config::default() };
     let cluster = ClusterMonitor::watch(config.clone(), CancellationToken::new());
-    Site::new(config, cluster, sealing, Duration::from_secs(60))
+    Site::new(config, cluster, sealing_key, Duration::from_secs(60))
 }
 
 fn origin() -> RequestOrigin {
@@ -28,11 +28,12 @@ fn origin() -> RequestOrigin {
 /// Opens a session, and returns its cookie and form token.
 fn sign_in(site: &Site, uid: u32) -> (String, String) {
     let user = User { uid, gid: uid, groups: Vec::new() };
-    let cookie = site.sessions.begin(user, "KEY".to_owned(), uid == 0, false).expect("random bytes");
-    let cookie = cookie.to_str().expect("valid UTF-8").split(';').next().expect("a name-value pair").to_owned();
+    let cookie = site.sessions.begin(user, "KEY".to_owned(), uid == 0, false).expect("the session starts");
+    let cookie =
+        cookie.to_str().expect("valid UTF-8").split(';').next().expect("the cookie has a name and a value").to_owned();
     let mut headers = HeaderMap::new();
     headers.insert(COOKIE, cookie.parse().expect("valid"));
-    let token = site.sessions.find(&headers, false).expect("signed in").form_token;
+    let token = site.sessions.find(&headers, false).expect("the session exists").form_token;
     (cookie, token)
 }
 
@@ -50,31 +51,34 @@ async fn send(site: &Arc<Site>, method: &str, path: &str, cookie: Option<&str>, 
     (response.status(), response)
 }
 
-async fn text(response: Response) -> String {
-    let bytes = response.into_body().collect().await.expect("a body").to_bytes();
+async fn body_text(response: Response) -> String {
+    let bytes = response.into_body().collect().await.expect("the body is readable").to_bytes();
     String::from_utf8(bytes.to_vec()).expect("valid UTF-8")
 }
 
 /// Checks invariant 1 for every route and method.
 #[tokio::test]
 async fn every_route_requires_a_session() {
-    let other = site();
+    let other_site = site();
     let site = site();
-    let (signed_out, token) = sign_in(&site, 0);
-    send(&site, "POST", "/sign-out", Some(&signed_out), &format!("form_token={token}")).await;
-    let forged = format!("ashlar_session={}", "0".repeat(64));
-    let (foreign, _) = sign_in(&other, 0);
+    let (signed_out_cookie, token) = sign_in(&site, 0);
+    send(&site, "POST", "/sign-out", Some(&signed_out_cookie), &format!("form_token={token}")).await;
+    let forged_cookie = format!("ashlar_session={}", "0".repeat(64));
+    let (foreign_cookie, _) = sign_in(&other_site, 0);
     let paths = routes().into_iter().map(|(path, _)| path.replace("{*path}", "a/b"));
     for path in paths.filter(|path| path != "/sign-in" && !path.starts_with("/assets/")) {
-        for cookie in [None, Some(&*forged), Some(&*signed_out), Some(&*foreign)] {
+        for cookie in [None, Some(&*forged_cookie), Some(&*signed_out_cookie), Some(&*foreign_cookie)] {
             for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
                 let (status, response) =
                     send(&site, method, &path, cookie, &format!("form_token={token}&name=d")).await;
-                let is_refused = match response.headers().get(LOCATION).map(|to| to.to_str().expect("valid UTF-8")) {
-                    // A GET of a form's URL redirects to the page that contains the form.
-                    Some(to) => to.starts_with("/sign-in") || (method != "POST" && to.starts_with("/files")),
-                    None => [StatusCode::UNAUTHORIZED, StatusCode::METHOD_NOT_ALLOWED].contains(&status),
-                };
+                let is_refused =
+                    match response.headers().get(LOCATION).map(|location| location.to_str().expect("valid UTF-8")) {
+                        // A GET of a form's URL redirects to the page that contains the form.
+                        Some(location) => {
+                            location.starts_with("/sign-in") || (method != "POST" && location.starts_with("/files"))
+                        }
+                        None => [StatusCode::UNAUTHORIZED, StatusCode::METHOD_NOT_ALLOWED].contains(&status),
+                    };
                 assert!(is_refused && response.headers().get(SET_COOKIE).is_none(), "{method} {path}: {response:?}");
             }
         }
@@ -88,7 +92,7 @@ async fn changes_require_the_form_token() {
     for form in ["form_token=&name=d", &format!("form_token={}&name=d", "0".repeat(64))] {
         let (status, response) = send(&site, "POST", "/make-directory/", Some(&cookie), form).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
-        assert!(text(response).await.contains("belongs to another session"));
+        assert!(body_text(response).await.contains("belongs to another session"));
         let (status, _) = send(&site, "POST", "/sign-out", Some(&cookie), form).await;
         assert_eq!(status, StatusCode::FORBIDDEN, "invariant 3");
     }
@@ -106,7 +110,7 @@ async fn audit_page_requires_superuser() {
     let (cookie, _) = sign_in(&site, 1000);
     let (status, response) = send(&site, "GET", "/audit", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
-    assert!(!text(response).await.contains("href=\"/audit\""), "the audit tab must be hidden");
+    assert!(!body_text(response).await.contains("href=\"/audit\""), "the audit tab must be hidden");
     let (status, _) = send(&site, "GET", "/api/v1/audit", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
 }
@@ -117,7 +121,7 @@ async fn clients_page_requires_superuser() {
     let (cookie, _) = sign_in(&site, 1000);
     let (status, response) = send(&site, "GET", "/clients", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
-    assert!(!text(response).await.contains("href=\"/clients\""));
+    assert!(!body_text(response).await.contains("href=\"/clients\""));
 }
 
 #[tokio::test]
@@ -125,7 +129,7 @@ async fn unreachable_cluster_shows_clients_as_unknown() {
     let site = site();
     let (cookie, _) = sign_in(&site, 0);
     let (status, response) = send(&site, "GET", "/clients", Some(&cookie), "").await;
-    let page = text(response).await;
+    let page = body_text(response).await;
     assert_eq!(status, StatusCode::OK);
     for list in ["gateways", "mirrors", "sessions"] {
         assert!(page.contains(&format!("The {list} are unknown")), "{page}");
@@ -153,7 +157,12 @@ async fn responses_carry_security_headers() {
     let (cookie, _) = sign_in(&site, 0);
     for path in ["/sign-in", "/", "/no/such", "/assets/page.js"] {
         let (_, response) = send(&site, "GET", path, Some(&cookie), "").await;
-        let policy = response.headers().get(CONTENT_SECURITY_POLICY).expect("a policy").to_str().expect("valid UTF-8");
+        let policy = response
+            .headers()
+            .get(CONTENT_SECURITY_POLICY)
+            .expect("the policy header is set")
+            .to_str()
+            .expect("valid UTF-8");
         assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"), "{path}: {policy}");
         assert_eq!(response.headers().get(X_CONTENT_TYPE_OPTIONS).expect("the header is set"), "nosniff");
     }
@@ -167,7 +176,7 @@ async fn unreachable_cluster_is_shown_as_unavailable() {
     let site = site();
     let (cookie, _) = sign_in(&site, 0);
     let (status, response) = send(&site, "GET", "/", Some(&cookie), "").await;
-    let page = text(response).await;
+    let page = body_text(response).await;
     assert_eq!(status, StatusCode::OK);
     assert!(page.contains("unavailable") && page.contains("no namenode answers"), "{page}");
     let (status, _) = send(&site, "GET", "/namenodes", Some(&cookie), "").await;
@@ -183,11 +192,11 @@ async fn names_from_urls_are_escaped() {
     {
         let (_, response) = send(&site, "GET", &format!("/files/{name}"), Some(&cookie), "").await;
         assert!(response.headers().get(SET_COOKIE).is_none());
-        let page = text(response).await;
+        let page = body_text(response).await;
         assert!(!page.contains("<script>alert") && !page.contains("<img src=x"), "invariant 4: {page}");
     }
     let (_, response) = send(&site, "GET", "/sign-in?next=%22%3E%3Cscript%3E", None, "").await;
-    assert!(!text(response).await.contains("\"><script>"), "invariant 4");
+    assert!(!body_text(response).await.contains("\"><script>"), "invariant 4");
 }
 
 #[tokio::test]
@@ -196,7 +205,7 @@ async fn rejected_form_keeps_path_and_input() {
     let (cookie, token) = sign_in(&site, 0);
     let form = format!("form_token={token}&name=%3Ci%3E+%22new%22");
     let (status, response) = send(&site, "POST", "/make-directory/photos/2026", Some(&cookie), &form).await;
-    let page = text(response).await;
+    let page = body_text(response).await;
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{page}");
     for part in
         ["value=\"&#60;i&#62; &#34;new&#34;\"", "href=\"/files/photos\"", "action=\"/make-directory/photos/2026\""]
@@ -205,12 +214,12 @@ async fn rejected_form_keeps_path_and_input() {
     }
     let (_, response) = send(&site, "GET", "/make-directory/photos/2026", Some(&cookie), "").await;
     assert_eq!(
-        response.headers().get(LOCATION).expect("a redirect"),
+        response.headers().get(LOCATION).expect("the response is a redirect"),
         "/files/photos/2026",
         "a reload must redirect to the directory"
     );
     let (_, response) = send(&site, "GET", "/files/photos/2026", Some(&cookie), "").await;
-    assert!(text(response).await.contains("href=\"/files/photos\""), "the parent is linked");
+    assert!(body_text(response).await.contains("href=\"/files/photos\""), "the parent is linked");
 }
 
 #[tokio::test]
@@ -220,5 +229,8 @@ async fn sign_in_redirects_back_to_form_page() {
     request.headers_mut().insert("referer", "http://127.0.0.1:8030/files/a?after=b".parse().expect("valid"));
     request.extensions_mut().insert(origin());
     let response = router(site).oneshot(request).await.expect("the router is infallible");
-    assert_eq!(response.headers().get(LOCATION).expect("a redirect"), "/sign-in?next=%2Ffiles%2Fa%3Fafter%3Db");
+    assert_eq!(
+        response.headers().get(LOCATION).expect("the response is a redirect"),
+        "/sign-in?next=%2Ffiles%2Fa%3Fafter%3Db"
+    );
 }

@@ -27,14 +27,14 @@ const MAX_FIELD_BYTES: usize = 16 << 10;
 const MAX_LISTED_ERRORS: usize = 10;
 
 pub(super) async fn download(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
-    let opened = async {
+    let open = async {
         let RequestPath { path, .. } = RequestPath::from_uri(&uri, "/download/")?;
         let reader = site.client_for(&session).await?.open_pinned(&path).await?;
         Ok::<_, PageError>((path, reader))
     };
-    match opened.await {
+    match open.await {
         Ok((path, reader)) => file_response(&path, reader),
-        Err(failure) => failure.page(&session),
+        Err(error) => error.page(&session),
     }
 }
 
@@ -78,7 +78,7 @@ fn read_error(error: &MultipartError) -> PageError {
 struct UploadForm {
     has_valid_token: bool,
     overwrite: bool,
-    stored: u64,
+    stored_files: u64,
     failures: Vec<PageError>,
 }
 
@@ -94,18 +94,18 @@ pub(super) async fn upload(State(site): State<Arc<Site>>, session: WebSession, u
     if let Err(failure) = upload.receive(&site, &session, &mut target, form).await {
         upload.failures.push(failure);
     }
-    let UploadForm { overwrite, stored, failures, .. } = upload;
+    let UploadForm { overwrite, stored_files, failures, .. } = upload;
     let Some(PageError { status, .. }) = failures.first() else {
         return Redirect::to(&format!("/files/{}", encode(&target.path))).into_response();
     };
     let status = *status;
-    let more = failures.len().saturating_sub(MAX_LISTED_ERRORS) as u64;
+    let omitted_errors = failures.len().saturating_sub(MAX_LISTED_ERRORS) as u64;
     let mut errors: Vec<String> = failures.into_iter().take(MAX_LISTED_ERRORS).map(|failure| failure.message).collect();
-    if more > 0 {
-        errors.push(format!("and {} more", count(more, "file", "files")));
+    if omitted_errors > 0 {
+        errors.push(format!("and {} more", count(omitted_errors, "file", "files")));
     }
-    if stored > 0 {
-        errors.push(format!("{} stored", count(stored, "other file is", "other files are")));
+    if stored_files > 0 {
+        errors.push(format!("{} stored", count(stored_files, "other file is", "other files are")));
     }
     render_page(&site, &session, target, status, FormState { upload: errors, overwrite, ..FormState::default() }).await
 }
@@ -121,14 +121,14 @@ impl UploadForm {
         let mut name = None;
         while let Some(field) = form.next_field().await.map_err(|error| read_error(&error))? {
             match field.name().unwrap_or_default() {
-                "form_token" => self.has_valid_token = session.has_form_token(&text(field).await?),
-                "directory" => target.set_path(&text(field).await?)?,
-                "overwrite" => self.overwrite = text(field).await? == "yes",
-                "name" => name = Some(decode(&text(field).await?)),
+                "form_token" => self.has_valid_token = session.has_form_token(&read_text_field(field).await?),
+                "directory" => target.set_path(&read_text_field(field).await?)?,
+                "overwrite" => self.overwrite = read_text_field(field).await? == "yes",
+                "name" => name = Some(decode(&read_text_field(field).await?)),
                 "file" => {
                     let name = name.take().unwrap_or_else(|| file_name(field.headers()));
                     match self.store(site, session, &target.path, &name, field).await {
-                        Ok(()) => self.stored += 1,
+                        Ok(()) => self.stored_files += 1,
                         Err(failure) => self.failures.push(failure),
                     }
                 }
@@ -138,7 +138,7 @@ impl UploadForm {
                 }
             }
         }
-        match self.stored == 0 && self.failures.is_empty() {
+        match self.stored_files == 0 && self.failures.is_empty() {
             true => Err(PageError::new(StatusCode::BAD_REQUEST, "no file was selected")),
             false => Ok(()),
         }
@@ -160,8 +160,8 @@ impl UploadForm {
             return Err(PageError::new(StatusCode::BAD_REQUEST, "no file was selected"));
         }
         let path = child(directory, name)?;
-        let stored = store(&site.client_for(session).await?, &path, self.overwrite, field).await;
-        stored.map_err(|failure| match failure.status {
+        let result = store(&site.client_for(session).await?, &path, self.overwrite, field).await;
+        result.map_err(|failure| match failure.status {
             StatusCode::CONFLICT if !self.overwrite => {
                 let remedy = "to overwrite it, select the replace option and upload it again";
                 PageError::new(failure.status, format!("{} already exists: {remedy}", printable(name)))
@@ -197,7 +197,7 @@ fn file_name(headers: &HeaderMap) -> Vec<u8> {
     decoded
 }
 
-async fn text(mut field: Field<'_>) -> Result<String, PageError> {
+async fn read_text_field(mut field: Field<'_>) -> Result<String, PageError> {
     let mut bytes = Vec::new();
     while let Some(chunk) = field.chunk().await.map_err(|error| read_error(&error))? {
         if bytes.len() + chunk.len() > MAX_FIELD_BYTES {

@@ -70,14 +70,14 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
 async fn render_page(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
     let items = match site.list_trash(session).await {
         Ok(items) => items,
-        Err(failure) => return alert.unwrap_or(failure).page(session),
+        Err(error) => return alert.unwrap_or(error).page(session),
     };
-    let status = alert.as_ref().map_or(StatusCode::OK, |failure| failure.status);
+    let status = alert.as_ref().map_or(StatusCode::OK, |error| error.status);
     let page = TrashPage {
         frame: PageFrame::new("Trash", "files", session),
         items: items.iter().rev().take(MAX_ITEMS).map(TrashItemView::from).collect(),
         more: items.len() > MAX_ITEMS,
-        alert: alert.map(|failure| failure.message),
+        alert: alert.map(|error| error.message),
     };
     render(status, &page)
 }
@@ -104,10 +104,10 @@ pub(super) async fn control(
             ("restore", Some(item)) => {
                 let items = site.list_trash(&session).await?;
                 client.restore_trash(uid, TrashId::new(item), None, true).await?;
-                let from =
+                let original_path =
                     items.iter().find(|candidate| candidate.item.get() == item).and_then(|item| item.from.path());
-                let from = from.map(encode);
-                Ok::<_, PageError>(format!("/files/{}", from.unwrap_or_default()))
+                let original_path = original_path.map(encode);
+                Ok::<_, PageError>(format!("/files/{}", original_path.unwrap_or_default()))
             }
             ("empty", None) => {
                 client.empty_trash(uid, None).await?;
@@ -117,7 +117,7 @@ pub(super) async fn control(
         }
     };
     match outcome.await {
-        Ok(next) => Redirect::to(&next).into_response(),
-        Err(failure) => render_page(&site, &session, Some(failure)).await,
+        Ok(location) => Redirect::to(&location).into_response(),
+        Err(error) => render_page(&site, &session, Some(error)).await,
     }
 }
