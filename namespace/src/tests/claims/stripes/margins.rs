@@ -246,7 +246,7 @@ impl StripeWorld {
             MarginEvent::ToggleHang { host } => drop(self.facts.hung_volumes.insert(storage(host))),
             MarginEvent::Toggle { host, .. } if self.facts.node_states.remove(&location(host).node).is_some() => {}
             MarginEvent::Toggle { host, standing } => {
-                drop(self.facts.node_states.insert(location(host).node, standing))
+                self.facts.node_states.insert(location(host).node, standing);
             }
             MarginEvent::Recover => {
                 self.facts.members.values_mut().for_each(|member| member.liveness = Liveness::Alive);
