@@ -99,9 +99,9 @@ async fn run(command: CliCommand) -> Result<(), CliError> {
         #[cfg(feature = "servers")]
         CliCommand::Bench(args) => {
             init_client_logging()?;
-            let configured = args.cluster.explicit_config()?;
+            let cluster_config = args.cluster.explicit_config()?;
             // Benchmarks handle Ctrl-C themselves, so that they can clean up.
-            Ok(bench::run(args.bench, configured, args.json).await?)
+            Ok(bench::run(args.bench, cluster_config, args.json).await?)
         }
     }
 }

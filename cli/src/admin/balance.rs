@@ -43,10 +43,10 @@ pub(crate) struct BalanceArgs {
 
 /// Parses `5%`, `5` or `2.5%` into parts per thousand.
 fn parse_permille(text: &str) -> Result<u32, String> {
-    let invalid = || format!("{text:?} is not a percentage from 0.1% to 100%");
-    let percent: f64 = text.strip_suffix('%').unwrap_or(text).parse().map_err(|_| invalid())?;
+    let invalid_percentage = || format!("{text:?} is not a percentage from 0.1% to 100%");
+    let percent: f64 = text.strip_suffix('%').unwrap_or(text).parse().map_err(|_| invalid_percentage())?;
     let permille = (percent * 10.0).round();
-    if (1.0..=1000.0).contains(&permille) { Ok(permille as u32) } else { Err(invalid()) }
+    if (1.0..=1000.0).contains(&permille) { Ok(permille as u32) } else { Err(invalid_percentage()) }
 }
 
 pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), CliError> {
@@ -111,7 +111,7 @@ impl BalancePlanJson {
     }
 }
 
-fn percent(part: u64, whole: u64) -> String {
+fn format_percent(part: u64, whole: u64) -> String {
     format!("{:.1}%", part as f64 * 100.0 / whole.max(1) as f64)
 }
 
@@ -139,23 +139,27 @@ async fn print_plan(plan: &BalanceOutline, admin: &Admin, out: &mut CommandOutpu
             volume.node.get().to_string(),
             format!("{host}:{path}"),
             SizeFormat::Human.show(capacity),
-            percent(volume.used.get(), capacity),
-            percent(volume.used_after.get(), capacity),
+            format_percent(volume.used.get(), capacity),
+            format_percent(volume.used_after.get(), capacity),
             if volume.outside { "still outside the threshold".to_owned() } else { String::new() },
         ]);
     }
     table.print(out)?;
-    let included: BTreeSet<_> = plan.volumes.iter().map(|volume| volume.node).collect();
-    let mut skipped: Vec<_> = datanodes.iter().filter(|datanode| !included.contains(&datanode.node)).collect();
+    let planned_nodes: BTreeSet<_> = plan.volumes.iter().map(|volume| volume.node).collect();
+    let mut skipped_datanodes: Vec<_> =
+        datanodes.iter().filter(|datanode| !planned_nodes.contains(&datanode.node)).collect();
     if is_abridged {
-        let all = plan.volumes.len();
-        let outside = plan.volumes.iter().filter(|volume| volume.outside).count();
-        out.line(format!("these are the emptiest and fullest of {all} volumes; {outside} stay outside the threshold; --dry-run --json lists all"))?;
-        if skipped.len() > ABRIDGED_ROWS {
-            out.line(format!("{} datanodes are skipped; see ashlar admin report", std::mem::take(&mut skipped).len()))?;
+        let volume_count = plan.volumes.len();
+        let outside_count = plan.volumes.iter().filter(|volume| volume.outside).count();
+        out.line(format!("these are the emptiest and fullest of {volume_count} volumes; {outside_count} stay outside the threshold; --dry-run --json lists all"))?;
+        if skipped_datanodes.len() > ABRIDGED_ROWS {
+            out.line(format!(
+                "{} datanodes are skipped; see ashlar admin report",
+                std::mem::take(&mut skipped_datanodes).len()
+            ))?;
         }
     }
-    for datanode in skipped {
+    for datanode in skipped_datanodes {
         let reason = match datanode.service {
             Service::InService if datanode.held.is_some() => "it has restarted several times",
             Service::InService if datanode.liveness != Liveness::Alive => "it is silent",
@@ -164,7 +168,7 @@ async fn print_plan(plan: &BalanceOutline, admin: &Admin, out: &mut CommandOutpu
         };
         out.line(format!("{} is skipped: {reason}", nodes::name(datanode)))?;
     }
-    let mean = percent(plan.mean_millionths, 1_000_000);
+    let mean = format_percent(plan.mean_millionths, 1_000_000);
     let moves = count(plan.moves, "replica", "replicas");
     let seconds = Duration::from_secs(plan.eta.as_secs());
     let eta = humantime::format_duration(seconds);
@@ -181,8 +185,8 @@ mod tests {
             [parse_permille("5%"), parse_permille("5"), parse_permille("2.5%"), parse_permille("100%")],
             [Ok(50), Ok(50), Ok(25), Ok(1000)]
         );
-        for invalid in ["", "%", "0%", "0.01%", "101%", "-5%", "five", "NaN", "inf"] {
-            assert!(parse_permille(invalid).is_err(), "{invalid}");
+        for input in ["", "%", "0%", "0.01%", "101%", "-5%", "five", "NaN", "inf"] {
+            assert!(parse_permille(input).is_err(), "{input}");
         }
     }
 }

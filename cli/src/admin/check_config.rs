@@ -38,10 +38,10 @@ impl<'a> SettingJson<'a> {
     }
 }
 
-pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(), CliError> {
+pub(crate) fn run(args: CheckConfigArgs, default_path: Option<PathBuf>) -> Result<(), CliError> {
     let path = args
         .file
-        .or(default)
+        .or(default_path)
         .ok_or_else(|| CliError::Usage("no configuration file; pass one, or set ASHLAR_CONFIG".to_owned()))?;
     let (file, settings) = config::explain(&path, &args.set)?;
     let mut out = CommandOutput::stdout();
@@ -65,7 +65,7 @@ pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(),
     }
     file.warnings().iter().for_each(|warning| print_error(warning));
     let mut problems = file.check_files();
-    let last = problems.pop();
+    let last_problem = problems.pop();
     problems.iter().for_each(|problem| print_error(problem));
-    last.map_or(Ok(()), |last| Err(CliError::Usage(last)))
+    last_problem.map_or(Ok(()), |last_problem| Err(CliError::Usage(last_problem)))
 }

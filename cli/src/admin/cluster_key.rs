@@ -60,12 +60,12 @@ pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(
             out.line(pair.public().to_string())?;
         }
         ClusterKeyCommand::Install { key, files } => {
-            let (public, pair) = match key.to_str().and_then(|text| text.parse().ok()) {
-                Some(public) => (public, None),
+            let (public_key, pair) = match key.to_str().and_then(|text| text.parse().ok()) {
+                Some(public_key) => (public_key, None),
                 None => key_file::read(&key).map(|pair| (pair.public(), Some(pair))).map_err(ConfigError::Key)?,
             };
             for path in &files {
-                install(path, public, pair.as_ref())?;
+                install(path, public_key, pair.as_ref())?;
                 out.line(format!("{} has the new key; restart the processes that use this file", path.display()))?;
             }
         }
@@ -76,41 +76,48 @@ pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(
 }
 
 /// Switches a configuration file to the new key. `pair` is required if the file holds the secret cluster key.
-fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(), CliError> {
-    let failed = |reason: &str| CliError::Failed(format!("{}: {reason}", path.display()));
+fn install(path: &Path, public_key: PublicKey, pair: Option<&KeyPair>) -> Result<(), CliError> {
+    let file_error = |reason: &str| CliError::Failed(format!("{}: {reason}", path.display()));
     let mut editor = ConfigEditor::open(path)?;
     let credentials = editor.file.credentials(path)?;
     let credentials =
-        credentials.ok_or_else(|| failed("has no keys; ashlar init DIR --add-keys gives a cluster keys"))?;
-    if credentials.cluster_key == public {
+        credentials.ok_or_else(|| file_error("has no keys; ashlar init DIR --add-keys gives a cluster keys"))?;
+    if credentials.cluster_key == public_key {
         return Ok(());
     }
     if credentials.key_pair.public() == credentials.cluster_key {
-        let pair = pair.ok_or_else(|| failed("needs the secret half of the new key; pass its file"))?;
-        if editor.file.old_key()?.is_some_and(|old| old != *pair) {
+        let pair = pair.ok_or_else(|| file_error("needs the secret half of the new key; pass its file"))?;
+        if editor.file.old_key()?.is_some_and(|old_key| old_key != *pair) {
             let file = types::shell_word(&path.display().to_string());
-            return Err(failed(&format!("has two keys already; run first: ashlar admin cluster-key retire {file}")));
+            return Err(file_error(&format!(
+                "has two keys already; run first: ashlar admin cluster-key retire {file}"
+            )));
         }
-        let old = editor.file.credentials.key_file.as_ref();
-        let old = old.ok_or_else(|| failed("contains the key itself; move it to a file, and name that in key_file"))?;
-        let name = format!("cluster-{}.key", &public.to_string()[..8]);
-        write_key_with_owner_of(&path.with_file_name(&name), pair, old)?;
-        let old = editor.set(CREDENTIALS, "key_file", name).expect("key_file is set");
-        editor.set(CREDENTIALS, "old_key_file", old);
+        let old_key_file = editor.file.credentials.key_file.as_ref();
+        let old_key_file = old_key_file
+            .ok_or_else(|| file_error("contains the key itself; move it to a file, and name that in key_file"))?;
+        let name = format!("cluster-{}.key", &public_key.to_string()[..8]);
+        write_key_with_owner_of(&path.with_file_name(&name), pair, old_key_file)?;
+        let old_key_file = editor.set(CREDENTIALS, "key_file", name).expect("key_file is set");
+        editor.set(CREDENTIALS, "old_key_file", old_key_file);
     }
-    editor.set(&[], "cluster_key", public.to_string());
+    editor.set(&[], "cluster_key", public_key.to_string());
     editor.save()
 }
 
 /// Removes the old key from a configuration file, and returns a message for the operator.
 fn retire(path: &Path) -> Result<String, CliError> {
     let mut editor = ConfigEditor::open(path)?;
-    let Some(old) = editor.file.credentials.old_key_file.clone() else {
+    let Some(old_key_file) = editor.file.credentials.old_key_file.clone() else {
         return Ok(format!("{} has no old key", path.display()));
     };
     editor.remove(CREDENTIALS, "old_key_file");
     editor.save()?;
-    Ok(format!("{} no longer uses {}; restart the processes that use this file", path.display(), old.display()))
+    Ok(format!(
+        "{} no longer uses {}; restart the processes that use this file",
+        path.display(),
+        old_key_file.display()
+    ))
 }
 
 async fn status(config: Config, mut out: CommandOutput) -> Result<(), CliError> {

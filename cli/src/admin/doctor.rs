@@ -53,8 +53,8 @@ fn print_findings(findings: &[HealthFinding], out: &mut CommandOutput) -> Result
     if findings.is_empty() {
         return out.line("nothing is wrong");
     }
-    for (number, finding) in findings.iter().enumerate() {
-        out.line(format!("{}. {}: {}", number + 1, finding.cause.name(), finding.what))?;
+    for (index, finding) in findings.iter().enumerate() {
+        out.line(format!("{}. {}: {}", index + 1, finding.cause.name(), finding.what))?;
         for effect in &finding.explains {
             out.line(format!("   so: {effect}"))?;
         }

@@ -19,10 +19,10 @@ pub(crate) struct ExpelArgs {
 }
 
 pub(crate) async fn run(config: Config, args: ExpelArgs) -> Result<(), CliError> {
-    let expelled = Admin::unconnected(&config).expel_node(&args.node, args.force).await?;
-    let name = &expelled.name;
+    let expelled_node = Admin::unconnected(&config).expel_node(&args.node, args.force).await?;
+    let name = &expelled_node.name;
     let mut out = CommandOutput::stdout();
-    match expelled.datanode.map(client::NodeId::get) {
+    match expelled_node.datanode.map(client::NodeId::get) {
         None => out.line(format!("{name} is expelled; it had stored nothing"))?,
         Some(datanode) => {
             out.line(format!("{name} is expelled; its blocks are copied from other replicas"))?;

@@ -34,14 +34,14 @@ pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs)
         return Err(CliError::Failed(text));
     };
     let invitation = Invitation { cluster_key, key_pair: KeyPair::generate() };
-    let expires = Admin::unconnected(&config).invite_node(&name, &invitation, replace).await?;
+    let expires_at = Admin::unconnected(&config).invite_node(&name, &invitation, replace).await?;
     let seed = &config.namenodes[0];
     let is_loopback = seed.parse().is_ok_and(|seed: SocketAddr| seed.ip().is_loopback());
     let listen = if is_loopback { "" } else { " --listen ITS-ADDRESS:9866" };
     print_instructions(&format!(
         "{name} may join once, until {}. On its machine, run this, and paste the line below, which is not shown again:\n  \
          ashlar init DIRECTORY --join {seed} --datanode {name}{listen} --invitation -",
-        local_minutes(expires)
+        local_minutes(expires_at)
     ));
     let mut out = CommandOutput::stdout();
     out.line(invitation.to_text())?;

@@ -85,8 +85,8 @@ fn parse_job_or_task(text: &str) -> Result<JobOrTask, String> {
 
 /// Parses a job ID, written as `7` or `job_7`.
 fn parse_job_id(text: &str) -> Result<JobId, String> {
-    let invalid = || format!("{text:?} is not a job number, such as 7");
-    text.parse::<u64>().map(JobId::new).or_else(|_| text.parse()).map_err(|_| invalid())
+    let invalid_id = || format!("{text:?} is not a job number, such as 7");
+    text.parse::<u64>().map(JobId::new).or_else(|_| text.parse()).map_err(|_| invalid_id())
 }
 
 pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
@@ -102,7 +102,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
             } else if jobs.is_empty() {
                 out.line("there are no jobs")?;
             } else {
-                table(&jobs, &admin.report().await?).print(&mut out)?;
+                job_table(&jobs, &admin.report().await?).print(&mut out)?;
             }
         }
         JobCommand::Tasks { json } => {
@@ -112,8 +112,8 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
             } else if tasks.is_empty() {
                 out.line("no namenode leads")?;
             } else {
-                let since = Duration::from_secs(leader_uptime.as_secs());
-                out.line(format!("since this leader was elected {} ago:", humantime::format_duration(since)))?;
+                let uptime = Duration::from_secs(leader_uptime.as_secs());
+                out.line(format!("since this leader was elected {} ago:", humantime::format_duration(uptime)))?;
                 task_table(&tasks).print(&mut out)?;
             }
         }
@@ -122,7 +122,7 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
             if json {
                 out.json(&JobJson::new(&job))?;
             } else {
-                details(&job, &admin.report().await?).print(&mut out)?;
+                details_table(&job, &admin.report().await?).print(&mut out)?;
                 held_block_lines(&job).into_iter().try_for_each(|line| out.line(line))?;
             }
         }
@@ -236,7 +236,7 @@ impl<'a> JobJson<'a> {
             changed: rfc3339(job.changed),
             done: job.done,
             total: job.total,
-            unit: unit(&job.plan),
+            unit: progress_unit(&job.plan),
             eta_ms: job.eta.map(|eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX)),
             note: &job.note,
             result: job.result.as_deref(),
@@ -246,7 +246,7 @@ impl<'a> JobJson<'a> {
     }
 }
 
-const fn unit(plan: &JobPlan) -> Option<&'static str> {
+const fn progress_unit(plan: &JobPlan) -> Option<&'static str> {
     match plan {
         JobPlan::Balance { .. } | JobPlan::Scrub { .. } => Some("bytes"),
         JobPlan::Decommission { .. } => Some("blocks"),
@@ -256,17 +256,17 @@ const fn unit(plan: &JobPlan) -> Option<&'static str> {
 
 /// Formats the progress as `1.00GiB of 4.00GiB (25%)`. Returns an empty string if the total is unknown.
 pub(super) fn progress(job: &Job) -> String {
-    let Some(unit) = unit(&job.plan) else { return String::new() };
+    let Some(unit) = progress_unit(&job.plan) else { return String::new() };
     if job.total == 0 {
         return String::new();
     }
-    let show = |number| if unit == "bytes" { SizeFormat::Human.show(number) } else { thousands(number) };
+    let format_amount = |amount| if unit == "bytes" { SizeFormat::Human.show(amount) } else { thousands(amount) };
     let percent = u128::from(job.done) * 100 / u128::from(job.total);
     let suffix = if unit == "blocks" { " blocks" } else { "" };
-    format!("{} of {}{suffix} ({percent}%)", show(job.done), show(job.total))
+    format!("{} of {}{suffix} ({percent}%)", format_amount(job.done), format_amount(job.total))
 }
 
-fn eta(job: &Job) -> String {
+fn format_eta(job: &Job) -> String {
     let seconds = |eta: Duration| Duration::from_secs(eta.as_secs());
     job.eta.map_or_else(String::new, |eta| humantime::format_duration(seconds(eta)).to_string())
 }
@@ -288,7 +288,7 @@ fn describe_plan(plan: &JobPlan, datanodes: &[DatanodeReport]) -> String {
     }
 }
 
-fn table(jobs: &[Job], datanodes: &[DatanodeReport]) -> Table {
+fn job_table(jobs: &[Job], datanodes: &[DatanodeReport]) -> Table {
     use Align::{Left, Right};
     let mut table = Table::new(&[Right, Left, Left, Left, Left, Left, Left, Left]);
     table.row(["JOB", "KIND", "ABOUT", "STATE", "OWNER", "STARTED", "DONE", "LEFT"]);
@@ -301,7 +301,7 @@ fn table(jobs: &[Job], datanodes: &[DatanodeReport]) -> Table {
             job.owner.clone(),
             local_minutes(job.started),
             progress(job),
-            eta(job),
+            format_eta(job),
         ]);
     }
     table
@@ -316,13 +316,13 @@ fn task_table(tasks: &[BackgroundTask]) -> Table {
             || "running".to_owned(),
             |pause| format!("paused since {} by {}", local_minutes(pause.since), types::Printable::new(&pause.by)),
         );
-        let [done, failed, left] = [task.done, task.failed, task.left].map(thousands);
-        table.row([task.name.clone(), done, failed, left, task.unit.clone(), state]);
+        let [done_count, failed_count, remaining_count] = [task.done, task.failed, task.left].map(thousands);
+        table.row([task.name.clone(), done_count, failed_count, remaining_count, task.unit.clone(), state]);
     }
     table
 }
 
-fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
+fn details_table(job: &Job, datanodes: &[DatanodeReport]) -> Table {
     let mut table = Table::new(&[Align::Left, Align::Left]);
     let state = format!("{} since {}", job.state.word(), local_minutes(job.changed));
     let rows = [
@@ -333,7 +333,7 @@ fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
         ("started", local_minutes(job.started)),
         ("state", state),
         ("done", progress(job)),
-        ("left", eta(job)),
+        ("left", format_eta(job)),
         ("now", job.note.clone()),
         ("result", job.result.clone().unwrap_or_default()),
     ];
@@ -348,9 +348,9 @@ fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
 /// Returns one line for each listed block that delays a drain, and one that counts the rest.
 fn held_block_lines(job: &Job) -> Vec<String> {
     let mut lines: Vec<String> = job.held.iter().map(held_block_line).collect();
-    let more = job.held_total.saturating_sub(job.held.len() as u64);
-    if more > 0 && !job.held.is_empty() {
-        lines.push(format!("  and {}", count(more, "more block", "more blocks")));
+    let unlisted_count = job.held_total.saturating_sub(job.held.len() as u64);
+    if unlisted_count > 0 && !job.held.is_empty() {
+        lines.push(format!("  and {}", count(unlisted_count, "more block", "more blocks")));
     }
     lines
 }
@@ -401,19 +401,19 @@ mod tests {
     #[test]
     fn job_output_includes_plan_and_progress() {
         let balance = JobPlan::Balance { threshold_permille: 25, bandwidth: ByteSize::mib(100) };
-        let lines = table(&[job(balance), job(JobPlan::Scrub { node: None, pass: 3 })], &[]).lines();
+        let lines = job_table(&[job(balance), job(JobPlan::Scrub { node: None, pass: 3 })], &[]).lines();
         assert!(lines[1].contains("within 2.5%, 100MiB per second"), "{lines:?}");
         assert!(lines[1].ends_with("1.00MiB of 4.00MiB (25%)  1m 1s"), "{lines:?}");
         assert!(lines[2].contains("scrub    all datanodes"), "{lines:?}");
-        let draining = Job { total: 0, ..job(JobPlan::Decommission { node: NodeId::new(101) }) };
-        let json = serde_json::to_value(JobJson::new(&draining)).expect("the job serializes");
+        let drain_job = Job { total: 0, ..job(JobPlan::Decommission { node: NodeId::new(101) }) };
+        let json = serde_json::to_value(JobJson::new(&drain_job)).expect("the job serializes");
         assert_eq!((&json["kind"], &json["plan"]["node"]), (&"decommission".into(), &101.into()));
         assert_eq!(
             (&json["state"], &json["unit"], &json["eta_ms"]),
             (&"running".into(), &"blocks".into(), &61900.into())
         );
         assert_eq!(json["started"], "1970-01-01T00:00:01Z");
-        let held = HeldBlock {
+        let held_block = HeldBlock {
             block: types::BlockId::new(types::InodeId::new(17), 0),
             path: Some("/a\u{1b}b".to_owned()),
             length: ByteSize::mib(1),
@@ -423,13 +423,13 @@ mod tests {
             client: None,
             silent: vec![NodeId::new(103)],
         };
-        let stuck = Job { held: vec![held], held_total: 3, ..draining.clone() };
+        let blocked_job = Job { held: vec![held_block], held_total: 3, ..drain_job.clone() };
         let line = "  /a\\u{1b}b (blk_17.0): no copy can be read: bring back datanode 103";
-        assert_eq!(held_block_lines(&stuck), [line, "  and 2 more blocks"]);
-        let json = serde_json::to_value(JobJson::new(&stuck)).expect("the job serializes");
+        assert_eq!(held_block_lines(&blocked_job), [line, "  and 2 more blocks"]);
+        let json = serde_json::to_value(JobJson::new(&blocked_job)).expect("the job serializes");
         assert_eq!((&json["held"][0]["reason"], &json["held_total"]), (&"no-source".into(), &3.into()));
         assert!(
-            !details(&draining, &[]).lines().iter().any(|line| line.starts_with("done")),
+            !details_table(&drain_job, &[]).lines().iter().any(|line| line.starts_with("done")),
             "progress must be hidden if the total is unknown"
         );
     }

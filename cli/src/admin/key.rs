@@ -82,13 +82,14 @@ impl FromStr for ActsFor {
         if text == "all" {
             return Ok(Self(vec![0..=u32::MAX]));
         }
-        let range = |part: &str| {
+        let parse_range = |part: &str| {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             let range = first.trim().parse().ok()?..=last.trim().parse().ok()?;
             (!range.is_empty()).then_some(range)
         };
-        let ranges =
-            text.split(',').map(|part| range(part).ok_or_else(|| format!("{part:?} is not a uid or a range of uids")));
+        let ranges = text
+            .split(',')
+            .map(|part| parse_range(part).ok_or_else(|| format!("{part:?} is not a uid or a range of uids")));
         ranges.collect::<Result<_, _>>().map(Self)
     }
 }
@@ -148,10 +149,10 @@ async fn execute(client: &Client, file: Option<PathBuf>, command: KeyCommand) ->
     }
 }
 
-/// Fails if the cluster has secrets and `sealing` decrypts none of them: no gateway could decrypt a new one either.
-async fn check_sealing_key(client: &Client, sealing: &SealingKey, path: &Path) -> Result<(), CliError> {
+/// Fails if the cluster has secrets and `sealing_key` decrypts none of them: no gateway could decrypt a new one either.
+async fn check_sealing_key(client: &Client, sealing_key: &SealingKey, path: &Path) -> Result<(), CliError> {
     let keys = client.objects().access_keys().await?;
-    if keys.is_empty() || keys.iter().any(|key| sealing.open(&key.id, &key.sealed).is_ok()) {
+    if keys.is_empty() || keys.iter().any(|key| sealing_key.open(&key.id, &key.sealed).is_ok()) {
         return Ok(());
     }
     Err(CliError::Failed(format!(
@@ -176,32 +177,32 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateKeyArgs) -> Re
     let path = secrets_key.or(default_path).ok_or_else(|| {
         CliError::Usage("cannot find the key that encrypts secrets; pass it with --secrets-key".to_owned())
     })?;
-    let failed = |error: access_keys::SecretError| CliError::Failed(error.to_string());
-    let sealing = SealingKey::load(&path).map_err(failed)?;
+    let secret_error = |error: access_keys::SecretError| CliError::Failed(error.to_string());
+    let sealing_key = SealingKey::load(&path).map_err(secret_error)?;
     if !new_secrets_key {
-        check_sealing_key(client, &sealing, &path).await?;
+        check_sealing_key(client, &sealing_key, &path).await?;
     }
     let (owner, name) = find_owner(client, &user).await?;
     let (id, secret, is_generated) = match access_key {
         Some(id) => (id, read_secret()?, false),
         None => {
-            let (id, secret) = access_keys::generate().map_err(failed)?;
+            let (id, secret) = access_keys::generate().map_err(secret_error)?;
             (id, secret.to_string(), true)
         }
     };
-    let sealed = sealing.seal(&id, &secret).map_err(failed)?;
+    let sealed_secret = sealing_key.seal(&id, &secret).map_err(secret_error)?;
     match (&client_file, &name) {
         (Some(path), _) => {
             let pair = KeyPair::generate();
             // Write the file first and publish it last, so that it appears only once the cluster accepts its key.
-            let pending = PendingClientFile::write(path, file, &pair, &id, &owner)?;
+            let pending_file = PendingClientFile::write(path, file, &pair, &id, &owner)?;
             let key_owner = name.clone().map_or_else(|| KeyOwner::Fixed(owner.clone()), KeyOwner::Named);
             let ActsFor(acts_for) = acts_for.unwrap_or_default();
-            client.put_key_pair(&id, sealed, &key_owner, pair.public(), &acts_for).await?;
-            pending.publish()?;
+            client.put_key_pair(&id, sealed_secret, &key_owner, pair.public(), &acts_for).await?;
+            pending_file.publish()?;
         }
-        (None, Some(name)) => client.objects().put_access_key_of(&id, name, sealed).await?,
-        (None, None) => client.objects().put_access_key(&id, &owner, sealed).await?,
+        (None, Some(name)) => client.objects().put_access_key_of(&id, name, sealed_secret).await?,
+        (None, None) => client.objects().put_access_key(&id, &owner, sealed_secret).await?,
     }
     let secret_key = is_generated.then_some(secret.as_str());
     let mut out = CommandOutput::stdout();
@@ -248,8 +249,8 @@ fn read_secret() -> Result<String, CliError> {
     /// The maximum length of an imported secret.
     const MAX_SECRET_BYTES: u64 = 512;
     let mut secret = String::new();
-    let read = std::io::stdin().take(MAX_SECRET_BYTES + 1).read_to_string(&mut secret);
-    read.map_err(|error| CliError::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
+    let read_result = std::io::stdin().take(MAX_SECRET_BYTES + 1).read_to_string(&mut secret);
+    read_result.map_err(|error| CliError::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
     let secret = secret.trim_end_matches(['\n', '\r']);
     match secret.len() {
         1..=512 => Ok(secret.to_owned()),
@@ -260,7 +261,7 @@ fn read_secret() -> Result<String, CliError> {
 /// Resolves the owner of a new key, with the name if it is a cluster user. A bare uid is also used as the gid.
 async fn find_owner(client: &Client, text: &str) -> Result<(User, Option<String>), CliError> {
     match (accounts::resolve(client, text, Precedence::Cluster).await?, text.parse()) {
-        (Some(ResolvedUser::Cluster(named)), _) => Ok((named.user, Some(named.name))),
+        (Some(ResolvedUser::Cluster(account)), _) => Ok((account.user, Some(account.name))),
         (_, Ok(uid)) => Ok((User { uid, gid: uid, groups: Vec::new() }, None)),
         (Some(ResolvedUser::Host(mut user)), _) => {
             user.groups.retain(|gid| *gid != user.gid);
@@ -276,11 +277,11 @@ mod tests {
 
     #[test]
     fn acts_for_accepts_uids_ranges_and_all() {
-        let parsed = |text: &str| text.parse().map(|ActsFor(ranges)| ranges);
-        assert_eq!(parsed("1000-59999, 7"), Ok(vec![1000..=59999, 7..=7]));
-        assert_eq!(parsed("all"), Ok(vec![0..=u32::MAX]));
-        for invalid in ["", "ann", "5-4", "1-2-3", "-1", "1,", "4294967296"] {
-            assert!(parsed(invalid).is_err(), "{invalid}");
+        let parse = |text: &str| text.parse().map(|ActsFor(ranges)| ranges);
+        assert_eq!(parse("1000-59999, 7"), Ok(vec![1000..=59999, 7..=7]));
+        assert_eq!(parse("all"), Ok(vec![0..=u32::MAX]));
+        for input in ["", "ann", "5-4", "1-2-3", "-1", "1,", "4294967296"] {
+            assert!(parse(input).is_err(), "{input}");
         }
     }
 }

@@ -81,7 +81,7 @@ enum PolicyCommand {
 }
 
 impl PolicyName {
-    const fn text(self) -> &'static str {
+    const fn as_str(self) -> &'static str {
         match self {
             Self::Replication => "replication",
             Self::BlockSize => "block_size",
@@ -94,16 +94,16 @@ impl PolicyName {
 
     /// Parses a cluster-wide value into a count, bytes or nanoseconds.
     fn parse_value(self, text: &str) -> Result<u64, CliError> {
-        let invalid = |expected: &str| CliError::Usage(format!("{}: {text:?} is not {expected}", self.text()));
+        let invalid_value = |expected: &str| CliError::Usage(format!("{}: {text:?} is not {expected}", self.as_str()));
         match self {
-            Self::Replication => text.parse().map_err(|_| invalid("a number such as 3")),
+            Self::Replication => text.parse().map_err(|_| invalid_value("a number such as 3")),
             Self::BlockSize => {
-                text.parse::<ByteSize>().map(ByteSize::get).map_err(|_| invalid("a size such as 128MiB"))
+                text.parse::<ByteSize>().map(ByteSize::get).map_err(|_| invalid_value("a size such as 128MiB"))
             }
             Self::TrashExpiry | Self::DeleteGrace => {
                 let time = types::duration::parse(text);
-                let time = time.map_err(|error| CliError::Usage(format!("{}: {error}", self.text())))?;
-                u64::try_from(time.as_nanos()).map_err(|_| invalid("a shorter duration"))
+                let time = time.map_err(|error| CliError::Usage(format!("{}: {error}", self.as_str())))?;
+                u64::try_from(time.as_nanos()).map_err(|_| invalid_value("a shorter duration"))
             }
             Self::Spread => Err(self.wrong_scope_error()),
             Self::Class => unreachable!("a class is set by name"),
@@ -111,21 +111,22 @@ impl PolicyName {
     }
 
     /// Parses the value of a per-directory policy. `None` unsets it.
-    fn setting(self, text: Option<&str>) -> Result<DirectorySetting, CliError> {
-        let invalid = |reason: &dyn std::fmt::Display| CliError::Usage(format!("{}: {reason}", self.text()));
+    fn parse_setting(self, text: Option<&str>) -> Result<DirectorySetting, CliError> {
+        let invalid_value = |reason: &dyn std::fmt::Display| CliError::Usage(format!("{}: {reason}", self.as_str()));
         match self {
             Self::Replication => {
-                let count =
-                    text.map(|text| text.parse().map_err(|_| invalid(&format!("{text:?} is not a number such as 3"))));
+                let count = text.map(|text| {
+                    text.parse().map_err(|_| invalid_value(&format!("{text:?} is not a number such as 3")))
+                });
                 match count.transpose()? {
-                    Some(0) => Err(invalid(
+                    Some(0) => Err(invalid_value(
                         &"a file needs at least one replica; unset the value to inherit it from the parent directories",
                     )),
                     count => Ok(DirectorySetting::Replication(count)),
                 }
             }
             Self::Spread => {
-                let spread = text.map(|text| text.parse::<Spread>().map_err(|error| invalid(&error)));
+                let spread = text.map(|text| text.parse::<Spread>().map_err(|error| invalid_value(&error)));
                 Ok(DirectorySetting::Spread(spread.transpose()?))
             }
             Self::BlockSize | Self::TrashExpiry | Self::DeleteGrace => Err(self.wrong_scope_error()),
@@ -143,7 +144,7 @@ impl PolicyName {
             _ => {
                 format!(
                     "{}: this is a cluster-wide setting; directories only have replication, spread and class",
-                    self.text()
+                    self.as_str()
                 )
             }
         })
@@ -189,34 +190,36 @@ struct DirectoryPolicyJson {
 pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), CliError> {
     match args.command {
         PolicyCommand::Ls { path: Some(path), json } => {
-            session::run(config, async move |client| list(client, &path.path, json).await).await
+            session::run(config, async move |client| list_directory_policies(client, &path.path, json).await).await
         }
         PolicyCommand::Set { name: PolicyName::Class, value, path } => set_class(config, Some(&value), path).await,
         PolicyCommand::Unset { name: PolicyName::Class, path } => set_class(config, None, path).await,
         PolicyCommand::Set { name, value, path: Some(path) } => {
-            let setting = name.setting(Some(&value))?;
-            session::run(config, async move |client| set(client, name, &path.path, setting).await).await
+            let setting = name.parse_setting(Some(&value))?;
+            session::run(config, async move |client| set_directory_policy(client, name, &path.path, setting).await)
+                .await
         }
         PolicyCommand::Unset { name, path: Some(path) } => {
-            let setting = name.setting(None)?;
-            session::run(config, async move |client| set(client, name, &path.path, setting).await).await
+            let setting = name.parse_setting(None)?;
+            session::run(config, async move |client| set_directory_policy(client, name, &path.path, setting).await)
+                .await
         }
         command => session::until_interrupted(run_cluster_wide(config, command)).await,
     }
 }
 
 async fn set_class(config: Config, class: Option<&str>, directory: Option<RemotePath>) -> Result<(), CliError> {
-    let upper = class.map(str::to_ascii_uppercase);
+    let class_name = class.map(str::to_ascii_uppercase);
     let message = match directory {
         Some(RemotePath { path, .. }) => {
             session::run(config, async |client| Ok(client.set_directory_class(&path, class).await?)).await?;
-            upper.map_or(format!("{path} no longer sets class"), |class| {
+            class_name.map_or(format!("{path} no longer sets class"), |class| {
                 format!("class is {class} for new files below {path}")
             })
         }
         None => {
             session::until_interrupted(async { Ok(admin(&config).set_default_class(class).await?) }).await?;
-            format!("class is {} for all files that name no class", upper.as_deref().unwrap_or(STANDARD))
+            format!("class is {} for all files that name no class", class_name.as_deref().unwrap_or(STANDARD))
         }
     };
     let mut out = CommandOutput::stdout();
@@ -224,7 +227,7 @@ async fn set_class(config: Config, class: Option<&str>, directory: Option<Remote
     out.flush()
 }
 
-async fn list(client: &Client, path: &Path, json: bool) -> Result<(), CliError> {
+async fn list_directory_policies(client: &Client, path: &Path, json: bool) -> Result<(), CliError> {
     let InForce { replication, spread } = client.directory_policy(path).await?;
     let defaults = client.defaults();
     let row = |name, inherited: Option<(String, Path)>, default: Option<String>| match inherited {
@@ -253,9 +256,14 @@ async fn list(client: &Client, path: &Path, json: bool) -> Result<(), CliError> 
     out.flush()
 }
 
-async fn set(client: &Client, name: PolicyName, path: &Path, setting: DirectorySetting) -> Result<(), CliError> {
+async fn set_directory_policy(
+    client: &Client,
+    name: PolicyName,
+    path: &Path,
+    setting: DirectorySetting,
+) -> Result<(), CliError> {
     client.set_directory_policy(path, setting).await?;
-    let name = name.text();
+    let name = name.as_str();
     let message = match setting {
         DirectorySetting::Replication(Some(count)) => format!("{name} is {count} for new files below {path}"),
         DirectorySetting::Spread(Some(spread)) => format!("{name} is {spread} for new files below {path}"),
@@ -269,14 +277,14 @@ async fn set(client: &Client, name: PolicyName, path: &Path, setting: DirectoryS
     let defaults = client.defaults();
     let replication = replication.map_or(defaults.replication, |(count, _)| count);
     let spread = spread.map(|(spread, _)| spread).or(defaults.spread);
-    if let Some(note) = shortfall(replication, spread, &client.admin().report().await?) {
+    if let Some(note) = placement_warning(replication, spread, &client.admin().report().await?) {
         out.line(note)?;
     }
     out.flush()
 }
 
 /// Returns a warning if too few hosts or racks are in service to satisfy the policy.
-fn shortfall(replication: u8, spread: Option<Spread>, datanodes: &[DatanodeReport]) -> Option<String> {
+fn placement_warning(replication: u8, spread: Option<Spread>, datanodes: &[DatanodeReport]) -> Option<String> {
     let is_usable =
         |datanode: &&DatanodeReport| datanode.service == Service::InService && datanode.liveness != Liveness::Dead;
     let count_distinct = |value: fn(&DatanodeReport) -> &str| {
@@ -335,18 +343,19 @@ async fn run_cluster_wide(config: Config, command: PolicyCommand) -> Result<(), 
         }
         PolicyCommand::Set { name, value, .. } => {
             let value = name.parse_value(&value)?;
-            admin.set_policy(name.text(), Some(value)).await?;
-            out.line(format!("{} is {} for the whole cluster", name.text(), format_value(name.text(), value)))?;
+            admin.set_policy(name.as_str(), Some(value)).await?;
+            out.line(format!("{} is {} for the whole cluster", name.as_str(), format_value(name.as_str(), value)))?;
             if name == PolicyName::Replication
-                && let Some(note) = shortfall(u8::try_from(value).unwrap_or(u8::MAX), None, &admin.report().await?)
+                && let Some(note) =
+                    placement_warning(u8::try_from(value).unwrap_or(u8::MAX), None, &admin.report().await?)
             {
                 out.line(note)?;
             }
         }
         PolicyCommand::Unset { name: PolicyName::Spread, .. } => return Err(PolicyName::Spread.wrong_scope_error()),
         PolicyCommand::Unset { name, .. } => {
-            admin.set_policy(name.text(), None).await?;
-            out.line(format!("{} is taken from the configuration of the leader", name.text()))?;
+            admin.set_policy(name.as_str(), None).await?;
+            out.line(format!("{} is taken from the configuration of the leader", name.as_str()))?;
         }
     }
     out.flush()
@@ -361,14 +370,14 @@ mod tests {
     #[test]
     fn shortfall_reports_missing_hosts_and_racks() {
         let mut datanodes = healthy().datanodes.expect("the sample has datanodes");
-        let short = |replicas, spread, datanodes: &[DatanodeReport]| shortfall(replicas, spread, datanodes);
-        assert_eq!(short(3, None, &datanodes), None);
-        assert!(short(4, None, &datanodes).is_some_and(|note| note.contains("only 3 hosts have datanodes")));
+        let warning = |replicas, spread, datanodes: &[DatanodeReport]| placement_warning(replicas, spread, datanodes);
+        assert_eq!(warning(3, None, &datanodes), None);
+        assert!(warning(4, None, &datanodes).is_some_and(|note| note.contains("only 3 hosts have datanodes")));
         datanodes[0].rack = "r2".to_owned();
-        assert_eq!(short(3, Some(Spread::TwoRacks), &datanodes), None);
-        assert!(short(3, Some(Spread::Wide), &datanodes).is_some_and(|note| note.contains("only 2 racks have")));
+        assert_eq!(warning(3, Some(Spread::TwoRacks), &datanodes), None);
+        assert!(warning(3, Some(Spread::Wide), &datanodes).is_some_and(|note| note.contains("only 2 racks have")));
         datanodes[0].service = Service::Decommissioning;
-        assert!(short(2, Some(Spread::TwoRacks), &datanodes).is_some_and(|note| note.contains("only 1 rack has")));
+        assert!(warning(2, Some(Spread::TwoRacks), &datanodes).is_some_and(|note| note.contains("only 1 rack has")));
     }
 
     #[test]
@@ -383,17 +392,23 @@ mod tests {
         {
             assert_eq!(parse_value(name, text), None, "{text}");
         }
-        let usage = |result: Result<DirectorySetting, CliError>| matches!(result, Err(CliError::Usage(_)));
-        let setting = |name: PolicyName, text| name.setting(text).ok();
-        assert_eq!(setting(PolicyName::Replication, Some("2")), Some(DirectorySetting::Replication(Some(2))));
-        assert_eq!(setting(PolicyName::Spread, Some("spread")), Some(DirectorySetting::Spread(Some(Spread::Wide))));
-        assert_eq!(setting(PolicyName::Spread, None), Some(DirectorySetting::Spread(None)));
+        let is_usage_error = |result: Result<DirectorySetting, CliError>| matches!(result, Err(CliError::Usage(_)));
+        let parse_setting = |name: PolicyName, text| name.parse_setting(text).ok();
+        assert_eq!(parse_setting(PolicyName::Replication, Some("2")), Some(DirectorySetting::Replication(Some(2))));
+        assert_eq!(
+            parse_setting(PolicyName::Spread, Some("spread")),
+            Some(DirectorySetting::Spread(Some(Spread::Wide)))
+        );
+        assert_eq!(parse_setting(PolicyName::Spread, None), Some(DirectorySetting::Spread(None)));
         for (name, text) in
             [(PolicyName::Replication, "0"), (PolicyName::Replication, "256"), (PolicyName::Spread, "wide")]
         {
-            assert!(usage(name.setting(Some(text))), "{text}");
+            assert!(is_usage_error(name.parse_setting(Some(text))), "{text}");
         }
-        assert!(usage(PolicyName::BlockSize.setting(Some("1MiB"))) && usage(PolicyName::DeleteGrace.setting(None)));
+        assert!(
+            is_usage_error(PolicyName::BlockSize.parse_setting(Some("1MiB")))
+                && is_usage_error(PolicyName::DeleteGrace.parse_setting(None))
+        );
         assert!(matches!(PolicyName::Spread.parse_value("spread"), Err(CliError::Usage(_))));
         assert_eq!(format_value("trash_expiry", 7_200_000_000_000), "2h");
         assert_eq!(

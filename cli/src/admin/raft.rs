@@ -94,9 +94,9 @@ async fn advise_clients(config: &Config, out: &mut CommandOutput) -> Result<(), 
     let Some(leader) = facts.leader() else { return Ok(()) };
     let mut members: Vec<&str> = leader.members.iter().map(|member| member.address.as_str()).collect();
     members.sort_unstable();
-    let mut configured: Vec<&str> = config.namenodes.iter().map(String::as_str).collect();
-    configured.sort_unstable();
-    if configured == members || members.contains(&"") {
+    let mut configured_addresses: Vec<&str> = config.namenodes.iter().map(String::as_str).collect();
+    configured_addresses.sort_unstable();
+    if configured_addresses == members || members.contains(&"") {
         return Ok(());
     }
     out.line(format!("set this in the client.toml of every client: namenodes = {members:?}"))
@@ -124,16 +124,16 @@ async fn add(config: &Config, address: &str, out: &mut CommandOutput) -> Result<
 
 async fn snapshot(config: &Config, out: &mut CommandOutput) -> Result<(), CliError> {
     let config = with_all_members(config).await;
-    let mut failed = Vec::new();
+    let mut errors = Vec::new();
     for address in &config.namenodes {
         match Admin::unconnected(&config).snapshot_member(address).await {
             Ok(index) => out.line(format!("{address}: the state is on disk up to log index {index}"))?,
-            Err(error) => failed.push(error.to_string()),
+            Err(error) => errors.push(error.to_string()),
         }
     }
-    match failed.is_empty() {
+    match errors.is_empty() {
         true => Ok(()),
-        false => Err(CliError::Failed(failed.join("; "))),
+        false => Err(CliError::Failed(errors.join("; "))),
     }
 }
 
@@ -179,7 +179,7 @@ impl RaftGroupJson {
         };
         let mut members: Vec<RaftMemberJson> =
             facts.namenodes.iter().map(|reply| RaftMemberJson::new(reply, leader, facts.state())).collect();
-        members.sort_by_key(|line| (line.node.is_none(), line.node));
+        members.sort_by_key(|member| (member.node.is_none(), member.node));
         Self { leadership, claimed_leader: facts.claimed_leader().map(|leader| leader.node.get()), members }
     }
 
@@ -195,7 +195,7 @@ impl RaftGroupJson {
         let mut table = Table::new(&[Right, Left, Left, Right, Right, Right, Right, Right]);
         table.row(["NODE", "ADDRESS", "ROLE", "TERM", "COMMIT", "APPLIED", "LAST", "MATCHED"]);
         for member in &self.members {
-            let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), thousands);
+            let format_cell = |value: Option<u64>| value.map_or_else(|| "-".to_owned(), thousands);
             let role = match (&member.error, member.node == self.claimed_leader) {
                 (Some(_), _) => "unreachable",
                 (None, true) => "leader",
@@ -204,14 +204,14 @@ impl RaftGroupJson {
                 (None, false) => "follower",
             };
             table.row([
-                number(member.node),
+                format_cell(member.node),
                 member.address.clone(),
                 role.to_owned(),
-                number(member.term),
-                number(member.commit),
-                number(member.applied),
-                number(member.last_index),
-                number(member.matched),
+                format_cell(member.term),
+                format_cell(member.commit),
+                format_cell(member.applied),
+                format_cell(member.last_index),
+                format_cell(member.matched),
             ]);
         }
         table.print(out)

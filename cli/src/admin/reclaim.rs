@@ -42,15 +42,18 @@ pub(crate) struct ReclaimArgs {
 pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), CliError> {
     session::run(config.clone(), async |client| {
         let admin = with_user_name(client.admin(), &config);
-        let before = admin.removed_space().await?;
+        let removed_space = admin.removed_space().await?;
         if !args.yes {
-            let removed = if args.keep_trash {
+            let scope = if args.keep_trash {
                 "was permanently deleted".to_owned()
             } else {
-                format!("is in the trash of all users or was permanently deleted ({} in all)", total(&before).human())
+                format!(
+                    "is in the trash of all users or was permanently deleted ({} in all)",
+                    total_size(&removed_space).human()
+                )
             };
             let warning = format!(
-                "this irreversibly erases all data that {removed}, and programs that still read removed files \
+                "this irreversibly erases all data that {scope}, and programs that still read removed files \
                  get errors"
             );
             confirm(&warning, "nothing was changed")?;
@@ -61,15 +64,15 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), CliErro
         empty_trash(client, args.keep_trash).await?;
         let deadline = Instant::now() + args.wait;
         for _ in 0..MAX_ROUNDS {
-            wait(&admin, admin.reclaim(None).await?, deadline).await?;
-            let remaining = admin.removed_space().await?;
-            if remaining.deleted == ByteSize::ZERO && remaining.in_stripes == ByteSize::ZERO {
+            wait_for_deletion(&admin, admin.reclaim(None).await?, deadline).await?;
+            let remaining_space = admin.removed_space().await?;
+            if remaining_space.deleted == ByteSize::ZERO && remaining_space.in_stripes == ByteSize::ZERO {
                 break;
             }
         }
-        let freed = used_before.saturating_sub(used_space(&admin).await?);
+        let freed_bytes = used_before.saturating_sub(used_space(&admin).await?);
         let mut out = CommandOutput::stdout();
-        out.line(format!("{} are free again", ByteSize::new(freed).human()))?;
+        out.line(format!("{} are free again", ByteSize::new(freed_bytes).human()))?;
         let occupancy = Assessment::ask(&config).await.detailed_overview().occupancy;
         occupancy.iter().flat_map(describe_retained_space).try_for_each(|line| out.line(line))?;
         out.flush()
@@ -82,16 +85,16 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), CliErro
 async fn used_space(admin: &Admin) -> Result<u64, CliError> {
     let started = Instant::now();
     loop {
-        let waited = started.elapsed();
+        let elapsed = started.elapsed();
         let datanodes = admin.report().await?;
         let is_current =
-            |datanode: &DatanodeReport| datanode.liveness != Liveness::Alive || datanode.last_heartbeat < waited;
-        let late = datanodes.iter().filter(|datanode| !is_current(datanode)).count() as u64;
-        if late == 0 || waited > STALL_TIMEOUT {
-            if late > 0 {
-                let late = count(late, "datanode has", "datanodes have");
+            |datanode: &DatanodeReport| datanode.liveness != Liveness::Alive || datanode.last_heartbeat < elapsed;
+        let stale_count = datanodes.iter().filter(|datanode| !is_current(datanode)).count() as u64;
+        if stale_count == 0 || elapsed > STALL_TIMEOUT {
+            if stale_count > 0 {
+                let stale_count = count(stale_count, "datanode has", "datanodes have");
                 print_error(&format!(
-                    "{late} not reported in time, so the freed space may differ from the printed figure"
+                    "{stale_count} not reported in time, so the freed space may differ from the printed figure"
                 ));
             }
             return Ok(datanodes.iter().flat_map(|datanode| &datanode.storages).map(|volume| volume.used.get()).sum());
@@ -117,7 +120,7 @@ fn describe_retained_space(occupancy: &Occupancy) -> impl Iterator<Item = String
         .map(|(bytes, label)| format!("{} {label}", ByteSize::new(bytes).human()))
 }
 
-fn total(space: &RemovedSpace) -> ByteSize {
+fn total_size(space: &RemovedSpace) -> ByteSize {
     ByteSize::new(space.trash.get().saturating_add(space.deleted.get()))
 }
 
@@ -127,26 +130,26 @@ async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), CliError> 
     if keep_trash {
         return Ok(client.empty_trash(client::BURIED, None).await?);
     }
-    let mut last: Option<TrashItem> = None;
-    while let Some(mut item) = client.trash_page(None, last.as_ref()).await?.0.into_iter().next() {
+    let mut cursor: Option<TrashItem> = None;
+    while let Some(mut item) = client.trash_page(None, cursor.as_ref()).await?.0.into_iter().next() {
         client.empty_trash(item.uid, None).await?;
         // Move the cursor past all items of this user.
         item.item = TrashId::new(u64::MAX);
-        last = Some(item);
+        cursor = Some(item);
     }
     Ok(())
 }
 
 /// Waits until the datanodes have deleted all replicas, and until `deadline` for compaction and stripe retirement.
-async fn wait(admin: &Admin, mut progress: Reclaimed, deadline: Instant) -> Result<(), CliError> {
+async fn wait_for_deletion(admin: &Admin, mut progress: Reclaimed, deadline: Instant) -> Result<(), CliError> {
     if !progress.pause.is_zero() {
         print_error(&format!("the leader is new, and starts deleting in {} s", progress.pause.as_secs() + 1));
     }
     let mut last_progress = Instant::now();
     while progress.left > 0 || (progress.is_rewriting && Instant::now() < deadline) {
         if progress.left > 0 && last_progress.elapsed() > STALL_TIMEOUT + progress.pause {
-            let left = count(progress.left, "replica", "replicas");
-            return Err(CliError::Failed(format!("{left} are not deleted yet; see ashlar admin doctor")));
+            let remaining_replicas = count(progress.left, "replica", "replicas");
+            return Err(CliError::Failed(format!("{remaining_replicas} are not deleted yet; see ashlar admin doctor")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         let next = admin.reclaim(Some(progress)).await?;
@@ -165,11 +168,11 @@ pub(super) fn describe_unfreed(occupancy: &Occupancy) -> Option<String> {
         parts.push(format!("{} in the trash", ByteSize::new(occupancy.trash).human()));
     }
     if let Some(until) = occupancy.deleted_until {
-        let deleted = match occupancy.deleted {
+        let deleted_size = match occupancy.deleted {
             0 => "replicas".to_owned(),
             bytes => ByteSize::new(bytes).human(),
         };
-        parts.push(format!("{deleted} deleted and free by {}", local_minutes(until)));
+        parts.push(format!("{deleted_size} deleted and free by {}", local_minutes(until)));
     }
     if occupancy.retained > 0 {
         parts.push(format!("of which {} for the last backup", ByteSize::new(occupancy.retained).human()));

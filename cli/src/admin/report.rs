@@ -40,10 +40,12 @@ pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), CliError
     } else if report.is_empty() {
         out.line("no datanode has registered yet")?;
     } else {
-        table(&report, SizeFormat::exact(args.bytes)).print(&mut out)?;
+        datanode_table(&report, SizeFormat::exact(args.bytes)).print(&mut out)?;
         // Add the hint only on a terminal: scripts expect just the table.
-        if let Some(unfreed) = occupancy.as_ref().and_then(reclaim::describe_unfreed).filter(|_| out.is_terminal()) {
-            out.line(format!("removed files: {unfreed}; to free the space now: ashlar admin reclaim"))?;
+        if let Some(unfreed_space) =
+            occupancy.as_ref().and_then(reclaim::describe_unfreed).filter(|_| out.is_terminal())
+        {
+            out.line(format!("removed files: {unfreed_space}; to free the space now: ashlar admin reclaim"))?;
         }
     }
     out.flush()
@@ -131,14 +133,14 @@ impl DatanodeJson {
                 Service::InService | Service::Decommissioning | Service::Decommissioned => None,
             },
             blocks_left: report.tally.filter(|_| report.service == Service::Decommissioning).map(|tally| tally.left()),
-            held_ms: report.held.map_or(0, |held| held.left.as_millis() as u64),
-            returns: report.held.map_or(0, |held| held.returns),
+            held_ms: report.held.map_or(0, |hold_down| hold_down.left.as_millis() as u64),
+            returns: report.held.map_or(0, |hold_down| hold_down.returns),
             volumes,
         }
     }
 }
 
-fn table(report: &[DatanodeReport], sizes: SizeFormat) -> Table {
+fn datanode_table(report: &[DatanodeReport], sizes: SizeFormat) -> Table {
     use Align::{Left, Right};
     let mut table = Table::new(&[Right, Left, Left, Left, Left, Right, Right, Right, Right, Right, Right, Left]);
     table.row([
@@ -147,10 +149,10 @@ fn table(report: &[DatanodeReport], sizes: SizeFormat) -> Table {
     ]);
     for report in report {
         let datanode = DatanodeJson::new(report, &BTreeMap::new());
-        let failed = datanode.volumes.iter().filter(|volume| volume.failed).count();
-        let volumes = match failed {
+        let failed_count = datanode.volumes.iter().filter(|volume| volume.failed).count();
+        let volumes = match failed_count {
             0 => datanode.volumes.len().to_string(),
-            _ => format!("{}, {failed} failed", datanode.volumes.len()),
+            _ => format!("{}, {failed_count} failed", datanode.volumes.len()),
         };
         let state = match datanode.state {
             Liveness::Alive => "alive",
@@ -164,7 +166,7 @@ fn table(report: &[DatanodeReport], sizes: SizeFormat) -> Table {
             datanode.address,
             match (report.service, datanode.held_ms) {
                 (Service::InService, 0) => state.to_owned(),
-                (Service::InService, held) => format!("{state}, held {}s", held.div_ceil(1000)),
+                (Service::InService, held_ms) => format!("{state}, held {}s", held_ms.div_ceil(1000)),
                 (Service::Decommissioning | Service::Decommissioned | Service::Maintenance { .. }, _) => {
                     format!("{state}, {}", datanode.service)
                 }
@@ -212,7 +214,7 @@ mod tests {
         report[1].storages[0].failed = true;
         report[0].held = Some(Held { left: Duration::from_millis(59_100), returns: 3 });
         assert_eq!(
-            table(&report, SizeFormat::Human).lines(),
+            datanode_table(&report, SizeFormat::Human).lines(),
             [
                 "NODE  HOST  RACK  ADDRESS         STATE               HEARD     USED     FREE  CAPACITY  REPLICAS  CHECKED  VOLUMES",
                 "   1  dn1   r1    127.0.0.1:9866  alive, held 60s  0.4s ago  1.00GiB  50.0GiB    100GiB     1,300       3d  1",

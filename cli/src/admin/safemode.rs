@@ -53,9 +53,8 @@ pub(crate) async fn run(config: Config, args: SafemodeArgs) -> Result<(), CliErr
         SafemodeCommand::Get { .. } => {}
     }
     let policies = admin.policies().await?;
-    let is_enabled = policies
-        .iter()
-        .any(|policy| policy.name == POLICY_NAME && policy.set.is_some_and(|is_enabled| is_enabled != 0));
+    let is_enabled =
+        policies.iter().any(|policy| policy.name == POLICY_NAME && policy.set.is_some_and(|value| value != 0));
     let facts = Facts::ask_namenodes(&config).await;
     let details = facts.state().and_then(|member| member.safe_mode.as_ref()).filter(|_| is_enabled);
     if matches!(args.command, SafemodeCommand::Get { json: true }) {

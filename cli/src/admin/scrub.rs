@@ -44,7 +44,7 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), CliError>
     }
     let node = match &args.node {
         Some(name) => Some(match name.parse() {
-            Ok(number) => NodeId::new(number),
+            Ok(id) => NodeId::new(id),
             Err(_) => super::service::find(&config, name).await?.node,
         }),
         None => None,
@@ -84,8 +84,8 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), CliError>
         }
     }
     out.flush()?;
-    let unchecked = state.datanodes.iter().any(|node| node.state == Liveness::Dead);
-    if unchecked { Err(CliError::Unhealthy) } else { Ok(()) }
+    let has_unchecked_nodes = state.datanodes.iter().any(|node| node.state == Liveness::Dead);
+    if has_unchecked_nodes { Err(CliError::Unhealthy) } else { Ok(()) }
 }
 
 /// The progress of a scrub pass, which is also the `--json` output. Its keys are a stable interface.
@@ -112,9 +112,9 @@ struct DatanodeScrubJson {
 
 impl ScrubStatusJson {
     fn new(report: &[DatanodeReport], nodes: &[NodeId], pass: u64) -> Self {
-        let selected = report.iter().filter(|datanode| nodes.contains(&datanode.node));
+        let selected_datanodes = report.iter().filter(|datanode| nodes.contains(&datanode.node));
         let datanodes: Vec<DatanodeScrubJson> =
-            selected.map(|datanode| DatanodeScrubJson::new(datanode, pass)).collect();
+            selected_datanodes.map(|datanode| DatanodeScrubJson::new(datanode, pass)).collect();
         Self {
             pass,
             checked: datanodes.iter().map(|node| node.checked).sum(),
@@ -138,10 +138,14 @@ impl ScrubStatusJson {
     }
 
     fn line(&self) -> String {
-        let show = |bytes| SizeFormat::Human.show(bytes);
-        let damaged = count(self.bad, "damaged replica", "damaged replicas");
+        let format_size = |bytes| SizeFormat::Human.show(bytes);
+        let damaged_replicas = count(self.bad, "damaged replica", "damaged replicas");
         let datanodes = count(self.live_datanodes().count() as u64, "datanode", "datanodes");
-        format!("{} of {} checked on {datanodes}, {damaged} found", show(self.checked), show(self.bytes))
+        format!(
+            "{} of {} checked on {datanodes}, {damaged_replicas} found",
+            format_size(self.checked),
+            format_size(self.bytes)
+        )
     }
 }
 

@@ -87,20 +87,20 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
         return out.flush();
     }
     let mut last_line = String::new();
-    let mut reported = BTreeSet::new();
+    let mut reported_lines = BTreeSet::new();
     loop {
-        let current = find(&config, &datanode.node.get().to_string()).await?;
-        let line = match current.service {
+        let report = find(&config, &datanode.node.get().to_string()).await?;
+        let line = match report.service {
             Service::Decommissioned => {
-                out.line(format!("{} is decommissioned, and may be stopped", name(&current)))?;
+                out.line(format!("{} is decommissioned, and may be stopped", name(&report)))?;
                 return out.flush();
             }
-            Service::Decommissioning => describe_drain(&current),
+            Service::Decommissioning => describe_drain(&report),
             Service::InService | Service::Maintenance { .. } => {
                 let text = format!(
                     "{}: its state was changed to {} in the meantime",
-                    name(&current),
-                    service_name(current.service)
+                    name(&report),
+                    service_name(report.service)
                 );
                 return Err(CliError::Failed(text));
             }
@@ -111,14 +111,14 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
             last_line = line;
         }
         // Report each obstacle that needs the operator, but only once.
-        let Some(job) = drain_job(&config, current.node).await? else {
+        let Some(job) = drain_job(&config, report.node).await? else {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         };
-        let held = job.held.iter().filter(|held| !held.reason.passes()).map(super::job::held_block_line);
+        let blocking_lines = job.held.iter().filter(|block| !block.reason.passes()).map(super::job::held_block_line);
         let blocker = admin(&with_leader_first(config.clone()).await).job_blocker(job.id).await?;
-        for line in held.chain(blocker) {
-            if reported.insert(line.clone()) {
+        for line in blocking_lines.chain(blocker) {
+            if reported_lines.insert(line.clone()) {
                 out.line(line)?;
                 out.flush()?;
             }
@@ -163,18 +163,15 @@ pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result
         confirm_stop(&config, &datanode, "").await?;
     }
     admin(&config).maintenance(datanode.node, args.time).await?;
-    let current = find(&config, &datanode.node.get().to_string()).await?;
+    let report = find(&config, &datanode.node.get().to_string()).await?;
     let mut out = CommandOutput::stdout();
-    match current.service {
+    match report.service {
         Service::Maintenance { until } => {
-            out.line(format!("{} is in maintenance until {}", name(&current), local_minutes(until)))?;
+            out.line(format!("{} is in maintenance until {}", name(&report), local_minutes(until)))?;
         }
         Service::InService | Service::Decommissioning | Service::Decommissioned => {
-            let text = format!(
-                "{}: its state was changed to {} in the meantime",
-                name(&current),
-                service_name(current.service)
-            );
+            let text =
+                format!("{}: its state was changed to {} in the meantime", name(&report), service_name(report.service));
             return Err(CliError::Failed(text));
         }
     }
@@ -198,18 +195,20 @@ fn describe_drain(datanode: &DatanodeReport) -> String {
     let name = name(datanode);
     let Some(tally) = datanode.tally else { return format!("{name}: the leader has not scanned all blocks yet") };
     let mut parts = Vec::new();
-    let mut part = |number: u64, label: &str| {
-        if number > 0 {
-            parts.push(format!("{number} {label}"));
+    let mut add_part = |blocks: u64, label: &str| {
+        if blocks > 0 {
+            parts.push(format!("{blocks} {label}"));
         }
     };
-    part(tally.waiting, "to be copied");
-    part(tally.written, "being written, or allocated for a writer");
-    part(tally.no_target, "stuck: no other datanode in service has free space on a host without a replica");
-    part(tally.no_source, "stuck: no replica is readable; restore a datanode that has one");
+    add_part(tally.waiting, "to be copied");
+    add_part(tally.written, "being written, or allocated for a writer");
+    add_part(tally.no_target, "stuck: no other datanode in service has free space on a host without a replica");
+    add_part(tally.no_source, "stuck: no replica is readable; restore a datanode that has one");
     match tally.left() {
         0 => format!("{name}: no block is left; the leader is verifying this"),
-        left => format!("{name}: {} left: {}", count(left, "block", "blocks"), parts.join("; ")),
+        remaining_blocks => {
+            format!("{name}: {} left: {}", count(remaining_blocks, "block", "blocks"), parts.join("; "))
+        }
     }
 }
 
@@ -222,9 +221,9 @@ mod tests {
     #[test]
     fn datanodes_are_named_by_number_or_host() {
         let report = || healthy().datanodes.expect("the sample has datanodes");
-        let chosen = |id_or_host: &str| choose_datanode(report(), id_or_host).map(|found| found.node.get());
-        assert_eq!((chosen("2"), chosen("dn3")), (Ok(2), Ok(3)));
-        assert!(chosen("9").expect_err("unknown").contains("there is no datanode 9"));
+        let choose = |id_or_host: &str| choose_datanode(report(), id_or_host).map(|datanode| datanode.node.get());
+        assert_eq!((choose("2"), choose("dn3")), (Ok(2), Ok(3)));
+        assert!(choose("9").expect_err("unknown").contains("there is no datanode 9"));
         let mut same_host = report();
         same_host[0].host = "dn2".to_owned();
         assert!(choose_datanode(same_host, "dn2").expect_err("the host is ambiguous").contains("several datanodes"));

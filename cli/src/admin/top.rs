@@ -28,7 +28,7 @@ const CLEAR: &str = "\x1b[H\x1b[2J";
 
 pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
     let mut out = CommandOutput::stdout();
-    let mut before: Option<CounterSample> = None;
+    let mut previous_sample: Option<CounterSample> = None;
     let mut samples = 0;
     // Rates need two samples, so take one more than `count`.
     while args.count.is_none_or(|count| samples <= count) {
@@ -38,9 +38,9 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
         let facts = cluster.facts;
         let admin = Admin::unconnected(&leader_first(&config, facts.leader_address()));
         let jobs = admin.jobs().await.unwrap_or_default();
-        let now = CounterSample::new(&facts, started);
-        let screen = TopScreen::new(health, &facts, &jobs, &now, before.as_ref());
-        if before.is_some() || args.count.is_none() {
+        let sample = CounterSample::new(&facts, started);
+        let screen = TopScreen::new(health, &facts, &jobs, &sample, previous_sample.as_ref());
+        if previous_sample.is_some() || args.count.is_none() {
             if args.json {
                 out.json(&screen)?;
             } else {
@@ -48,7 +48,7 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
             }
             out.flush()?;
         }
-        before = Some(now);
+        previous_sample = Some(sample);
         samples += 1;
         tokio::time::sleep(args.every.saturating_sub(started.elapsed())).await;
     }
@@ -72,7 +72,7 @@ impl CounterSample {
     fn new(facts: &Facts, sampled_at: Instant) -> Self {
         let leader = facts.leader();
         let log = leader.map(|leader| leader.log).unwrap_or_default();
-        let used = facts.datanodes.iter().flatten().map(|datanode| (datanode.node.get(), used(datanode)));
+        let used = facts.datanodes.iter().flatten().map(|datanode| (datanode.node.get(), used_bytes(datanode)));
         Self {
             sampled_at,
             leader: leader.map(|leader| leader.node.get()),
@@ -84,7 +84,7 @@ impl CounterSample {
     }
 }
 
-fn used(datanode: &DatanodeReport) -> u64 {
+fn used_bytes(datanode: &DatanodeReport) -> u64 {
     datanode.storages.iter().map(|storage| storage.used.get()).sum()
 }
 
@@ -123,18 +123,29 @@ fn rate(before: u64, now: u64, time: Duration) -> Option<f64> {
 }
 
 impl TopScreen {
-    fn new(health: Health, facts: &Facts, jobs: &[Job], now: &CounterSample, before: Option<&CounterSample>) -> Self {
+    fn new(
+        health: Health,
+        facts: &Facts,
+        jobs: &[Job],
+        current_sample: &CounterSample,
+        previous_sample: Option<&CounterSample>,
+    ) -> Self {
         let leader: Option<&MemberStatus> = facts.leader();
-        let comparable = before.filter(|before| before.leader == now.leader && now.leader.is_some());
+        let baseline = previous_sample.filter(|previous_sample| {
+            previous_sample.leader == current_sample.leader && current_sample.leader.is_some()
+        });
         let rate_of = |count: fn(&CounterSample) -> u64| {
-            comparable.and_then(|previous| rate(count(previous), count(now), now.sampled_at - previous.sampled_at))
+            baseline.and_then(|previous| {
+                rate(count(previous), count(current_sample), current_sample.sampled_at - previous.sampled_at)
+            })
         };
         let datanodes = facts.datanodes.iter().flatten().map(|datanode| {
             let node = datanode.node.get();
-            let used = used(datanode);
-            let previous = before.and_then(|before| before.used.iter().find(|(id, _)| *id == node));
-            let growth = before.zip(previous).map(|(before, (_, previous))| {
-                let seconds = (now.sampled_at - before.sampled_at).as_secs_f64().max(f64::EPSILON);
+            let used = used_bytes(datanode);
+            let previous =
+                previous_sample.and_then(|previous_sample| previous_sample.used.iter().find(|(id, _)| *id == node));
+            let growth = previous_sample.zip(previous).map(|(previous_sample, (_, previous))| {
+                let seconds = (current_sample.sampled_at - previous_sample.sampled_at).as_secs_f64().max(f64::EPSILON);
                 (used as f64 - *previous as f64) / seconds
             });
             let host = datanode.host.clone();
@@ -142,10 +153,10 @@ impl TopScreen {
             let writers = datanode.writers;
             DatanodeActivity { node, host, state, writers, used, growth }
         });
-        let running = jobs.iter().filter(|job| !job.state.has_ended());
+        let running_jobs = jobs.iter().filter(|job| !job.state.has_ended());
         Self {
             health: health.word(),
-            leader: now.leader,
+            leader: current_sample.leader,
             sessions: leader.map_or(0, |leader| leader.sessions),
             files: leader.map_or(0, |leader| leader.files),
             commands: rate_of(|sample| sample.commands),
@@ -153,7 +164,7 @@ impl TopScreen {
             log_bytes: rate_of(|sample| sample.log_bytes),
             pending_copies: leader.and_then(|leader| leader.redundancy).map(|redundancy| redundancy.pending_copies),
             datanodes: datanodes.collect(),
-            jobs: running.map(|job| format!("{} {} {}", job.id, job.plan.kind(), job::progress(job))).collect(),
+            jobs: running_jobs.map(|job| format!("{} {} {}", job.id, job.plan.kind(), job::progress(job))).collect(),
         }
     }
 
@@ -166,13 +177,14 @@ impl TopScreen {
         let sessions = thousands(self.sessions);
         let files = thousands(self.files);
         out.line(format!("{}; {leader}; {sessions} sessions, {files} files", self.health))?;
-        let show = |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), |rate| thousands(rate.round() as u64));
+        let format_rate =
+            |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), |rate| thousands(rate.round() as u64));
         let bytes = self.log_bytes.map_or_else(|| "-".to_owned(), |rate| SizeFormat::Human.show(rate.round() as u64));
         let copies = self.pending_copies.map_or_else(|| "-".to_owned(), thousands);
         out.line(format!(
             "{} changes/s, {} syncs/s, {bytes}/s of log; {copies} copies queued",
-            show(self.commands),
-            show(self.syncs)
+            format_rate(self.commands),
+            format_rate(self.syncs)
         ))?;
         let mut table = Table::new(&[Right, Left, Left, Right, Right, Right]);
         table.row(["NODE", "HOST", "STATE", "WRITERS", "USED", "GROWTH/s"]);
@@ -229,15 +241,15 @@ mod tests {
             None,
             "the first sample has no rate"
         );
-        let other = CounterSample { leader: Some(9), ..before.clone() };
+        let other_leader_sample = CounterSample { leader: Some(9), ..before.clone() };
         assert_eq!(
-            TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&other)).commands,
+            TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&other_leader_sample)).commands,
             None,
             "a leader change must reset the rate"
         );
-        let restarted = CounterSample { commands: u64::MAX, ..before };
+        let pre_restart_sample = CounterSample { commands: u64::MAX, ..before };
         assert_eq!(
-            TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
+            TopScreen::new(Health::Healthy, &facts, &[], &now, Some(&pre_restart_sample)).commands,
             None,
             "a counter reset must not yield a rate"
         );

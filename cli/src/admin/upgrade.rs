@@ -63,7 +63,7 @@ fn lines(status: &UpgradeStatus) -> Vec<String> {
         let level = node.level.map_or_else(|| "-".to_owned(), |level| format!("level {level}"));
         let obstacle = node.obstacle.clone().unwrap_or_default();
         table.row([
-            kind(node).to_owned() + " " + &node.node.get().to_string(),
+            role_name(node).to_owned() + " " + &node.node.get().to_string(),
             node.name.clone(),
             level,
             node.version.clone(),
@@ -83,7 +83,7 @@ fn lines(status: &UpgradeStatus) -> Vec<String> {
     lines
 }
 
-fn kind(node: &NodeLevel) -> &'static str {
+fn role_name(node: &NodeLevel) -> &'static str {
     if node.is_datanode { "datanode" } else { "namenode" }
 }
 
@@ -108,8 +108,8 @@ struct NodeLevelJson {
 
 impl UpgradeStatusJson {
     fn new(status: &UpgradeStatus) -> Self {
-        let line = |node: &NodeLevel| NodeLevelJson {
-            kind: kind(node),
+        let to_json = |node: &NodeLevel| NodeLevelJson {
+            kind: role_name(node),
             node: node.node.get(),
             name: node.name.clone(),
             level: node.level.map(types::ClusterLevel::get),
@@ -120,7 +120,7 @@ impl UpgradeStatusJson {
             level: status.level.get(),
             highest: status.highest.get(),
             ready: status.is_ready(),
-            nodes: status.nodes.iter().map(line).collect(),
+            nodes: status.nodes.iter().map(to_json).collect(),
         }
     }
 }

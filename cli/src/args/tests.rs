@@ -26,12 +26,12 @@ fn manual_lists_every_command() {
     let rows = section.lines().filter(|line| line.starts_with("| `"));
     let names =
         |row: &'static str| row.split('|').take(3).flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
-    let documented: Vec<Vec<&str>> = rows.map(names).collect();
+    let documented_commands: Vec<Vec<&str>> = rows.map(names).collect();
     let parser = CliArgs::command();
     let with_subcommands =
         |command| std::iter::once(command).chain(visible_subcommands(command)).map(clap::Command::get_name).collect();
-    let parsed: Vec<Vec<&str>> = visible_subcommands(&parser).map(with_subcommands).collect();
-    assert_eq!(documented, parsed);
+    let actual_commands: Vec<Vec<&str>> = visible_subcommands(&parser).map(with_subcommands).collect();
+    assert_eq!(documented_commands, actual_commands);
 }
 
 #[test]

@@ -12,8 +12,8 @@ pub(crate) fn confirm(warning: &str, declined_message: &str) -> Result<(), CliEr
     }
     super::exit::to_stderr(&format!("ashlar: {warning}. Go on? [y/N] "));
     let mut input = String::new();
-    let read = std::io::stdin().lock().read_line(&mut input);
-    match (read, input.trim().to_lowercase().as_str()) {
+    let read_result = std::io::stdin().lock().read_line(&mut input);
+    match (read_result, input.trim().to_lowercase().as_str()) {
         (Ok(_), "y" | "yes") => Ok(()),
         _ => Err(CliError::Failed(declined_message.to_owned())),
     }

@@ -24,14 +24,14 @@ impl FailureTracker {
     /// Reports one failure. Returns an error if the command must stop, because the cluster or the disk keeps failing or
     /// the output is closed.
     pub(crate) fn add(&mut self, failure: CliError) -> Result<(), CliError> {
-        let (line, persistent) = match failure {
-            CliError::Failed(line) | CliError::Usage(line) => (line, false),
-            CliError::Persistent(line) => (line, true),
+        let (message, is_persistent) = match failure {
+            CliError::Failed(message) | CliError::Usage(message) => (message, false),
+            CliError::Persistent(message) => (message, true),
             fatal @ (CliError::OutputClosed | CliError::Reported | CliError::Unhealthy) => return Err(fatal),
         };
-        self.print_error(&line);
+        self.print_error(&message);
         self.count += 1;
-        self.persistent += u64::from(persistent);
+        self.persistent += u64::from(is_persistent);
         if self.persistent == MAX_PERSISTENT_FAILURES {
             self.print_error(&format!("stopped after {MAX_PERSISTENT_FAILURES} failures of this kind"));
             return Err(CliError::Reported);

@@ -44,17 +44,17 @@ fn stderr_layer<S>(format: LogFormat) -> Box<dyn Layer<S> + Send + Sync>
 where
     S: tracing::Subscriber + for<'a> tracing_subscriber::registry::LookupSpan<'a>,
 {
-    let terminal = io::stderr().is_terminal();
+    let is_terminal = io::stderr().is_terminal();
     // If the terminal is closed, reporting the write error to it would end the process.
     let layer = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let layer = layer.with_span_events(FmtSpan::NONE);
-    let human = match format {
-        LogFormat::Auto => terminal,
+    let is_human = match format {
+        LogFormat::Auto => is_terminal,
         LogFormat::Human => true,
         LogFormat::Json => false,
     };
-    match human {
-        true => layer.with_writer(io::stderr).with_ansi(terminal).fmt_fields(printable_fields()).boxed(),
+    match is_human {
+        true => layer.with_writer(io::stderr).with_ansi(is_terminal).fmt_fields(printable_fields()).boxed(),
         false => layer.with_writer(|| PrintableJson(io::stderr())).json().flatten_event(true).boxed(),
     }
 }

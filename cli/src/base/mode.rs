@@ -38,7 +38,7 @@ enum ModeOperand {
 
 impl ModeChange {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let changes = match octal(text) {
+        let changes = match parse_octal(text) {
             Some(mode) => {
                 // With five or more digits, as in `00755`, setuid and setgid count as explicit.
                 let explicit = if text.len() < 5 { mode | !SETUID_AND_SETGID } else { ALL };
@@ -57,34 +57,34 @@ impl ModeChange {
         changes.map(Self).ok_or_else(|| "write octal bits, such as 755, or changes, such as u+x,go-w".to_owned())
     }
 
-    pub(crate) fn apply(&self, mode: u32, directory: bool, umask: u32) -> u32 {
-        self.0.iter().fold(mode & ALL, |mode, action| action.apply(mode, directory, umask))
+    pub(crate) fn apply(&self, mode: u32, is_directory: bool, umask: u32) -> u32 {
+        self.0.iter().fold(mode & ALL, |mode, action| action.apply(mode, is_directory, umask))
     }
 }
 
 impl ModeAction {
-    fn apply(self, mode: u32, directory: bool, umask: u32) -> u32 {
-        let preserved = if directory { SETUID_AND_SETGID & !self.explicit } else { 0 };
+    fn apply(self, mode: u32, is_directory: bool, umask: u32) -> u32 {
+        let preserved_bits = if is_directory { SETUID_AND_SETGID & !self.explicit } else { 0 };
         let bits = match self.bits {
             ModeOperand::Exactly(bits) => bits,
-            ModeOperand::OrExecute(bits) if directory || mode & 0o111 != 0 => bits | 0o111,
+            ModeOperand::OrExecute(bits) if is_directory || mode & 0o111 != 0 => bits | 0o111,
             ModeOperand::OrExecute(bits) => bits,
             ModeOperand::CopyOf(class) => {
-                [0o444, 0o222, 0o111].into_iter().filter(|right| mode & class & right != 0).sum()
+                [0o444, 0o222, 0o111].into_iter().filter(|permission| mode & class & permission != 0).sum()
             }
         };
-        let bits = bits & self.classes.unwrap_or(!umask) & !preserved;
+        let bits = bits & self.classes.unwrap_or(!umask) & !preserved_bits;
         match self.operator {
             ModeOperator::Add => mode | bits,
             ModeOperator::Remove => mode & !bits,
-            ModeOperator::Set => mode & (self.classes.map_or(0, |classes| !classes) | preserved) | bits,
+            ModeOperator::Set => mode & (self.classes.map_or(0, |classes| !classes) | preserved_bits) | bits,
         }
     }
 }
 
-fn octal(text: &str) -> Option<u32> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
-    digits.then(|| u32::from_str_radix(text, 8).ok())?.filter(|mode| *mode <= ALL)
+fn parse_octal(text: &str) -> Option<u32> {
+    let is_octal = !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
+    is_octal.then(|| u32::from_str_radix(text, 8).ok())?.filter(|mode| *mode <= ALL)
 }
 
 /// Parses a clause such as `ug+rX-w`: classes, followed by operators and their operands.
@@ -111,7 +111,7 @@ fn parse_clause(clause: &str) -> Option<Vec<ModeAction>> {
         };
         let end = rest[1..].find(is_operator).map_or(rest.len(), |index| index + 1);
         let text = &rest[1..end];
-        actions.push(match octal(text) {
+        actions.push(match parse_octal(text) {
             // `=755` applies to all classes and ignores the umask.
             Some(mode) if classes.is_none() && end == rest.len() => {
                 ModeAction { classes: Some(ALL), operator, bits: ModeOperand::Exactly(mode), explicit: ALL }
@@ -125,13 +125,13 @@ fn parse_clause(clause: &str) -> Option<Vec<ModeAction>> {
 }
 
 fn parse_action(classes: Option<u32>, operator: ModeOperator, text: &str) -> Option<ModeAction> {
-    let copied = match text {
+    let source_class = match text {
         "u" => Some(0o700),
         "g" => Some(0o070),
         "o" => Some(0o007),
         _ => None,
     };
-    if let Some(class) = copied {
+    if let Some(class) = source_class {
         return Some(ModeAction { classes, operator, bits: ModeOperand::CopyOf(class), explicit: 0 });
     }
     let mut bits = 0;
@@ -232,10 +232,10 @@ mod tests {
 
     #[test]
     fn invalid_modes_are_rejected() {
-        for invalid in
+        for input in
             ["", "9", "u", "u+q", "z+r", "77777", "u+x,", ",u+x", "u+755", "+7-x", "+75x", "g=uo", "u+8", "+-ä", "ä+x"]
         {
-            assert!(ModeChange::parse(invalid).is_err(), "{invalid}");
+            assert!(ModeChange::parse(input).is_err(), "{input}");
         }
     }
 }

@@ -34,8 +34,8 @@ impl AtomicFile {
     pub(crate) fn create(destination: &Path, mode: u32) -> io::Result<Self> {
         let directory = directory_of(destination);
         let flags = OFlags::TMPFILE.bits().cast_signed();
-        let unnamed = OpenOptions::new().write(true).mode(mode).custom_flags(flags).open(directory);
-        let file = match unnamed {
+        let anonymous_file = OpenOptions::new().write(true).mode(mode).custom_flags(flags).open(directory);
+        let file = match anonymous_file {
             // Publishing links the file through /proc.
             Ok(file) if Path::new("/proc/self/fd").exists() => TemporaryFile::Anonymous(file),
             // NFS and others lack `O_TMPFILE`. Any other error recurs in this portable call.
@@ -87,8 +87,8 @@ pub(crate) fn create_atomically(
     let prefix = prefix(destination);
     let mut builder = Builder::new();
     builder.prefix(OsStr::from_bytes(&prefix)).suffix(".part");
-    let temporary = builder.make_in(directory_of(destination), create)?;
-    temporary.into_temp_path().persist(destination).map_err(|error| error.error)
+    let temporary_file = builder.make_in(directory_of(destination), create)?;
+    temporary_file.into_temp_path().persist(destination).map_err(|error| error.error)
 }
 
 fn directory_of(path: &Path) -> &Path {
@@ -119,9 +119,9 @@ mod tests {
         // The longest possible name, and not valid UTF-8.
         let destination = dir.path().join(OsStr::from_bytes(&[0xcf; 255]));
         let create_file = |text: &[u8]| {
-            let pending = AtomicFile::create(&destination, 0o600).expect("created");
-            pending.file().write_all(text).expect("written");
-            pending
+            let pending_file = AtomicFile::create(&destination, 0o600).expect("created");
+            pending_file.file().write_all(text).expect("written");
+            pending_file
         };
         let first = create_file(b"1");
         let second = create_file(b"2");

@@ -69,19 +69,19 @@ pub(crate) fn stdout_failed(error: &io::Error) -> CliError {
 /// A JSON array that is printed incrementally, one element per line.
 #[derive(Debug, Default)]
 pub(crate) struct JsonArray {
-    started: bool,
+    has_elements: bool,
 }
 
 impl JsonArray {
     pub(crate) fn push(&mut self, out: &mut CommandOutput, value: &impl Serialize) -> Result<(), CliError> {
-        out.text(if self.started { ",\n" } else { "[\n" })?;
-        self.started = true;
+        out.text(if self.has_elements { ",\n" } else { "[\n" })?;
+        self.has_elements = true;
         let text = serde_json::to_string(value).expect("output has string keys and finite floats");
         out.text(&*printable_json(&text))
     }
 
     pub(crate) fn end(self, out: &mut CommandOutput) -> Result<(), CliError> {
-        out.line(if self.started { "\n]" } else { "[]" })
+        out.line(if self.has_elements { "\n]" } else { "[]" })
     }
 }
 

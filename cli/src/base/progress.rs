@@ -35,10 +35,10 @@ struct ProgressCounters {
 impl ProgressDisplay {
     /// Starts reporting. `verb` is used as in "stored 3 files"; `total` is the number of files and bytes, if known.
     pub(crate) fn new(verb: &'static str, total: Option<(u64, u64)>) -> Self {
-        let terminal = std::io::stderr().is_terminal();
+        let is_terminal = std::io::stderr().is_terminal();
         let bar = ProgressBar::with_draw_target(
             total.map(|(_, bytes)| bytes),
-            if terminal { ProgressDrawTarget::stderr_with_hz(8) } else { ProgressDrawTarget::hidden() },
+            if is_terminal { ProgressDrawTarget::stderr_with_hz(8) } else { ProgressDrawTarget::hidden() },
         );
         let template = match total {
             Some(_) => {
@@ -59,7 +59,7 @@ impl ProgressDisplay {
             up_to_date,
             total,
             started,
-            prints_lines: !terminal,
+            prints_lines: !is_terminal,
             next_line,
         }))
     }
@@ -94,10 +94,10 @@ impl ProgressDisplay {
     }
 
     pub(crate) fn file_done(&self) {
-        let completed = 1 + self.0.files.fetch_add(1, Ordering::Relaxed);
+        let completed_files = 1 + self.0.files.fetch_add(1, Ordering::Relaxed);
         match self.0.total {
-            Some((files, _)) => self.0.bar.set_message(format!("{completed}/{files} files")),
-            None => self.0.bar.set_message(count(completed, "file", "files")),
+            Some((files, _)) => self.0.bar.set_message(format!("{completed_files}/{files} files")),
+            None => self.0.bar.set_message(count(completed_files, "file", "files")),
         }
         if self.0.prints_lines {
             self.print_line_if_due();
@@ -111,9 +111,11 @@ impl ProgressDisplay {
 
     fn print_line_if_due(&self) {
         let now = self.0.started.elapsed().as_secs();
-        let due = self.0.next_line.load(Ordering::Relaxed);
-        let next = now + LINE_INTERVAL.as_secs();
-        if now >= due && self.0.next_line.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
+        let due_secs = self.0.next_line.load(Ordering::Relaxed);
+        let next_due_secs = now + LINE_INTERVAL.as_secs();
+        if now >= due_secs
+            && self.0.next_line.compare_exchange(due_secs, next_due_secs, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        {
             let (files, bytes) = self.transferred();
             print_line(&format_progress(self.0.verb, (files, bytes), self.0.total, self.0.started.elapsed()));
         }
@@ -167,11 +169,11 @@ fn format_progress(verb: &str, transferred: (u64, u64), total: Option<(u64, u64)
             format!("so far {verb} {}, {bytes} in {seconds:.1} s ({speed}/s)", count(transferred.0, "file", "files"))
         }
         Some((files, total_bytes)) => {
-            let remaining = total_bytes.saturating_sub(transferred.1) as f64 / rate.max(1.0);
+            let remaining_secs = total_bytes.saturating_sub(transferred.1) as f64 / rate.max(1.0);
             let files = count(files, "file", "files");
             let total_bytes = ByteSize::new(total_bytes).human();
             format!(
-                "so far {verb} {} of {files}, {bytes} of {total_bytes} in {seconds:.1} s ({speed}/s, {remaining:.0} s left)",
+                "so far {verb} {} of {files}, {bytes} of {total_bytes} in {seconds:.1} s ({speed}/s, {remaining_secs:.0} s left)",
                 transferred.0
             )
         }

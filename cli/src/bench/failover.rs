@@ -40,12 +40,12 @@ impl GapTracker {
 
     fn record_reply(&self) {
         let now = self.origin.elapsed().as_nanos() as u64;
-        let last = self.last_nanos.fetch_max(now, Ordering::Relaxed);
-        self.longest_nanos.fetch_max(now.saturating_sub(last), Ordering::Relaxed);
+        let last_nanos = self.last_nanos.fetch_max(now, Ordering::Relaxed);
+        self.longest_nanos.fetch_max(now.saturating_sub(last_nanos), Ordering::Relaxed);
     }
 
     /// Waits for the next reply.
-    async fn next(&self) -> anyhow::Result<()> {
+    async fn wait_for_reply(&self) -> anyhow::Result<()> {
         let last = self.last_nanos.load(Ordering::Relaxed);
         let deadline = Instant::now() + RECOVERY_TIMEOUT;
         while self.last_nanos.load(Ordering::Relaxed) == last {
@@ -61,7 +61,7 @@ impl GapTracker {
     }
 
     /// Returns the longest gap since the last reset, including the current one.
-    fn longest(&self) -> Duration {
+    fn longest_gap(&self) -> Duration {
         let current = (self.origin.elapsed().as_nanos() as u64).saturating_sub(self.last_nanos.load(Ordering::Relaxed));
         Duration::from_nanos(self.longest_nanos.load(Ordering::Relaxed).max(current))
     }
@@ -85,12 +85,12 @@ impl FailoverLoad {
 
     /// Waits until both changes and reads succeed again. An earlier kill would merge two outages into one.
     async fn wait_for_replies(&self) -> anyhow::Result<()> {
-        self.changes.next().await?;
-        self.reads.next().await
+        self.changes.wait_for_reply().await?;
+        self.reads.wait_for_reply().await
     }
 
-    fn longest(&self) -> Duration {
-        self.changes.longest().max(self.reads.longest())
+    fn longest_gap(&self) -> Duration {
+        self.changes.longest_gap().max(self.reads.longest_gap())
     }
 
     fn is_running(&self) -> bool {
@@ -119,8 +119,8 @@ pub(super) async fn measure(
         load.reset();
         let new = fail_over(cluster, &admin).await?;
         load.wait_for_replies().await?;
-        let changes = load.changes.longest();
-        let reads = load.reads.longest();
+        let changes = load.changes.longest_gap();
+        let reads = load.reads.longest_gap();
         info!(%new, ?changes, ?reads, "another leads");
         failover_gaps.push(changes.max(reads));
     }
@@ -130,7 +130,7 @@ pub(super) async fn measure(
         admin.transfer(None).await?;
         wait_until_caught_up(&admin, config.namenodes.len(), 0).await?;
         load.wait_for_replies().await?;
-        transfer_gaps.push(load.longest());
+        transfer_gaps.push(load.longest_gap());
     }
     load.stop.store(true, Ordering::Relaxed);
     let mut first_error = None;
@@ -144,9 +144,9 @@ pub(super) async fn measure(
     if let Some(error) = first_error {
         return Err(error.context(format!("{errors} operations failed; the first error")));
     }
-    let created = load.created.load(Ordering::Relaxed);
-    let existing = probe.stat(&base).await?.usage.map_or(0, |usage| usage.files);
-    ensure!(existing == created, "{created} files were acknowledged, but {existing} exist");
+    let created_files = load.created.load(Ordering::Relaxed);
+    let existing_files = probe.stat(&base).await?.usage.map_or(0, |usage| usage.files);
+    ensure!(existing_files == created_files, "{created_files} files were acknowledged, but {existing_files} exist");
     probe.delete(&base, true).await?;
     probe.close().await?;
     Ok(())
@@ -167,19 +167,19 @@ async fn start_load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc
     for session in 0..SESSIONS {
         let writer = Client::connect(config.clone()).await?;
         let reader = Client::connect(config.clone()).await?;
-        sessions.spawn(create(writer, base.clone(), session, load.clone()));
-        sessions.spawn(read(reader, base.clone(), load.clone()));
+        sessions.spawn(run_writer(writer, base.clone(), session, load.clone()));
+        sessions.spawn(run_reader(reader, base.clone(), load.clone()));
     }
     Ok((load, sessions))
 }
 
-async fn create(client: Client, base: Path, session: u64, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
+async fn run_writer(client: Client, base: Path, session: u64, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
     let mut first_error = None;
-    for number in 0_u64.. {
+    for index in 0_u64.. {
         if !load.is_running() {
             break;
         }
-        let path = base.join(Name::new(format!("f{session}-{number}").as_bytes())?)?;
+        let path = base.join(Name::new(format!("f{session}-{index}").as_bytes())?)?;
         match client.put(&path, Bytes::new(), CreateOptions::default()).await {
             Ok(_) => {
                 load.changes.record_reply();
@@ -194,7 +194,7 @@ async fn create(client: Client, base: Path, session: u64, load: Arc<FailoverLoad
     finish_session(client, first_error).await
 }
 
-async fn read(client: Client, base: Path, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
+async fn run_reader(client: Client, base: Path, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
     let mut first_error = None;
     while load.is_running() {
         match client.stat(&base).await {
@@ -219,14 +219,15 @@ async fn finish_session(client: Client, first_error: Option<client::Error>) -> a
 /// leader.
 async fn fail_over(cluster: &mut BenchProcesses, admin: &Admin) -> anyhow::Result<NodeId> {
     let (leader, members) = wait_for_leader(admin, |_| true).await?;
-    let old = leader.node;
-    let name = format!("nn{}", old.get());
+    let old_leader = leader.node;
+    let name = format!("nn{}", old_leader.get());
     cluster.kill(&name)?;
-    let (new, _) = wait_for_leader(admin, |status| status.node != old && status.term > leader.term).await?;
+    let (new_leader, _) =
+        wait_for_leader(admin, |status| status.node != old_leader && status.term > leader.term).await?;
     cluster.start_one(&name)?;
-    wait_until_caught_up(admin, members, new.commit).await?;
+    wait_until_caught_up(admin, members, new_leader.commit).await?;
     cluster.check()?;
-    Ok(new.node)
+    Ok(new_leader.node)
 }
 
 /// Waits for a self-reported leader that satisfies `accept`. Returns its status and the number of members.
@@ -293,11 +294,11 @@ mod tests {
             .expect("the clock can represent three hours ago");
         let tracker =
             GapTracker { origin: started, last_nanos: AtomicU64::new(hour), longest_nanos: AtomicU64::new(0) };
-        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "the current gap must count");
+        assert!(tracker.longest_gap() >= Duration::from_nanos(2 * hour), "the current gap must count");
         tracker.record_reply();
-        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "a finished gap must be retained");
+        assert!(tracker.longest_gap() >= Duration::from_nanos(2 * hour), "a finished gap must be retained");
         tracker.reset();
-        assert!(tracker.longest() < Duration::from_nanos(hour));
+        assert!(tracker.longest_gap() < Duration::from_nanos(hour));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 
 use super::report::latencies;
 
-/// Runs `op(client, number)` for every number below `count`, `outstanding` at a time, spread over the clients.
+/// Runs `op(client, index)` for every index below `count`, `outstanding` at a time, spread over the clients.
 ///
 /// Returns the latencies in nanoseconds, or the first error. Dropping the future aborts all operations.
 pub(super) async fn run_concurrently<C, F, O>(
@@ -23,28 +23,28 @@ where
     F: Fn(C, u64) -> O + Clone + Send + 'static,
     O: Future<Output = anyhow::Result<()>> + Send,
 {
-    let next = Arc::new(AtomicU64::new(0));
+    let next_index = Arc::new(AtomicU64::new(0));
     let mut workers = JoinSet::new();
     for client in clients.iter().cycle().take(outstanding as usize) {
         let client = client.clone();
-        let next = Arc::clone(&next);
+        let next_index = Arc::clone(&next_index);
         let op = op.clone();
         workers.spawn(async move {
             let mut histogram = latencies();
             loop {
-                let number = next.fetch_add(1, Ordering::Relaxed);
-                if number >= count {
+                let index = next_index.fetch_add(1, Ordering::Relaxed);
+                if index >= count {
                     return anyhow::Ok(histogram);
                 }
                 let started = Instant::now();
-                op(client.clone(), number).await?;
+                op(client.clone(), index).await?;
                 histogram.record(started.elapsed().as_nanos() as u64)?;
             }
         });
     }
-    let mut merged = latencies();
+    let mut merged_histogram = latencies();
     while let Some(worker) = workers.join_next().await {
-        merged.add(worker??)?;
+        merged_histogram.add(worker??)?;
     }
-    Ok(merged)
+    Ok(merged_histogram)
 }

@@ -127,7 +127,7 @@ impl MetaArgs {
 
     pub(super) async fn run(
         &self,
-        configured: Option<client::Config>,
+        cluster_config: Option<client::Config>,
         reporter: &mut BenchReporter,
     ) -> anyhow::Result<()> {
         let has_cluster_dir = self.cluster_dir.is_some();
@@ -136,10 +136,10 @@ impl MetaArgs {
             "--cluster-dir requires --populate, --failover or --start"
         );
         anyhow::ensure!(
-            configured.is_none() || !(has_cluster_dir || self.failover),
+            cluster_config.is_none() || !(has_cluster_dir || self.failover),
             "this benchmark kills servers and needs its own cluster; remove --cluster and --config"
         );
-        match (self.populate, configured) {
+        match (self.populate, cluster_config) {
             (Some(files), Some(config)) => {
                 return until_interrupted(self.populate(
                     files,
@@ -152,9 +152,9 @@ impl MetaArgs {
             (Some(_), None) => {
                 anyhow::ensure!(has_cluster_dir, "no cluster is specified; use --config, --cluster or --cluster-dir");
             }
-            (None, configured) if !self.failover && !self.start => {
-                let kills = if configured.is_none() && self.members >= 3 { self.kills } else { 0 };
-                let testbed = Testbed::start(configured, self.cluster_size(), &self.scratch, reporter).await?;
+            (None, cluster_config) if !self.failover && !self.start => {
+                let kills = if cluster_config.is_none() && self.members >= 3 { self.kills } else { 0 };
+                let testbed = Testbed::start(cluster_config, self.cluster_size(), &self.scratch, reporter).await?;
                 testbed.run_and_clean_up(async |testbed| self.measure(testbed, reporter).await).await?;
                 if kills == 0 {
                     return Ok(());
@@ -170,8 +170,8 @@ impl MetaArgs {
         let dir = self.cluster_dir.as_deref();
         let mut cluster = BenchProcesses::prepare(dir, self.cluster_size(), &self.scratch, reporter)?;
         let result = until_interrupted(self.measure_processes(&mut cluster, reporter)).await;
-        let stopped = cluster.stop().await;
-        result.and(stopped)
+        let stop_result = cluster.stop().await;
+        result.and(stop_result)
     }
 
     async fn measure_processes(
@@ -221,9 +221,9 @@ impl MetaArgs {
 
     async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let clients = self.connect(|| testbed.connect()).await?;
-        for number in 0..DIRECTORIES {
+        for index in 0..DIRECTORIES {
             let options = MkdirOptions { parents: true, ..MkdirOptions::default() };
-            clients[0].mkdir(&directory(testbed.base(), number)?, options).await?;
+            clients[0].mkdir(&directory_path(testbed.base(), index)?, options).await?;
         }
         let mut samples = vec![Vec::new(); MetaPhase::ALL.len()];
         for _ in 0..self.runs {
@@ -240,7 +240,7 @@ impl MetaArgs {
     }
 
     async fn run_phase(&self, testbed: &Testbed, clients: &[Client], phase: MetaPhase) -> anyhow::Result<BenchSample> {
-        let listed = Arc::new(AtomicU64::new(0));
+        let listed_entries = Arc::new(AtomicU64::new(0));
         let count = match phase {
             MetaPhase::Stat => self.count * STATS_PER_FILE,
             MetaPhase::List => DIRECTORIES * LISTS_PER_DIRECTORY,
@@ -251,19 +251,19 @@ impl MetaArgs {
         let meter = testbed.meter();
         let histogram = run_concurrently(clients, self.outstanding, count, {
             let base = testbed.base().clone();
-            let listed = Arc::clone(&listed);
-            move |client, number| {
+            let listed_entries = Arc::clone(&listed_entries);
+            move |client, index| {
                 let base = base.clone();
-                let listed = Arc::clone(&listed);
-                async move { run_operation(&client, &base, phase, number, files, &listed).await }
+                let listed_entries = Arc::clone(&listed_entries);
+                async move { run_operation(&client, &base, phase, index, files, &listed_entries).await }
             }
         })
         .await?;
         let cost = meter.stop();
         let after = leader_log_statistics(&clients[0]).await;
 
-        let completed = if matches!(phase, MetaPhase::List) { listed.load(Ordering::Relaxed) } else { count };
-        let mut sample = BenchSample::from_ops(completed, cost.seconds, cost.cpu).with_latencies(&histogram);
+        let op_count = if matches!(phase, MetaPhase::List) { listed_entries.load(Ordering::Relaxed) } else { count };
+        let mut sample = BenchSample::from_ops(op_count, cost.seconds, cost.cpu).with_latencies(&histogram);
         if let (false, Some(before), Some(after)) = (phase.is_read(), before, after) {
             // The counters restart if the leader changes, in which case nothing is reported.
             let syncs = after.syncs.saturating_sub(before.syncs) as f64;
@@ -297,47 +297,47 @@ async fn run_operation(
     client: &Client,
     base: &Path,
     phase: MetaPhase,
-    number: u64,
+    index: u64,
     files: u64,
-    listed: &AtomicU64,
+    listed_entries: &AtomicU64,
 ) -> anyhow::Result<()> {
     match phase {
         MetaPhase::Create => {
-            client.put(&file(base, "f", number)?, Bytes::new(), CreateOptions::default()).await?;
+            client.put(&file_path(base, "f", index)?, Bytes::new(), CreateOptions::default()).await?;
         }
         MetaPhase::Stat => {
-            client.stat(&file(base, "f", scatter_index(number, files))?).await?;
+            client.stat(&file_path(base, "f", scatter_index(index, files))?).await?;
         }
         MetaPhase::List => {
-            let mut listing = client.list(&directory(base, number)?).await?;
+            let mut listing = client.list(&directory_path(base, index)?).await?;
             while let Some(page) = listing.next_page().await? {
-                listed.fetch_add(page.len() as u64, Ordering::Relaxed);
+                listed_entries.fetch_add(page.len() as u64, Ordering::Relaxed);
             }
         }
-        MetaPhase::Rename => client.rename(&file(base, "f", number)?, &file(base, "r", number)?, false).await?,
-        MetaPhase::Delete => client.delete(&file(base, "r", number)?, false).await?,
+        MetaPhase::Rename => client.rename(&file_path(base, "f", index)?, &file_path(base, "r", index)?, false).await?,
+        MetaPhase::Delete => client.delete(&file_path(base, "r", index)?, false).await?,
         MetaPhase::SmallFile => {
             const CONTENT: [u8; SMALL_FILE.get() as usize] = [7; SMALL_FILE.get() as usize];
-            client.put(&file(base, "s", number)?, Bytes::from_static(&CONTENT), CreateOptions::default()).await?;
+            client.put(&file_path(base, "s", index)?, Bytes::from_static(&CONTENT), CreateOptions::default()).await?;
         }
-        MetaPhase::DeleteSmall => client.delete(&file(base, "s", number)?, false).await?,
+        MetaPhase::DeleteSmall => client.delete(&file_path(base, "s", index)?, false).await?,
         MetaPhase::CreateClose => {
-            client.create(&file(base, "c", number)?, CreateOptions::default()).await?.close().await?;
+            client.create(&file_path(base, "c", index)?, CreateOptions::default()).await?.close().await?;
         }
-        MetaPhase::DeleteClosed => client.delete(&file(base, "c", number)?, false).await?,
+        MetaPhase::DeleteClosed => client.delete(&file_path(base, "c", index)?, false).await?,
     }
     Ok(())
 }
 
-fn directory(base: &Path, number: u64) -> anyhow::Result<Path> {
-    Ok(base.join(Name::new(format!("d{}", number % DIRECTORIES).as_bytes())?)?)
+fn directory_path(base: &Path, index: u64) -> anyhow::Result<Path> {
+    Ok(base.join(Name::new(format!("d{}", index % DIRECTORIES).as_bytes())?)?)
 }
 
-fn file(base: &Path, kind: &str, number: u64) -> anyhow::Result<Path> {
-    Ok(directory(base, number)?.join(Name::new(format!("{kind}{number}").as_bytes())?)?)
+fn file_path(base: &Path, kind: &str, index: u64) -> anyhow::Result<Path> {
+    Ok(directory_path(base, index)?.join(Name::new(format!("{kind}{index}").as_bytes())?)?)
 }
 
 /// Maps consecutive numbers to pseudo-random numbers below `files`, using a Weyl sequence.
-fn scatter_index(number: u64, files: u64) -> u64 {
-    number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % files
+fn scatter_index(index: u64, files: u64) -> u64 {
+    index.wrapping_mul(0x9e37_79b9_7f4a_7c15) % files
 }

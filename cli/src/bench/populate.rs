@@ -61,28 +61,30 @@ impl PopulatePlan {
         progress: &Arc<PopulateProgress>,
     ) -> anyhow::Result<()> {
         let directories = self.files.div_ceil(self.per_directory);
-        let step = FILES_PER_ROUND.div_ceil(self.per_directory);
+        let directories_per_round = FILES_PER_ROUND.div_ceil(self.per_directory);
         let content = Bytes::from(vec![7; usize::try_from(self.size.get())?]);
-        for first in (0..directories).step_by(usize::try_from(step)?) {
-            let missing = self.missing_files(&clients[0], base, first..(first + step).min(directories)).await?;
-            let range = (first * self.per_directory)..((first + step) * self.per_directory).min(self.files);
-            progress.record_existing(range.end - range.start - missing.len() as u64);
-            let count = missing.len() as u64;
-            let missing: Arc<[u64]> = missing.into();
+        for first in (0..directories).step_by(usize::try_from(directories_per_round)?) {
+            let missing_files =
+                self.missing_files(&clients[0], base, first..(first + directories_per_round).min(directories)).await?;
+            let range =
+                (first * self.per_directory)..((first + directories_per_round) * self.per_directory).min(self.files);
+            progress.record_existing(range.end - range.start - missing_files.len() as u64);
+            let count = missing_files.len() as u64;
+            let missing_files: Arc<[u64]> = missing_files.into();
             let op = {
                 let base = base.clone();
-                let missing = Arc::clone(&missing);
+                let missing_files = Arc::clone(&missing_files);
                 let progress = Arc::clone(progress);
                 let content = content.clone();
                 move |client: Client, index: u64| {
                     let base = base.clone();
-                    let missing = Arc::clone(&missing);
+                    let missing_files = Arc::clone(&missing_files);
                     let progress = Arc::clone(&progress);
                     let content = content.clone();
                     async move {
-                        let number = missing[usize::try_from(index)?];
-                        let path =
-                            directory(&base, number / self.per_directory)?.join(file(number % self.per_directory)?)?;
+                        let number = missing_files[usize::try_from(index)?];
+                        let path = directory_path(&base, number / self.per_directory)?
+                            .join(file_name(number % self.per_directory)?)?;
                         client.put(&path, content, CreateOptions::default()).await?;
                         progress.record_created();
                         Ok(())
@@ -102,16 +104,16 @@ impl PopulatePlan {
     }
 
     async fn missing_in(self, client: &Client, base: &Path, number: u64) -> anyhow::Result<Vec<u64>> {
-        let path = directory(base, number)?;
+        let path = directory_path(base, number)?;
         let options = MkdirOptions { parents: true, ..MkdirOptions::default() };
         client.mkdir(&path, options).await?;
         let entries = client.stat(&path).await?.usage.unwrap_or_default().entries;
-        let first = number * self.per_directory;
-        let expected = self.per_directory.min(self.files - first);
+        let first_file = number * self.per_directory;
+        let expected_files = self.per_directory.min(self.files - first_file);
         if entries == 0 {
-            return Ok((first..first + expected).collect());
+            return Ok((first_file..first_file + expected_files).collect());
         }
-        let mut exists = vec![false; usize::try_from(expected)?];
+        let mut exists = vec![false; usize::try_from(expected_files)?];
         let mut listing = client.list(&path).await?;
         while let Some(page) = listing.next_page().await? {
             for entry in page {
@@ -120,23 +122,23 @@ impl PopulatePlan {
                 }
             }
         }
-        let missing = exists.iter().zip(first..).filter(|(exists, _)| !**exists);
+        let missing = exists.iter().zip(first_file..).filter(|(exists, _)| !**exists);
         Ok(missing.map(|(_, number)| number).collect())
     }
 }
 
-fn directory(base: &Path, number: u64) -> anyhow::Result<Path> {
+fn directory_path(base: &Path, number: u64) -> anyhow::Result<Path> {
     Ok(base.join(Name::new(format!("d{number:06}").as_bytes())?)?)
 }
 
-fn file(number: u64) -> anyhow::Result<Name> {
+fn file_name(number: u64) -> anyhow::Result<Name> {
     Ok(Name::new(format!("f{number:07}").as_bytes())?)
 }
 
-/// Parses a name produced by [`file()`]. Returns `None` for any other name.
+/// Parses a name produced by [`file_name`]. Returns `None` for any other name.
 fn parse_file_number(name: &Name) -> Option<usize> {
     let number = std::str::from_utf8(name.as_bytes()).ok()?.strip_prefix('f')?.parse().ok()?;
-    (file(number).ok()?.as_bytes() == name.as_bytes()).then(|| usize::try_from(number).ok())?
+    (file_name(number).ok()?.as_bytes() == name.as_bytes()).then(|| usize::try_from(number).ok())?
 }
 
 /// Prints the final progress when dropped, including after an interruption.
@@ -145,7 +147,7 @@ struct SummaryGuard(Arc<PopulateProgress>);
 impl Drop for SummaryGuard {
     fn drop(&mut self) {
         self.0.bar.finish_and_clear();
-        print_line(&self.0.line());
+        print_line(&self.0.format_line());
     }
 }
 
@@ -164,15 +166,15 @@ struct PopulateProgress {
 
 impl PopulateProgress {
     fn new(total: u64) -> Self {
-        let terminal = std::io::stderr().is_terminal();
-        let target = if terminal { ProgressDrawTarget::stderr_with_hz(4) } else { ProgressDrawTarget::hidden() };
+        let is_terminal = std::io::stderr().is_terminal();
+        let target = if is_terminal { ProgressDrawTarget::stderr_with_hz(4) } else { ProgressDrawTarget::hidden() };
         let bar = ProgressBar::with_draw_target(Some(total), target);
         let style = ProgressStyle::with_template("{percent:>3}% [{bar:30}] {msg}").expect("valid template");
         bar.set_style(style.progress_chars("=> "));
         let zero = || AtomicU64::new(0);
         Self {
             bar,
-            prints_lines: !terminal,
+            prints_lines: !is_terminal,
             started: Instant::now(),
             total,
             existing: zero(),
@@ -191,25 +193,25 @@ impl PopulateProgress {
         self.created.fetch_add(1, Ordering::Relaxed);
         self.bar.inc(1);
         let now = self.started.elapsed().as_secs();
-        let due = self.next_line.load(Ordering::Relaxed);
-        let next = now + if self.prints_lines { LINE_INTERVAL.as_secs() } else { 1 };
-        if now >= due
-            && self.next_line.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
+        let due_secs = self.next_line.load(Ordering::Relaxed);
+        let next_due_secs = now + if self.prints_lines { LINE_INTERVAL.as_secs() } else { 1 };
+        if now >= due_secs
+            && self.next_line.compare_exchange(due_secs, next_due_secs, Ordering::Relaxed, Ordering::Relaxed).is_ok()
             && now > 0
         {
-            if self.prints_lines { print_line(&self.line()) } else { self.bar.set_message(self.line()) }
+            if self.prints_lines { print_line(&self.format_line()) } else { self.bar.set_message(self.format_line()) }
         }
     }
 
-    fn line(&self) -> String {
+    fn format_line(&self) -> String {
         let existing = self.existing.load(Ordering::Relaxed);
         let created = self.created.load(Ordering::Relaxed);
-        line((existing, created), self.total, self.started.elapsed())
+        format_line((existing, created), self.total, self.started.elapsed())
     }
 }
 
 /// Formats a line such as `1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left`.
-fn line((existing, created): (u64, u64), total: u64, elapsed: Duration) -> String {
+fn format_line((existing, created): (u64, u64), total: u64, elapsed: Duration) -> String {
     let rate = created as f64 / elapsed.as_secs_f64().max(0.001);
     let remaining = total.saturating_sub(existing + created) as f64 / rate.max(1e-3);
     let progress = format!("{} of {} files", thousands(existing + created), thousands(total));
@@ -230,16 +232,16 @@ mod tests {
     #[test]
     fn progress_line_shows_existing_files_rate_and_eta() {
         assert_eq!(
-            line((500, 1000), 10_000, Duration::from_secs(10)),
+            format_line((500, 1000), 10_000, Duration::from_secs(10)),
             "1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left"
         );
-        assert_eq!(line((0, 0), 0, Duration::ZERO), "0 of 0 files; 0 files/s, 0 s left");
+        assert_eq!(format_line((0, 0), 0, Duration::ZERO), "0 of 0 files; 0 files/s, 0 s left");
     }
 
     #[test]
     fn only_generated_names_are_recognized() {
         for number in [0, 7, 9_999_999, 10_000_000] {
-            let name = file(number).expect("valid name");
+            let name = file_name(number).expect("valid name");
             assert_eq!(parse_file_number(&name), usize::try_from(number).ok());
         }
         for name in ["f7", "f+000007", "g0000007", "f000000x"] {

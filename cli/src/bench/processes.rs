@@ -37,13 +37,13 @@ enum BenchServerRole {
 pub(super) struct BenchProcesses {
     dir: PathBuf,
     roles: BTreeMap<String, BenchServerRole>,
-    running: BTreeMap<String, Child>,
+    children: BTreeMap<String, Child>,
     replication: usize,
     client: Config,
     /// Overrides of the configuration, for every server.
     environment: Vec<(&'static str, &'static str)>,
     /// The temporary directory to remove at the end, if the user did not supply one.
-    temporary: Option<TempDir>,
+    temp_dir: Option<TempDir>,
     _lock: File,
 }
 
@@ -55,10 +55,10 @@ impl BenchProcesses {
         scratch: &ScratchDirArgs,
         reporter: &BenchReporter,
     ) -> anyhow::Result<Self> {
-        let temporary = if dir.is_none() { Some(scratch.create(reporter)?) } else { None };
-        let dir = match (dir, &temporary) {
+        let temp_dir = if dir.is_none() { Some(scratch.create(reporter)?) } else { None };
+        let dir = match (dir, &temp_dir) {
             (Some(dir), _) => dir.to_owned(),
-            (None, Some(temporary)) => temporary.path().join("cluster"),
+            (None, Some(temp_dir)) => temp_dir.path().join("cluster"),
             (None, None) => unreachable!("a temporary directory is created if `dir` is unset"),
         };
         let dir = layout::create_dir(&dir).map_err(to_anyhow)?;
@@ -70,11 +70,11 @@ impl BenchProcesses {
         let datanodes = layout.datanode_names().into_iter().map(|name| (name, BenchServerRole::Datanode));
         Ok(Self {
             roles: namenodes.chain(datanodes).collect(),
-            running: BTreeMap::new(),
+            children: BTreeMap::new(),
             replication: layout.replication(),
             client: Config { namenodes: file.namenodes, ..file.client },
             environment: Vec::new(),
-            temporary,
+            temp_dir,
             dir,
             _lock: lock,
         })
@@ -97,7 +97,7 @@ impl BenchProcesses {
     /// Starts every server that is not running.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
         for name in self.roles.keys().cloned().collect::<Vec<_>>() {
-            if !self.running.contains_key(&name) {
+            if !self.children.contains_key(&name) {
                 self.start_one(&name)?;
             }
         }
@@ -125,7 +125,7 @@ impl BenchProcesses {
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
-        self.running.insert(name.to_owned(), child);
+        self.children.insert(name.to_owned(), child);
         Ok(())
     }
 
@@ -136,20 +136,20 @@ impl BenchProcesses {
 
     /// Kills a server with SIGKILL. Unlike a power failure, this preserves the page cache.
     pub(super) fn kill(&mut self, name: &str) -> anyhow::Result<()> {
-        let mut child = self.running.remove(name).ok_or_else(|| anyhow!("{name} is not running"))?;
+        let mut child = self.children.remove(name).ok_or_else(|| anyhow!("{name} is not running"))?;
         child.kill().with_context(|| format!("cannot kill {name}"))?;
         child.wait().with_context(|| format!("cannot wait for {name}"))?;
         Ok(())
     }
 
     pub(super) fn kill_all(&mut self) -> anyhow::Result<()> {
-        let names: Vec<String> = self.running.keys().cloned().collect();
+        let names: Vec<String> = self.children.keys().cloned().collect();
         names.iter().try_for_each(|name| self.kill(name))
     }
 
     /// Fails if a server has exited unexpectedly.
     pub(super) fn check(&mut self) -> anyhow::Result<()> {
-        for (name, child) in &mut self.running {
+        for (name, child) in &mut self.children {
             if let Some(status) = child.try_wait()? {
                 let log = self.dir.join("logs").join(format!("{name}.log"));
                 return Err(anyhow!("{name} ended with {status}; see {}", log.display()));
@@ -160,13 +160,13 @@ impl BenchProcesses {
 
     /// Measures this process and every server.
     pub(super) fn meter(&self) -> CostMeter {
-        CostMeter::start_with(&self.running.values().map(Child::id).collect::<Vec<_>>())
+        CostMeter::start_with(&self.children.values().map(Child::id).collect::<Vec<_>>())
     }
 
     /// Returns the largest resident memory of any running namenode, in MiB.
     pub(super) fn namenode_memory_mib(&self) -> Option<f64> {
         let namenodes =
-            self.running.iter().filter(|(name, _)| self.roles.get(*name) == Some(&BenchServerRole::Namenode));
+            self.children.iter().filter(|(name, _)| self.roles.get(*name) == Some(&BenchServerRole::Namenode));
         let bytes = namenodes.filter_map(|(_, child)| resident_bytes(child.id())).max()?;
         Some(bytes as f64 / MIB as f64)
     }
@@ -175,15 +175,16 @@ impl BenchProcesses {
     pub(super) async fn stop(mut self) -> anyhow::Result<()> {
         // Stop the datanodes first, so that they can notify the namenodes.
         for role in [BenchServerRole::Datanode, BenchServerRole::Namenode] {
-            let names = self.running.keys().filter(|name| self.roles.get(*name) == Some(&role));
+            let names = self.children.keys().filter(|name| self.roles.get(*name) == Some(&role));
             let names: Vec<String> = names.cloned().collect();
-            let stopping: Vec<_> = names.iter().filter_map(|name| self.running.remove(name)).map(terminate).collect();
-            for result in futures::future::join_all(stopping).await {
+            let terminations: Vec<_> =
+                names.iter().filter_map(|name| self.children.remove(name)).map(terminate).collect();
+            for result in futures::future::join_all(terminations).await {
                 result?;
             }
         }
-        if let Some(temporary) = self.temporary.take() {
-            temporary.close()?;
+        if let Some(temp_dir) = self.temp_dir.take() {
+            temp_dir.close()?;
         }
         Ok(())
     }
@@ -192,7 +193,7 @@ impl BenchProcesses {
 /// Kills the remaining servers, which upholds invariant 1.
 impl Drop for BenchProcesses {
     fn drop(&mut self) {
-        for child in self.running.values_mut() {
+        for child in self.children.values_mut() {
             // The server may have exited already.
             let _ = child.kill();
             let _ = child.wait();
@@ -204,16 +205,16 @@ async fn terminate(child: Child) -> anyhow::Result<()> {
     let pid = Pid::from_child(&child);
     // The server may have exited already.
     let _ = kill_process(pid, Signal::TERM);
-    let mut waiting = tokio::task::spawn_blocking(move || {
+    let mut wait_task = tokio::task::spawn_blocking(move || {
         let mut child = child;
         child.wait()
     });
-    match tokio::time::timeout(STOP_TIMEOUT, &mut waiting).await {
+    match tokio::time::timeout(STOP_TIMEOUT, &mut wait_task).await {
         Ok(result) => drop(result??),
         Err(_) => {
             // The child has not been reaped, so its PID cannot have been reused.
             let _ = kill_process(pid, Signal::KILL);
-            waiting.await??;
+            wait_task.await??;
         }
     }
     Ok(())

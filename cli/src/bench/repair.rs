@@ -51,8 +51,8 @@ impl RepairArgs {
             cluster.set(name, value);
         }
         let result = until_interrupted(self.measure(&mut cluster, reporter)).await;
-        let stopped = cluster.stop().await;
-        result.and(stopped)
+        let stop_result = cluster.stop().await;
+        result.and(stop_result)
     }
 
     async fn measure(&self, cluster: &mut BenchProcesses, reporter: &mut BenchReporter) -> anyhow::Result<()> {
@@ -69,21 +69,21 @@ impl RepairArgs {
         // Measure the baseline now, with the page cache as the writes left it.
         let dir = cluster.dir().to_owned();
         let bytes = ByteSize::new(self.size.get() * 3 / 4);
-        let limit = tokio::task::spawn_blocking(move || {
+        let baseline = tokio::task::spawn_blocking(move || {
             rustix::fs::sync();
             DISK_WRITE.run_once(&BenchTarget { dir: &dir, bytes, stop: InterruptFlag::default() })
         });
-        let limit = DISK_WRITE.measurement(&[limit.await??]);
+        let baseline = DISK_WRITE.measurement(&[baseline.await??]);
         tokio::task::spawn_blocking(rustix::fs::sync).await?;
 
         let admin = Admin::unconnected(&config);
         let report = admin.report().await?;
-        let lost = report
+        let victim = report
             .iter()
             .find(|datanode| datanode.host == VICTIM)
             .context("the datanode to be killed has not registered")?;
-        let lost_bytes: u64 = lost.storages.iter().map(|storage| storage.used.get()).sum();
-        let replicas: u64 = lost.storages.iter().map(|storage| storage.replicas).sum();
+        let lost_bytes: u64 = victim.storages.iter().map(|storage| storage.used.get()).sum();
+        let replicas: u64 = victim.storages.iter().map(|storage| storage.replicas).sum();
         ensure!(lost_bytes > 0, "the datanode to be killed has no replicas; increase --size");
         cluster.kill(VICTIM)?;
         wait_until(&admin, "the lost replicas are detected", |counts| counts.under_replicated > 0).await?;
@@ -95,8 +95,8 @@ impl RepairArgs {
             .with_extra("bytes", lost_bytes as f64)
             .with_extra("replicas", replicas as f64)
             .with_extra("seconds", cost.seconds);
-        reporter.print(&limit)?;
-        reporter.print(&Measurement::new("repair.node", "MB/s", &[sample]).with_baseline(&limit))
+        reporter.print(&baseline)?;
+        reporter.print(&Measurement::new("repair.node", "MB/s", &[sample]).with_baseline(&baseline))
     }
 }
 
@@ -105,7 +105,8 @@ async fn wait_until(admin: &Admin, description: &str, condition: impl Fn(&Redund
     let deadline = Instant::now() + REPAIR_TIMEOUT;
     loop {
         let members = admin.status().await;
-        let leader = members.into_iter().filter_map(|(_, status)| status.ok()).find(|m| m.leader == Some(m.node));
+        let leader =
+            members.into_iter().filter_map(|(_, status)| status.ok()).find(|member| member.leader == Some(member.node));
         if leader.and_then(|leader| leader.redundancy).is_some_and(|counts| condition(&counts)) {
             return Ok(());
         }

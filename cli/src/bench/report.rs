@@ -108,10 +108,10 @@ impl Measurement {
     }
 
     /// Adds the comparison with a baseline from the same invocation.
-    pub(crate) fn with_baseline(mut self, limit: &Self) -> Self {
-        self.limit = Some(limit.value);
-        self.limit_metric = Some(limit.metric);
-        self.ratio = Some(round(self.value / limit.value));
+    pub(crate) fn with_baseline(mut self, baseline: &Self) -> Self {
+        self.limit = Some(baseline.value);
+        self.limit_metric = Some(baseline.metric);
+        self.ratio = Some(round(self.value / baseline.value));
         self
     }
 }
@@ -148,9 +148,9 @@ impl BenchReporter {
             if !self.heading_printed {
                 self.heading_printed = true;
                 let heading = ["metric", "value", "unit", "min .. max", "p50", "p99", "CPU", "share of the limit"];
-                writeln!(out, "{}", columns(heading.map(str::to_owned)))?;
+                writeln!(out, "{}", format_columns(heading.map(str::to_owned)))?;
             }
-            writeln!(out, "{}", row(measurement))?;
+            writeln!(out, "{}", format_row(measurement))?;
         }
         out.flush()?;
         Ok(())
@@ -163,41 +163,41 @@ impl BenchReporter {
     }
 }
 
-fn row(measurement: &Measurement) -> String {
+fn format_row(measurement: &Measurement) -> String {
     let cpu = match (measurement.cpu_s_per_gb, measurement.cpu_us_per_op) {
         (Some(seconds), _) => format!("{seconds:.2} s/GB"),
         (None, Some(micros)) => format!("{micros:.1} us/op"),
         (None, None) => "-".to_owned(),
     };
     let limit_share = match (measurement.ratio, measurement.limit_metric) {
-        (Some(ratio), Some(limit)) => format!("{:.0} % of {limit}", ratio * 100.0),
+        (Some(ratio), Some(baseline)) => format!("{:.0} % of {baseline}", ratio * 100.0),
         _ => String::new(),
     };
-    let range = format!("{} .. {}", number(measurement.min), number(measurement.max));
+    let range = format!("{} .. {}", format_number(measurement.min), format_number(measurement.max));
     let extra: Vec<String> =
-        measurement.extra.iter().map(|(name, value)| format!("{name} {}", number(*value))).collect();
-    columns([
+        measurement.extra.iter().map(|(name, value)| format!("{name} {}", format_number(*value))).collect();
+    format_columns([
         measurement.metric.to_owned(),
-        number(measurement.value),
+        format_number(measurement.value),
         measurement.unit.to_owned(),
         range,
-        micros(measurement.p50_us),
-        micros(measurement.p99_us),
+        format_micros(measurement.p50_us),
+        format_micros(measurement.p99_us),
         cpu,
         [limit_share, extra.join(", ")].join(" "),
     ])
 }
 
-fn columns([metric, value, unit, range, p50, p99, cpu, rest]: [String; 8]) -> String {
+fn format_columns([metric, value, unit, range, p50, p99, cpu, rest]: [String; 8]) -> String {
     let line = format!("{metric:<20} {value:>8} {unit:<9} {range:>16} {p50:>8} {p99:>8} {cpu:>11}  {}", rest.trim());
     line.trim_end().to_owned()
 }
 
-fn number(value: f64) -> String {
+fn format_number(value: f64) -> String {
     if value.abs() >= 100.0 { format!("{value:.0}") } else { format!("{value:.2}") }
 }
 
-fn micros(value: Option<f64>) -> String {
+fn format_micros(value: Option<f64>) -> String {
     match value {
         None => "-".to_owned(),
         Some(micros) if micros >= 10_000.0 => format!("{:.1} ms", micros / 1e3),
@@ -223,9 +223,9 @@ mod tests {
     #[test]
     fn json_line_has_documented_fields() {
         let sample = BenchSample::from_ops(1000, 0.5, 0.01).with_extra("fsyncs_per_s", 250.0);
-        let limit =
+        let baseline =
             Measurement::new("limit.fdatasync", "syncs/s", &[BenchSample { value: 500.0, ..BenchSample::default() }]);
-        let measurement = Measurement::new("meta.create", "ops/s", &[sample]).with_baseline(&limit);
+        let measurement = Measurement::new("meta.create", "ops/s", &[sample]).with_baseline(&baseline);
         let json = serde_json::to_value(&measurement).expect("the measurement serializes");
         assert_eq!(json["metric"], "meta.create");
         assert_eq!(json["value"], 2000.0);

@@ -17,7 +17,7 @@ use s3_gateway::{Presign, S3Gateway, S3Settings};
 use tokio::sync::Mutex;
 use types::{ByteSize, Path};
 
-use super::limits::PIECE_BYTES;
+use super::limits::CHUNK_BYTES;
 use super::load::run_concurrently;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
@@ -87,11 +87,11 @@ impl S3Args {
 impl<'a> S3Benchmark<'a> {
     async fn start(args: &'a S3Args, testbed: &'a Testbed) -> anyhow::Result<Self> {
         let secrets_key = testbed.local().join("secrets.key");
-        let sealing = SealingKey::create(&secrets_key)?;
+        let sealing_key = SealingKey::create(&secrets_key)?;
         let (access_key, secret) = access_keys::generate()?;
         let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
         let client = testbed.connect().await?.as_user(superuser.clone());
-        client.objects().put_access_key(&access_key, &superuser, sealing.seal(&access_key, &secret)?).await?;
+        client.objects().put_access_key(&access_key, &superuser, sealing_key.seal(&access_key, &secret)?).await?;
         let bucket = format!("bench-{}", std::process::id());
         let scratch: Path = testbed.path(&bucket)?;
         let base = testbed.base();
@@ -113,7 +113,7 @@ impl<'a> S3Benchmark<'a> {
     async fn measure(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let baseline = BaselineServer::start(self.args.size).await?;
         self.create_keys().await?;
-        let mut limits = vec![Vec::new(); 2];
+        let mut baselines = vec![Vec::new(); 2];
         let mut samples = vec![Vec::new(); 5];
         // Warm up, so that the machine has touched the memory that the objects will occupy.
         self.measure_large(&Method::PUT, None).await?;
@@ -124,7 +124,7 @@ impl<'a> S3Benchmark<'a> {
             first_gets.push(self.measure_large(&Method::GET, None).await?);
             for (index, method) in [Method::GET, Method::PUT].iter().enumerate() {
                 self.testbed.flush_dirty_pages().await?;
-                limits[index].push(self.measure_large(method, Some(&baseline)).await?);
+                baselines[index].push(self.measure_large(method, Some(&baseline)).await?);
                 self.testbed.flush_dirty_pages().await?;
                 samples[index].push(self.measure_large(method, None).await?);
             }
@@ -134,11 +134,11 @@ impl<'a> S3Benchmark<'a> {
             samples[4].push(self.measure_listing().await?);
         }
         baseline.stop().await?;
-        let limits = [("limit.http_get", &limits[0]), ("limit.http_put", &limits[1])]
+        let baselines = [("limit.http_get", &baselines[0]), ("limit.http_put", &baselines[1])]
             .map(|(metric, samples)| Measurement::new(metric, "MB/s", samples));
-        for (limit, (metric, samples)) in limits.iter().zip([("s3.get", &samples[0]), ("s3.put", &samples[1])]) {
-            reporter.print(limit)?;
-            reporter.print(&Measurement::new(metric, "MB/s", samples).with_baseline(limit))?;
+        for (baseline, (metric, samples)) in baselines.iter().zip([("s3.get", &samples[0]), ("s3.put", &samples[1])]) {
+            reporter.print(baseline)?;
+            reporter.print(&Measurement::new(metric, "MB/s", samples).with_baseline(baseline))?;
         }
         reporter.print(&Measurement::new("s3.first_get", "MB/s", &first_gets))?;
         reporter.print(&Measurement::new("s3.small_put", "ops/s", &samples[2]))?;
@@ -152,23 +152,23 @@ impl<'a> S3Benchmark<'a> {
         let connections = connect(address, self.args.streams).await?;
         let length = self.args.size.get();
         let targets: Vec<String> = (0..self.args.objects)
-            .map(|index| self.target(method, &format!("large/{index}"), &[]))
+            .map(|index| self.presigned_target(method, &format!("large/{index}"), &[]))
             .collect::<anyhow::Result<_>>()?;
         let method = method.clone();
         let targets = Arc::new(targets);
-        let piece = Bytes::from(vec![7; PIECE_BYTES]);
+        let chunk = Bytes::from(vec![7; CHUNK_BYTES]);
         let meter = self.testbed.meter();
         let histogram =
-            run_concurrently(&connections, self.args.streams, self.args.objects, move |connection, number| {
+            run_concurrently(&connections, self.args.streams, self.args.objects, move |connection, index| {
                 let method = method.clone();
                 let targets = Arc::clone(&targets);
-                let piece = piece.clone();
+                let chunk = chunk.clone();
                 async move {
-                    let target = &targets[number as usize];
-                    let received = connection.lock().await.transfer(&method, target, (&piece, length)).await?;
+                    let target = &targets[index as usize];
+                    let received_bytes = connection.lock().await.transfer(&method, target, (&chunk, length)).await?;
                     anyhow::ensure!(
-                        method != Method::GET || received == length,
-                        "received {received} of {length} bytes"
+                        method != Method::GET || received_bytes == length,
+                        "received {received_bytes} of {length} bytes"
                     );
                     Ok(())
                 }
@@ -182,21 +182,24 @@ impl<'a> S3Benchmark<'a> {
         let connections = connect(self.gateway.address(), self.args.connections).await?;
         let length = self.args.small.get();
         let count = self.args.count;
-        let piece = Bytes::from(vec![7; usize::try_from(length)?]);
+        let chunk = Bytes::from(vec![7; usize::try_from(length)?]);
         let targets: Vec<String> = (0..count)
-            .map(|index| self.target(method, &format!("small/{}/{index}", index % 16), &[]))
+            .map(|index| self.presigned_target(method, &format!("small/{}/{index}", index % 16), &[]))
             .collect::<anyhow::Result<_>>()?;
         let method = method.clone();
         let targets = Arc::new(targets);
         let meter = self.testbed.meter();
-        let histogram = run_concurrently(&connections, self.args.connections, count, move |connection, number| {
+        let histogram = run_concurrently(&connections, self.args.connections, count, move |connection, index| {
             let method = method.clone();
             let targets = Arc::clone(&targets);
-            let piece = piece.clone();
+            let chunk = chunk.clone();
             async move {
-                let target = &targets[number as usize];
-                let received = connection.lock().await.transfer(&method, target, (&piece, length)).await?;
-                anyhow::ensure!(method != Method::GET || received == length, "received {received} of {length} bytes");
+                let target = &targets[index as usize];
+                let received_bytes = connection.lock().await.transfer(&method, target, (&chunk, length)).await?;
+                anyhow::ensure!(
+                    method != Method::GET || received_bytes == length,
+                    "received {received_bytes} of {length} bytes"
+                );
                 Ok(())
             }
         })
@@ -209,10 +212,10 @@ impl<'a> S3Benchmark<'a> {
     async fn create_keys(&self) -> anyhow::Result<()> {
         let client = self.testbed.connect().await?;
         let bucket = self.bucket.clone();
-        run_concurrently(std::slice::from_ref(&client), CONCURRENT_PUTS, self.args.keys, move |client, number| {
+        run_concurrently(std::slice::from_ref(&client), CONCURRENT_PUTS, self.args.keys, move |client, index| {
             let bucket = bucket.clone();
             async move {
-                let key = format!("keys/{:03}/{number:09}", number % 100);
+                let key = format!("keys/{:03}/{index:09}", index % 100);
                 client.objects().put(&bucket, key.as_bytes(), Bytes::new(), Default::default()).await?;
                 Ok(())
             }
@@ -225,26 +228,26 @@ impl<'a> S3Benchmark<'a> {
     async fn measure_listing(&self) -> anyhow::Result<BenchSample> {
         let mut connection = BenchHttpConnection::open(self.gateway.address()).await?;
         let page = KEYS_PER_PAGE.to_string();
-        let mut listed = 0;
+        let mut listed_keys = 0;
         let mut token = None::<String>;
         let meter = self.testbed.meter();
         loop {
             let mut query = vec![("list-type", "2"), ("prefix", "keys/"), ("max-keys", page.as_str())];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let text = connection.get_text(&self.target(&Method::GET, "", &query)?).await?;
-            listed += text.matches("<Contents>").count() as u64;
-            token = between(&text, "<NextContinuationToken>", "</NextContinuationToken>");
+            let text = connection.get_text(&self.presigned_target(&Method::GET, "", &query)?).await?;
+            listed_keys += text.matches("<Contents>").count() as u64;
+            token = text_between(&text, "<NextContinuationToken>", "</NextContinuationToken>");
             if token.is_none() {
                 break;
             }
         }
         let cost = meter.stop();
-        anyhow::ensure!(listed == self.args.keys, "listed {listed} of {} keys", self.args.keys);
-        Ok(BenchSample::from_ops(listed, cost.seconds, cost.cpu))
+        anyhow::ensure!(listed_keys == self.args.keys, "listed {listed_keys} of {} keys", self.args.keys);
+        Ok(BenchSample::from_ops(listed_keys, cost.seconds, cost.cpu))
     }
 
     /// Returns the path and query of a presigned request.
-    fn target(&self, method: &Method, key: &str, query: &[(&str, &str)]) -> anyhow::Result<String> {
+    fn presigned_target(&self, method: &Method, key: &str, query: &[(&str, &str)]) -> anyhow::Result<String> {
         let endpoint = format!("http://{}", self.gateway.address());
         let presign = Presign {
             endpoint: &endpoint,
@@ -271,7 +274,7 @@ async fn connect(address: std::net::SocketAddr, count: u32) -> anyhow::Result<Ve
     Ok(connections)
 }
 
-fn between(text: &str, before: &str, after: &str) -> Option<String> {
-    let (inside, _) = text.split_once(before)?.1.split_once(after)?;
-    Some(inside.to_owned())
+fn text_between(text: &str, prefix: &str, suffix: &str) -> Option<String> {
+    let (content, _) = text.split_once(prefix)?.1.split_once(suffix)?;
+    Some(content.to_owned())
 }

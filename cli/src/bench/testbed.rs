@@ -57,7 +57,7 @@ pub(crate) struct BenchClusterSize {
 /// A cluster, with a scratch directory in it and another on the local disk.
 pub(crate) struct Testbed {
     config: Config,
-    temporary: Option<QuickstartCluster>,
+    temporary_cluster: Option<QuickstartCluster>,
     servers: Vec<u32>,
     local: TempDir,
     base: Path,
@@ -65,15 +65,15 @@ pub(crate) struct Testbed {
 
 impl Testbed {
     pub(crate) async fn start(
-        configured: Option<Config>,
+        cluster_config: Option<Config>,
         cluster_size: BenchClusterSize,
         scratch: &ScratchDirArgs,
         reporter: &BenchReporter,
     ) -> anyhow::Result<Self> {
         let local = scratch.create(reporter)?;
         let base = Path::parse(format!("/ashlar-bench-{}", std::process::id()).as_bytes())?;
-        if let Some(config) = configured {
-            return Ok(Self { config, temporary: None, servers: local_servers(), local, base });
+        if let Some(config) = cluster_config {
+            return Ok(Self { config, temporary_cluster: None, servers: local_servers(), local, base });
         }
         let dir = local.path().join("cluster");
         let cluster = QuickstartCluster::start(QuickstartOptions::for_benchmark(
@@ -83,7 +83,7 @@ impl Testbed {
         ))
         .await
         .map_err(|failure| anyhow!("cannot start a cluster for the benchmark: {failure}"))?;
-        Ok(Self { config: cluster.client_config(), temporary: Some(cluster), servers: Vec::new(), local, base })
+        Ok(Self { config: cluster.client_config(), temporary_cluster: Some(cluster), servers: Vec::new(), local, base })
     }
 
     /// Returns the scratch directory in the cluster.
@@ -138,7 +138,7 @@ impl Testbed {
     /// a baseline's files does. Returns at once for other clusters, which keep their grace period.
     pub(crate) async fn wait_until_empty(&self, client: &Client) -> anyhow::Result<()> {
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
-        while self.temporary.is_some() {
+        while self.temporary_cluster.is_some() {
             let report = client.admin().report().await?;
             if report.iter().flat_map(|datanode| &datanode.storages).all(|storage| storage.replicas == 0) {
                 break;
@@ -159,20 +159,20 @@ impl Testbed {
             result = work(&self) => result,
             _ = tokio::signal::ctrl_c() => Err(super::limits::Interrupted.into()),
         };
-        let removed = self.remove().await;
-        result.and(removed)
+        let cleanup_result = self.clean_up().await;
+        result.and(cleanup_result)
     }
 
-    async fn remove(self) -> anyhow::Result<()> {
-        match self.temporary {
+    async fn clean_up(self) -> anyhow::Result<()> {
+        match self.temporary_cluster {
             Some(cluster) => {
                 cluster.shutdown().await.map_err(|failure| anyhow!("cannot stop the cluster: {failure}"))?
             }
             None => {
                 let client = Client::connect(self.config).await?;
-                let removed = client.delete(&self.base, true).await;
+                let cleanup_result = client.delete(&self.base, true).await;
                 client.close().await?;
-                if let Err(error) = removed
+                if let Err(error) = cleanup_result
                     && error.code() != types::Code::NotFound
                 {
                     return Err(error.into());
@@ -186,5 +186,9 @@ impl Testbed {
 /// Returns the leader's log counters, or `None` if there is no leader.
 pub(crate) async fn leader_log_statistics(client: &Client) -> Option<LogStatistics> {
     let members = client.admin().status().await;
-    members.into_iter().filter_map(|(_, status)| status.ok()).find(|m| m.leader == Some(m.node)).map(|m| m.log)
+    members
+        .into_iter()
+        .filter_map(|(_, status)| status.ok())
+        .find(|member| member.leader == Some(member.node))
+        .map(|member| member.log)
 }

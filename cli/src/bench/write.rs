@@ -6,7 +6,7 @@ use client::{Client, CreateOptions, Durability};
 use futures::future::try_join_all;
 use types::{ByteSize, Path};
 
-use super::limits::{BaselineBenchmark, BenchTarget, CHAIN3, FSYNC3, InterruptFlag, PIECE_BYTES};
+use super::limits::{BaselineBenchmark, BenchTarget, CHAIN3, CHUNK_BYTES, FSYNC3, InterruptFlag};
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
 
@@ -35,28 +35,29 @@ impl WriteArgs {
         let client = testbed.connect().await?;
         let default = [Durability::Memory, Durability::Close];
         let levels = if self.level.is_empty() { &default[..] } else { &self.level[..] };
-        let mut limits = vec![Vec::new(); levels.len()];
+        let mut baseline_samples = vec![Vec::new(); levels.len()];
         let mut samples = vec![Vec::new(); levels.len()];
         // Warm up, so that the machine has touched the memory that the files will occupy.
-        run_baseline(&CHAIN3, testbed, ByteSize::new(self.total())).await?;
+        run_baseline(&CHAIN3, testbed, ByteSize::new(self.total_bytes())).await?;
         // Alternate between each level and its baseline, so that background load affects both equally.
         for _ in 0..self.runs {
             for (index, level) in levels.iter().enumerate() {
                 testbed.flush_dirty_pages().await?;
-                limits[index].push(run_baseline(&baseline_for(*level), testbed, ByteSize::new(self.total())).await?);
+                baseline_samples[index]
+                    .push(run_baseline(&baseline_for(*level), testbed, ByteSize::new(self.total_bytes())).await?);
                 testbed.flush_dirty_pages().await?;
                 samples[index].push(self.run(testbed, &client, *level).await?);
             }
         }
         for (index, level) in levels.iter().enumerate() {
-            let limit = baseline_for(*level).measurement(&limits[index]);
-            reporter.print(&limit)?;
-            reporter.print(&Measurement::new(metric(*level), "MB/s", &samples[index]).with_baseline(&limit))?;
+            let baseline = baseline_for(*level).measurement(&baseline_samples[index]);
+            reporter.print(&baseline)?;
+            reporter.print(&Measurement::new(metric(*level), "MB/s", &samples[index]).with_baseline(&baseline))?;
         }
         Ok(client.close().await?)
     }
 
-    fn total(&self) -> u64 {
+    fn total_bytes(&self) -> u64 {
         self.size.get() * u64::from(self.files)
     }
 
@@ -70,7 +71,7 @@ impl WriteArgs {
             client.delete(path, false).await?;
         }
         testbed.wait_until_empty(client).await?;
-        Ok(BenchSample::from_bytes(self.total(), cost.seconds, cost.cpu))
+        Ok(BenchSample::from_bytes(self.total_bytes(), cost.seconds, cost.cpu))
     }
 }
 
@@ -92,13 +93,13 @@ const fn metric(level: Durability) -> &'static str {
 /// Writes a file of `size` bytes in a task of its own.
 pub(super) async fn write_file(client: Client, path: Path, size: ByteSize, level: Durability) -> anyhow::Result<()> {
     let write = async move {
-        let piece = Bytes::from_iter((0..PIECE_BYTES).map(|index| (index / 7) as u8));
+        let chunk = Bytes::from_iter((0..CHUNK_BYTES).map(|index| (index / 7) as u8));
         let options = CreateOptions { parents: true, durability: Some(level), ..CreateOptions::default() };
         let mut writer = client.create(&path, options).await?;
         let mut remaining = size.get();
         while remaining > 0 {
-            let length = remaining.min(PIECE_BYTES as u64);
-            writer.write(piece.slice(..length as usize)).await?;
+            let length = remaining.min(CHUNK_BYTES as u64);
+            writer.write(chunk.slice(..length as usize)).await?;
             remaining -= length;
         }
         writer.close().await?;
@@ -109,14 +110,14 @@ pub(super) async fn write_file(client: Client, path: Path, size: ByteSize, level
 
 /// Runs a baseline once, on the disk of the cluster.
 pub(super) async fn run_baseline(
-    limit: &BaselineBenchmark,
+    baseline: &BaselineBenchmark,
     testbed: &Testbed,
     bytes: ByteSize,
 ) -> anyhow::Result<BenchSample> {
-    let limit = *limit;
+    let baseline = *baseline;
     let dir = testbed.local().to_owned();
     tokio::task::spawn_blocking(move || {
-        limit.run_once(&BenchTarget { dir: &dir, bytes, stop: InterruptFlag::default() })
+        baseline.run_once(&BenchTarget { dir: &dir, bytes, stop: InterruptFlag::default() })
     })
     .await?
 }

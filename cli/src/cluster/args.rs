@@ -60,7 +60,7 @@ impl ClusterArgs {
     ) -> Result<(client::Config, Option<Credentials>), CliError> {
         let mut credentials = None;
         let path = self.file();
-        let (mut settings, listed) = match &path {
+        let (mut settings, file_namenodes) = match &path {
             Some(path) => {
                 let file = config::load(path, &[])?;
                 credentials = read_credentials(&file, path)?;
@@ -70,9 +70,10 @@ impl ClusterArgs {
         };
         settings.read_from = self.read_from.unwrap_or(settings.read_from);
         SOURCE.get_or_init(|| self.source());
-        settings.namenodes = match select_namenodes(self.cluster.as_deref(), listed, &settings, path.as_deref()) {
+        settings.namenodes = match select_namenodes(self.cluster.as_deref(), file_namenodes, &settings, path.as_deref())
+        {
             Err(config::ConfigError::NoCluster) => return Err(CliError::Usage(NO_CLUSTER.to_owned())),
-            selected => selected?,
+            result => result?,
         };
         Ok((settings, credentials))
     }
@@ -155,13 +156,13 @@ mod tests {
 
     #[test]
     fn source_records_cluster_flags() {
-        let by_file = args(None, Some("/a b/client.toml".into())).source();
+        let file_source = args(None, Some("/a b/client.toml".into())).source();
         assert_eq!(
-            (by_file.to_string().as_str(), by_file.flags.as_str()),
+            (file_source.to_string().as_str(), file_source.flags.as_str()),
             ("/a b/client.toml", " --config '/a b/client.toml'")
         );
-        let by_flag = args(Some("a:1"), None).source();
-        assert_eq!((by_flag.file.as_ref(), by_flag.flags.as_str()), (None, " --cluster a:1"));
+        let flag_source = args(Some("a:1"), None).source();
+        assert_eq!((flag_source.file.as_ref(), flag_source.flags.as_str()), (None, " --cluster a:1"));
     }
 
     #[test]

@@ -87,11 +87,11 @@ impl ResolvedPath {
 /// Resolves an argument to the entry with that literal path if it exists, and otherwise to all matches of its pattern,
 /// in byte order. Fails if nothing matches.
 pub(crate) async fn expand(client: &Client, argument: &RemotePath) -> Result<Vec<ResolvedPath>, CliError> {
-    let literal = match argument.trailing_slash {
+    let literal_result = match argument.trailing_slash {
         true => client.stat(&argument.path).await,
         false => client.lstat(&argument.path).await,
     };
-    match literal {
+    match literal_result {
         Ok(attributes) if argument.trailing_slash && !attributes.is_directory() => {
             Err(CliError::Failed(format!("{}: not a directory", argument.path)))
         }
@@ -99,13 +99,13 @@ pub(crate) async fn expand(client: &Client, argument: &RemotePath) -> Result<Vec
             Ok(vec![ResolvedPath { path: argument.path.clone(), attributes, followed: argument.trailing_slash }])
         }
         Err(error) if argument.is_pattern() && is_absent(&error) => {
-            let mut found = expand_pattern(client, &argument.path).await?;
+            let mut matches = expand_pattern(client, &argument.path).await?;
             if argument.trailing_slash {
-                found.retain(|found| found.attributes.is_directory());
+                matches.retain(|entry| entry.attributes.is_directory());
             }
-            match found.is_empty() {
+            match matches.is_empty() {
                 true => Err(CliError::Failed(format!("{}: nothing matches this pattern", argument.path))),
-                false => Ok(found),
+                false => Ok(matches),
             }
         }
         Err(error) => Err(CliError::Failed(error.brief())),
@@ -139,30 +139,30 @@ pub(crate) fn is_absent(error: &client::Error) -> bool {
 /// dangling one. As in a shell, unreadable directories are skipped; their error is returned only if nothing matches.
 async fn expand_pattern(client: &Client, pattern: &Path) -> Result<Vec<ResolvedPath>, CliError> {
     let mut candidates = vec![ResolvedPath::new(Path::root(), client.stat(&Path::root()).await?)];
-    let mut denied = None;
+    let mut permission_error = None;
     let names = pattern.names();
     for (depth, name) in names.iter().enumerate() {
-        let last = depth + 1 == names.len();
+        let is_last = depth + 1 == names.len();
         let glob = match is_pattern(name) {
             true => Some(matcher(name).map_err(|reason| CliError::Usage(format!("{pattern}: {reason}")))?),
             false => None,
         };
-        let mut next = Vec::new();
+        let mut next_candidates = Vec::new();
         for ResolvedPath { path: directory, .. } in &candidates {
-            let found = match &glob {
+            let result = match &glob {
                 None => named_entry(client, directory, name).await,
                 Some(glob) => matching_entries(client, directory, glob).await,
             };
-            match found {
-                Ok(mut found) => next.append(&mut found),
+            match result {
+                Ok(mut matches) => next_candidates.append(&mut matches),
                 Err(error) if is_absent(&error) => {}
-                Err(error) if error.kind() == ErrorKind::Denied => denied = denied.or(Some(error)),
+                Err(error) if error.kind() == ErrorKind::Denied => permission_error = permission_error.or(Some(error)),
                 Err(error) => return Err(error.into()),
             }
         }
-        candidates = if last { next } else { keep_directories(client, next).await? };
+        candidates = if is_last { next_candidates } else { keep_directories(client, next_candidates).await? };
     }
-    match denied {
+    match permission_error {
         Some(error) if candidates.is_empty() => Err(error.into()),
         _ => Ok(candidates),
     }
@@ -179,16 +179,16 @@ async fn matching_entries(
     directory: &Path,
     glob: &GlobMatcher,
 ) -> Result<Vec<ResolvedPath>, client::Error> {
-    let mut found = Vec::new();
+    let mut matches = Vec::new();
     let mut listing = client.list(directory).await?;
     while let Some(page) = listing.next_page().await? {
-        let matching =
+        let entries =
             page.into_iter().filter(|entry| glob.is_match_candidate(&Candidate::from_bytes(entry.name.as_bytes())));
-        found.extend(
-            matching.filter_map(|entry| Some(ResolvedPath::new(join(directory, entry.name)?, entry.attributes))),
+        matches.extend(
+            entries.filter_map(|entry| Some(ResolvedPath::new(join(directory, entry.name)?, entry.attributes))),
         );
     }
-    Ok(found)
+    Ok(matches)
 }
 
 /// Appends `name` to `directory`. Prints a warning and returns `None` if the path would be too long.
@@ -197,13 +197,13 @@ fn join(directory: &Path, name: Name) -> Option<Path> {
 }
 
 /// Keeps only directories and symbolic links to directories.
-async fn keep_directories(client: &Client, found: Vec<ResolvedPath>) -> Result<Vec<ResolvedPath>, CliError> {
+async fn keep_directories(client: &Client, entries: Vec<ResolvedPath>) -> Result<Vec<ResolvedPath>, CliError> {
     let mut directories = Vec::new();
-    for found in found {
-        match found.attributes.kind {
-            Kind::Directory => directories.push(found),
-            Kind::Symlink if stat_if_exists(client, &found.path).await?.is_some_and(|target| target.is_directory()) => {
-                directories.push(found);
+    for entry in entries {
+        match entry.attributes.kind {
+            Kind::Directory => directories.push(entry),
+            Kind::Symlink if stat_if_exists(client, &entry.path).await?.is_some_and(|target| target.is_directory()) => {
+                directories.push(entry);
             }
             _ => {}
         }
@@ -244,7 +244,7 @@ pub(crate) async fn expand_or_new(
             continue;
         }
         match expand(client, argument).await {
-            Ok(found) => paths.extend(found.into_iter().map(|found| found.path)),
+            Ok(matches) => paths.extend(matches.into_iter().map(|entry| entry.path)),
             Err(failure) if argument.path.to_bytes().contains(&b'*') => failures.add(failure)?,
             Err(_) => paths.push(argument.path.clone()),
         }
@@ -259,11 +259,11 @@ pub(crate) async fn expand_following(
     follow: FollowLinks,
     failures: &mut crate::base::failures::FailureTracker,
 ) -> Result<Vec<ResolvedPath>, CliError> {
-    let mut all = Vec::new();
-    for mut found in expand_no_follow(client, arguments, failures).await? {
-        if found.attributes.kind == Kind::Symlink && follow != FollowLinks::Never {
-            match client.stat(&found.path).await {
-                Ok(attributes) => found = ResolvedPath { attributes, followed: true, ..found },
+    let mut entries = Vec::new();
+    for mut entry in expand_no_follow(client, arguments, failures).await? {
+        if entry.attributes.kind == Kind::Symlink && follow != FollowLinks::Never {
+            match client.stat(&entry.path).await {
+                Ok(attributes) => entry = ResolvedPath { attributes, followed: true, ..entry },
                 Err(error) if follow == FollowLinks::IfPossible && is_absent(&error) => {}
                 Err(error) => {
                     failures.add(error.into())?;
@@ -271,9 +271,9 @@ pub(crate) async fn expand_following(
                 }
             }
         }
-        all.push(found);
+        entries.push(entry);
     }
-    Ok(all)
+    Ok(entries)
 }
 
 /// Expands all arguments. Those that cannot be resolved are reported to `failures` and skipped.
@@ -282,14 +282,14 @@ pub(crate) async fn expand_no_follow(
     arguments: &[RemotePath],
     failures: &mut crate::base::failures::FailureTracker,
 ) -> Result<Vec<ResolvedPath>, CliError> {
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     for argument in arguments {
         match expand(client, argument).await {
-            Ok(mut matches) => found.append(&mut matches),
+            Ok(mut matches) => entries.append(&mut matches),
             Err(failure) => failures.add(failure)?,
         }
     }
-    Ok(found)
+    Ok(entries)
 }
 
 #[cfg(test)]

@@ -41,8 +41,8 @@ pub(crate) async fn with_class(client: &Client, class: Option<&str>) -> Result<C
 /// Returns the storage class with this name, or an error that lists all classes.
 pub(crate) async fn known_class(client: &Client, name: &str) -> Result<client::StorageClass, CliError> {
     let catalog = client.admin().storage_classes().await?;
-    let unknown = || CliError::Failed(format!("{name:?} is not a storage class; use one of {}", catalog.names()));
-    catalog.find(name).cloned().ok_or_else(unknown)
+    let unknown_class = || CliError::Failed(format!("{name:?} is not a storage class; use one of {}", catalog.names()));
+    catalog.find(name).cloned().ok_or_else(unknown_class)
 }
 
 /// Closes the session of a client. A session that cannot be closed expires by itself.
@@ -52,8 +52,8 @@ pub(crate) async fn close(client: &Client) {
         UNINTERRUPTIBLE_TASKS.wait().await;
         client.close().await
     };
-    let closing = async { Ok(tokio::time::timeout(CLOSE_TIMEOUT, close).await) };
-    match until_interrupted(closing).await {
+    let close_with_timeout = async { Ok(tokio::time::timeout(CLOSE_TIMEOUT, close).await) };
+    match until_interrupted(close_with_timeout).await {
         Ok(Ok(Ok(()))) => {}
         other => tracing::debug!(?other, "cannot close the session"),
     }
@@ -66,8 +66,8 @@ pub(crate) async fn uninterrupted<T: Send + 'static>(step: impl Future<Output = 
 
 /// Connects to the cluster, and prints periodic diagnostics if that takes long.
 pub(crate) async fn connect(config: Config) -> Result<Client, CliError> {
-    let connected = Client::connect(config.clone());
-    tokio::pin!(connected);
+    let connection = Client::connect(config.clone());
+    tokio::pin!(connection);
     let mut delay = FIRST_NOTICE_DELAY;
     loop {
         let notice = async {
@@ -75,7 +75,7 @@ pub(crate) async fn connect(config: Config) -> Result<Client, CliError> {
             diagnose_connection(&config).await
         };
         tokio::select! {
-            connected = &mut connected => return Ok(connected?),
+            connection = &mut connection => return Ok(connection?),
             notice = notice => notice.iter().for_each(|notice| exit::print_error(notice)),
         }
         delay = NOTICE_INTERVAL;
@@ -115,7 +115,7 @@ pub(crate) async fn until_interrupted<T>(work: impl Future<Output = Result<T, Cl
     let mut terminate = listen(SignalKind::terminate())?;
     // Under nohup(1) the command must outlive its terminal.
     let mut hangup = if ignores_hangup() { None } else { Some(listen(SignalKind::hangup())?) };
-    let hung_up = async {
+    let hangup_signal = async {
         match &mut hangup {
             Some(hangup) => hangup.recv().await,
             None => std::future::pending().await,
@@ -124,14 +124,14 @@ pub(crate) async fn until_interrupted<T>(work: impl Future<Output = Result<T, Cl
     tokio::select! {
         // Signals take priority if the work is ready at the same time.
         biased;
-        _ = interrupt.recv() => Err(interrupted()),
-        _ = terminate.recv() => Err(interrupted()),
-        _ = hung_up => Err(interrupted()),
+        _ = interrupt.recv() => Err(interrupted_error()),
+        _ = terminate.recv() => Err(interrupted_error()),
+        _ = hangup_signal => Err(interrupted_error()),
         result = work => result,
     }
 }
 
-fn interrupted() -> CliError {
+fn interrupted_error() -> CliError {
     CliError::Failed("interrupted".to_owned())
 }
 
@@ -143,9 +143,9 @@ fn ignores_hangup() -> bool {
 
 /// Returns whether `signal` is in the `SigIgn` mask of a process status. Bit 0 is signal 1.
 fn is_ignored(status: &str, signal: i32) -> bool {
-    let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let set = set.and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok()).unwrap_or(0);
-    set & (1 << (signal - 1)) != 0
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let mask = mask.and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok()).unwrap_or(0);
+    mask & (1 << (signal - 1)) != 0
 }
 
 #[cfg(test)]

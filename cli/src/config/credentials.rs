@@ -52,19 +52,19 @@ mod tests {
         let cluster_key = KeyPair::generate().public();
         let expected = Ok(Some(Credentials { cluster_key, key_pair: pair.clone() }));
         let cluster = format!("cluster_key = \"{cluster_key}\"\n");
-        let inline = format!("{cluster}[credentials]\nkey = \"{}\"\n", *pair.to_base64());
-        let external = format!("{cluster}[credentials]\nkey_file = \"node.key\"\n");
-        assert_eq!(credentials(&pair, &inline, 0o600), expected);
-        assert_eq!(credentials(&pair, &external, 0o644), expected);
+        let inline_config = format!("{cluster}[credentials]\nkey = \"{}\"\n", *pair.to_base64());
+        let key_file_config = format!("{cluster}[credentials]\nkey_file = \"node.key\"\n");
+        assert_eq!(credentials(&pair, &inline_config, 0o600), expected);
+        assert_eq!(credentials(&pair, &key_file_config, 0o644), expected);
         assert_eq!(credentials(&pair, "namenodes = [\"127.0.0.1:1\"]\n", 0o644), Ok(None));
 
         let error_of = |text: &str, mode| credentials(&pair, text, mode).expect_err("invalid credentials");
-        assert!(error_of(&inline, 0o644).contains("chmod 600"));
+        assert!(error_of(&inline_config, 0o644).contains("chmod 600"));
         assert!(error_of(&cluster, 0o600).contains("credentials.key_file"));
-        assert!(error_of(&external.replace(&cluster, ""), 0o600).contains("cluster_key"));
-        assert!(error_of(&format!("{inline}key_file = \"node.key\"\n"), 0o600).contains("one of them"));
-        let damaged = error_of(&inline.replace("MC4C", "MC4"), 0o600);
-        assert!(damaged.contains("client.toml:3:7: credentials.key"), "{damaged}");
-        assert!(!damaged.contains(&pair.to_base64()[8..24]), "the error must not contain the secret: {damaged}");
+        assert!(error_of(&key_file_config.replace(&cluster, ""), 0o600).contains("cluster_key"));
+        assert!(error_of(&format!("{inline_config}key_file = \"node.key\"\n"), 0o600).contains("one of them"));
+        let message = error_of(&inline_config.replace("MC4C", "MC4"), 0o600);
+        assert!(message.contains("client.toml:3:7: credentials.key"), "{message}");
+        assert!(!message.contains(&pair.to_base64()[8..24]), "the error must not contain the secret: {message}");
     }
 }

@@ -24,8 +24,9 @@ pub(crate) struct ConfigEditor {
 impl ConfigEditor {
     pub(crate) fn open(path: &Path) -> Result<Self, CliError> {
         let file = load_as_written(path)?;
-        let parsed = super::read_text(path)?.parse::<DocumentMut>();
-        let document = parsed.map_err(|error| CliError::Failed(format!("{}: {}", path.display(), error.message())))?;
+        let parse_result = super::read_text(path)?.parse::<DocumentMut>();
+        let document =
+            parse_result.map_err(|error| CliError::Failed(format!("{}: {}", path.display(), error.message())))?;
         Ok(Self { path: path.to_owned(), file, document })
     }
 
@@ -42,12 +43,12 @@ impl ConfigEditor {
     pub(crate) fn set(&mut self, section: &[&str], key: &str, value: impl Into<Value>) -> Option<Value> {
         let table = self.table(section);
         let mut value = value.into();
-        let Some(old) = table.get_mut(key).and_then(Item::as_value_mut) else {
+        let Some(old_value) = table.get_mut(key).and_then(Item::as_value_mut) else {
             table.insert(key, Item::Value(value));
             return None;
         };
-        *value.decor_mut() = std::mem::take(old.decor_mut());
-        Some(std::mem::replace(old, value))
+        *value.decor_mut() = std::mem::take(old_value.decor_mut());
+        Some(std::mem::replace(old_value, value))
     }
 
     pub(crate) fn remove(&mut self, section: &[&str], key: &str) {
@@ -63,21 +64,21 @@ impl ConfigEditor {
     pub(crate) fn save(&self) -> Result<(), CliError> {
         let replace = || -> io::Result<()> {
             let path = self.path.canonicalize()?;
-            let old = fs::metadata(&path)?;
-            let new = AtomicFile::create(&path, 0o600)?;
-            new.file().write_all(self.document.to_string().as_bytes())?;
-            fchown(new.file(), Some(old.uid()), Some(old.gid()))?;
-            new.file().set_permissions(old.permissions())?;
-            new.file().sync_all()?;
-            new.publish(true)?;
+            let metadata = fs::metadata(&path)?;
+            let replacement = AtomicFile::create(&path, 0o600)?;
+            replacement.file().write_all(self.document.to_string().as_bytes())?;
+            fchown(replacement.file(), Some(metadata.uid()), Some(metadata.gid()))?;
+            replacement.file().set_permissions(metadata.permissions())?;
+            replacement.file().sync_all()?;
+            replacement.publish(true)?;
             fs::File::open(path.parent().expect("the path of a file is absolute"))?.sync_all()
         };
         replace().map_err(|error| CliError::local(&self.path, &error))
     }
 }
 
-/// Writes a key file with the owner of the file `model`, and with its mode if that is private. This lets root install a
-/// key for a server's user. Idempotent.
+/// Writes a key file with the owner of the file `template`, and with its mode if that is private. This lets root
+/// install a key for a server's user. Idempotent.
 pub(crate) fn write_key_with_owner_of(path: &Path, pair: &KeyPair, template: &Path) -> Result<(), CliError> {
     if !key_file::read(path).is_ok_and(|existing| existing == *pair) {
         key_file::write_new(path, pair).map_err(ConfigError::Key)?;

@@ -64,11 +64,11 @@ impl std::str::FromStr for SettingOverride {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || "write SECTION.KEY=VALUE, such as datanode.rack=/r1".to_owned();
-        let (keys, value) = text.split_once('=').ok_or_else(invalid)?;
+        let syntax_error = || "write SECTION.KEY=VALUE, such as datanode.rack=/r1".to_owned();
+        let (keys, value) = text.split_once('=').ok_or_else(syntax_error)?;
         let keys: Vec<_> = keys.split('.').map(|key| key.trim().to_owned()).collect();
         match keys.iter().any(String::is_empty) {
-            true => Err(invalid()),
+            true => Err(syntax_error()),
             false => Ok(Self { keys, value: value.to_owned() }),
         }
     }
@@ -158,8 +158,8 @@ fn read_tree(tree: &ConfigNode, path: &Path) -> Result<ConfigFile, ConfigProblem
 impl ConfigFile {
     /// Checks that the settings are consistent, as the server does at startup.
     pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
-        let text = |error: ConfigError| error.to_string();
-        self.check_servers(path, self.credentials(path).map_err(text)?, self.old_key().map_err(text)?)
+        let to_message = |error: ConfigError| error.to_string();
+        self.check_servers(path, self.credentials(path).map_err(to_message)?, self.old_key().map_err(to_message)?)
     }
 
     /// Like [`Self::check`], but substitutes generated keys for those in key files.

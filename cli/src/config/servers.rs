@@ -53,10 +53,14 @@ impl ConfigFile {
             }
             if !settings.local_socket.as_os_str().is_empty() {
                 // Releases before 0.2 resolved it from the working directory.
-                let old = settings.local_socket.clone();
-                let new = base.join(&settings.local_socket);
+                let legacy_path = settings.local_socket.clone();
+                let resolved_path = base.join(&settings.local_socket);
                 let has_directory = |path: &Path| path.parent().is_some_and(Path::is_dir);
-                settings.local_socket = if !has_directory(&new) && has_directory(&old) { old } else { new };
+                settings.local_socket = if !has_directory(&resolved_path) && has_directory(&legacy_path) {
+                    legacy_path
+                } else {
+                    resolved_path
+                };
             }
         }
     }
@@ -85,9 +89,9 @@ impl ConfigFile {
         credentials: Option<Credentials>,
         old_key: Option<KeyPair>,
     ) -> Result<(), String> {
-        let text = |error: ConfigError| error.to_string();
+        let to_message = |error: ConfigError| error.to_string();
         let membership = || -> Result<_, String> {
-            let (cluster, texts) = self.membership(path).map_err(text)?;
+            let (cluster, texts) = self.membership(path).map_err(to_message)?;
             let namenodes: Result<Vec<NodeAddress>, _> = texts.iter().map(|address| address.parse()).collect();
             Ok((cluster, namenodes.map_err(|_| "an address of a namenode is not HOST:PORT".to_owned())?))
         };

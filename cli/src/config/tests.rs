@@ -11,8 +11,8 @@ fn error_of(text: &str) -> String {
 }
 
 fn variable(name: &str, value: &str) -> environment::Variable {
-    let all = std::iter::once((name.into(), value.into()));
-    environment::variables(all).pop().expect("the variable names a section")
+    let variables = std::iter::once((name.into(), value.into()));
+    environment::variables(variables).pop().expect("the variable names a section")
 }
 
 #[test]
@@ -97,11 +97,11 @@ fn values_are_checked_without_the_key_file() {
 
 #[test]
 fn syntax_error_has_position() {
-    let line = error_of("cluster = \"\n");
-    assert!(line.starts_with("d/node.toml:1:1"), "{line}");
-    assert!(line.contains("not valid TOML: "), "{line}");
-    let line = error_of("[log]\nlevel \"info\"\n");
-    assert!(line.starts_with("d/node.toml:2:"), "{line}");
+    let message = error_of("cluster = \"\n");
+    assert!(message.starts_with("d/node.toml:1:1"), "{message}");
+    assert!(message.contains("not valid TOML: "), "{message}");
+    let message = error_of("[log]\nlevel \"info\"\n");
+    assert!(message.starts_with("d/node.toml:2:"), "{message}");
 }
 
 #[test]
@@ -221,11 +221,11 @@ fn every_key_is_documented() {
         let (_, text) = page.split_once(&heading).unwrap_or_else(|| panic!("no heading for [{name}]"));
         let text = text.split("\n## ").next().expect("split yields at least one part");
         let section = section.expect("the settings serialize");
-        let mut expected: Vec<_> = section.as_object().expect("a table").keys().map(String::as_str).collect();
+        let mut expected_keys: Vec<_> = section.as_object().expect("a table").keys().map(String::as_str).collect();
         let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
-        let mut documented: Vec<_> = rows.collect();
-        expected.sort_unstable();
-        documented.sort_unstable();
-        assert_eq!(documented, expected, "[{name}]");
+        let mut documented_keys: Vec<_> = rows.collect();
+        expected_keys.sort_unstable();
+        documented_keys.sort_unstable();
+        assert_eq!(documented_keys, expected_keys, "[{name}]");
     }
 }

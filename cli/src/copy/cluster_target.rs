@@ -76,10 +76,10 @@ impl CopyDestination for ClusterTarget {
 
     async fn finish(self, links: Vec<(Path, Path)>, pool: &mut TaskPool) -> Result<(), CliError> {
         let Self { task, directories } = self;
-        for (first, to) in links {
+        for (link_target, to) in links {
             let task = task.clone();
             pool.start(0, async move {
-                node::link(&task.client, &first, &to, task.args.overwrite()).await?;
+                node::link(&task.client, &link_target, &to, task.args.overwrite()).await?;
                 task.progress.file_done();
                 Ok(())
             })
@@ -188,8 +188,8 @@ impl ClusterCopyTask {
                 // With `--update`, an existing directory may still have the temporary bits of an interrupted copy.
                 temporary_bits if !existed || self.args.is_update() => {
                     let change = AttrChange { mode: Some(copy.mode & !temporary_bits), ..AttrChange::default() };
-                    let changed = client.set_attr(copy.inode, change).await;
-                    changed.map(drop).map_err(|error| error.about(to).into())
+                    let result = client.set_attr(copy.inode, change).await;
+                    result.map(drop).map_err(|error| error.about(to).into())
                 }
                 _ => Ok(()),
             };
@@ -197,7 +197,7 @@ impl ClusterCopyTask {
         let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, preserve_level).await?;
         // Adding entries has changed the modification time, so force it to be set.
         let copy = Attributes { mtime: Timestamp::from_nanos(0), ..copy };
-        let preserved = SourceMetadata::remote(&from.attributes, xattrs).preserve(client, copy, preserve_level).await;
-        preserved.map_err(|error| error.about(to).into())
+        let result = SourceMetadata::remote(&from.attributes, xattrs).preserve(client, copy, preserve_level).await;
+        result.map_err(|error| error.about(to).into())
     }
 }

@@ -67,8 +67,8 @@ impl<P: Clone + Ord + Hash> ClaimedDestinations<P> {
     /// tracked.
     pub(crate) fn new(mut roots: Vec<P>, starts_with: impl Fn(&P, &P) -> bool) -> Self {
         roots.sort();
-        let overlap = roots.windows(2).any(|pair| starts_with(&pair[1], &pair[0]));
-        Self(overlap.then(HashSet::new))
+        let has_overlap = roots.windows(2).any(|pair| starts_with(&pair[1], &pair[0]));
+        Self(has_overlap.then(HashSet::new))
     }
 
     /// Claims a destination. Fails if this command has already claimed it.
@@ -90,19 +90,24 @@ mod tests {
 
     fn place(
         existing: ExistingKind,
-        slash: bool,
-        several: bool,
-        directory: bool,
+        has_slash: bool,
+        has_several_sources: bool,
+        is_directory: bool,
     ) -> Result<DestinationMode, &'static str> {
-        let spec = DestinationSpec { existing, trailing_slash: slash, several_sources: several, is_new_name: false };
-        spec.check()?.place(directory)
+        let spec = DestinationSpec {
+            existing,
+            trailing_slash: has_slash,
+            several_sources: has_several_sources,
+            is_new_name: false,
+        };
+        spec.check()?.place(is_directory)
     }
 
     #[test]
     fn no_target_directory_never_copies_into_directory() {
-        let place = |existing, several_sources, directory| {
+        let place = |existing, several_sources, is_directory| {
             let spec = DestinationSpec { existing, trailing_slash: false, several_sources, is_new_name: true };
-            spec.check()?.place(directory)
+            spec.check()?.place(is_directory)
         };
         assert_eq!(place(ExistingKind::Directory, false, true), Ok(DestinationMode::AsNewName));
         assert_eq!(place(ExistingKind::Absent, false, true), Ok(DestinationMode::AsNewName));
@@ -115,8 +120,13 @@ mod tests {
 
     #[test]
     fn sources_go_into_existing_directory() {
-        for (slash, several, directory) in [(false, false, false), (true, false, true), (false, true, false)] {
-            assert_eq!(place(ExistingKind::Directory, slash, several, directory), Ok(DestinationMode::IntoDirectory));
+        for (has_slash, has_several_sources, is_directory) in
+            [(false, false, false), (true, false, true), (false, true, false)]
+        {
+            assert_eq!(
+                place(ExistingKind::Directory, has_slash, has_several_sources, is_directory),
+                Ok(DestinationMode::IntoDirectory)
+            );
         }
     }
 
@@ -142,10 +152,11 @@ mod tests {
             let roots = roots.map(PathBuf::from).to_vec();
             ClaimedDestinations::new(roots, |path, top| path.starts_with(top))
         };
-        let twice = |mut claims: ClaimedDestinations<PathBuf>| [(); 2].map(|()| claims.claim(&"d/x".into()).is_ok());
-        assert_eq!(twice(claims(["d", "c", "d"])), [true, false]);
-        assert_eq!(twice(claims(["d/e", "d-", "d"])), [true, false]);
+        let claim_twice =
+            |mut claims: ClaimedDestinations<PathBuf>| [(); 2].map(|()| claims.claim(&"d/x".into()).is_ok());
+        assert_eq!(claim_twice(claims(["d", "c", "d"])), [true, false]);
+        assert_eq!(claim_twice(claims(["d/e", "d-", "d"])), [true, false]);
         // Disjoint destinations are not tracked.
-        assert_eq!(twice(claims(["d/e", "d/f", "de"])), [true, true]);
+        assert_eq!(claim_twice(claims(["d/e", "d/f", "de"])), [true, true]);
     }
 }

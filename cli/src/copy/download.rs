@@ -20,7 +20,7 @@ use crate::base::new_file::AtomicFile;
 use crate::base::output::stdout_failed;
 use crate::base::progress::ProgressDisplay;
 
-/// The number of pieces that may wait for the writer thread.
+/// The number of chunks that may wait for the writer thread.
 const QUEUE_CAPACITY: usize = 8;
 
 /// Copies a file to `to`.
@@ -35,17 +35,17 @@ pub(crate) async fn download(
     let attributes = reader.attributes().clone();
     let xattrs =
         PreservedXattrs::read_remote(client, &attributes.inode.into(), &attributes, args.preserve_level()).await?;
-    let target = tokio::task::spawn_blocking({
+    let sink = tokio::task::spawn_blocking({
         let to = to.clone();
         move || DownloadSink::open(&to, args, attributes, xattrs)
     });
-    match target.await.expect("opening a file does not panic")? {
-        Some(target) => {
-            let holes = match &target {
+    match sink.await.expect("opening a file does not panic")? {
+        Some(sink) => {
+            let holes = match &sink {
                 DownloadSink::New(_) => holes(client, from, reader.attributes()).await?,
                 DownloadSink::Special(_) | DownloadSink::Stdout(_) => Vec::new(),
             };
-            receive(reader, &holes, target, to, progress).await?;
+            receive(reader, &holes, sink, to, progress).await?;
             progress.file_done();
         }
         None => progress.up_to_date(),
@@ -64,15 +64,15 @@ pub(crate) async fn to_stdout(client: &Client, from: &Path) -> Result<(), CliErr
 pub(crate) async fn holes(
     client: &Client,
     from: impl Into<Place>,
-    opened: &Attributes,
+    attributes: &Attributes,
 ) -> Result<Vec<(u64, u64)>, CliError> {
     let from = from.into();
     let mut holes = Vec::new();
     let mut end = 0;
-    let length = opened.length.get();
-    while opened.holes.get() > 0 && end < length {
+    let length = attributes.length.get();
+    while attributes.holes.get() > 0 && end < length {
         let map = client.extents(&from, end).await?;
-        if (map.attributes.inode, map.attributes.ctime) != (opened.inode, opened.ctime) {
+        if (map.attributes.inode, map.attributes.ctime) != (attributes.inode, attributes.ctime) {
             return Ok(Vec::new());
         }
         for (offset, length) in map.data {
@@ -85,7 +85,7 @@ pub(crate) async fn holes(
             break;
         }
     }
-    if opened.holes.get() > 0 && end < length {
+    if attributes.holes.get() > 0 && end < length {
         holes.push((end, length));
     }
     Ok(holes)
@@ -137,50 +137,50 @@ impl DownloadSink {
         attributes: Attributes,
         xattrs: PreservedXattrs,
     ) -> Result<Option<Self>, CliError> {
-        let failed = |error: io::Error| CliError::local(to, &error);
+        let local_error = |error: io::Error| CliError::local(to, &error);
         let replaced = match std::fs::metadata(to) {
-            Ok(existing) if existing.is_dir() => {
+            Ok(metadata) if metadata.is_dir() => {
                 return Err(CliError::Failed(format!("{}: is a directory", to.display())));
             }
-            Ok(existing) if !existing.is_file() => {
-                return File::options().write(true).open(to).map(Self::Special).map(Some).map_err(failed);
+            Ok(metadata) if !metadata.is_file() => {
+                return File::options().write(true).open(to).map(Self::Special).map(Some).map_err(local_error);
             }
-            Ok(existing) if args.is_current(modified(&existing), attributes.mtime) => return Ok(None),
+            Ok(metadata) if args.is_current(modified(&metadata), attributes.mtime) => return Ok(None),
             Ok(_) if !args.overwrite() => return Err(exists_error(to)),
-            Ok(existing) => Some(ReplacedFile::inspect(to, &existing)),
+            Ok(metadata) => Some(ReplacedFile::inspect(to, &metadata)),
             Err(_) => None,
         };
         // The file must never be more permissive than its final mode. The umask applies as usual.
         let mode = attributes.mode & if xattrs.has_acl() { 0o700 } else { 0o777 };
-        let file = AtomicFile::create(to, mode).map_err(failed)?;
+        let file = AtomicFile::create(to, mode).map_err(local_error)?;
         Ok(Some(Self::New(Box::new(PendingDownload { file, args, attributes, xattrs, replaced }))))
     }
 
-    /// Writes a piece at its offset in a new file, and sequentially to other destinations.
-    fn write(&mut self, piece: &FilePiece) -> io::Result<()> {
+    /// Writes a chunk at its offset in a new file, and sequentially to other destinations.
+    fn write(&mut self, chunk: &FileChunk) -> io::Result<()> {
         match self {
-            Self::New(new) => new.file.file().write_all_at(&piece.content, piece.offset),
-            Self::Special(file) | Self::Stdout(file) => file.write_all(&piece.content),
+            Self::New(download) => download.file.file().write_all_at(&chunk.content, chunk.offset),
+            Self::Special(file) | Self::Stdout(file) => file.write_all(&chunk.content),
         }
     }
 
     /// Sets the length and attributes of a fully written file, and publishes it.
     fn finish(self, to: &LocalPath) -> Result<(), CliError> {
-        let Self::New(new) = self else { return Ok(()) };
-        let PendingDownload { file, args, attributes, xattrs, replaced } = *new;
-        let finished = file.file().set_len(attributes.length.get()).and_then(|()| match replaced {
-            Some(existing) if args.preserve_level() == PreserveLevel::Permissions => {
-                inherit_from_replaced(file.file(), &existing, attributes.mode)
+        let Self::New(download) = self else { return Ok(()) };
+        let PendingDownload { file, args, attributes, xattrs, replaced } = *download;
+        let metadata_result = file.file().set_len(attributes.length.get()).and_then(|()| match replaced {
+            Some(replaced_file) if args.preserve_level() == PreserveLevel::Permissions => {
+                inherit_from_replaced(file.file(), &replaced_file, attributes.mode)
             }
             _ => preserve(file.file(), &attributes, &xattrs, args.preserve_level()),
         });
-        match finished.and_then(|()| file.publish(args.overwrite())) {
+        match metadata_result.and_then(|()| file.publish(args.overwrite())) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists_error(to)),
             result => result.map_err(|error| CliError::local(to, &error)),
         }
     }
 
-    fn failed(&self, to: &LocalPath, error: &io::Error) -> CliError {
+    fn write_error(&self, to: &LocalPath, error: &io::Error) -> CliError {
         match self {
             Self::Stdout(_) => stdout_failed(error),
             Self::New(_) | Self::Special(_) => CliError::local(to, error),
@@ -217,8 +217,8 @@ pub(crate) fn preserve(
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::fchown(file, Some(attributes.uid), Some(attributes.gid))?;
     }
-    let current = file.metadata()?;
-    let same_owner = (current.uid(), current.gid()) == (attributes.uid, attributes.gid);
+    let metadata = file.metadata()?;
+    let same_owner = (metadata.uid(), metadata.gid()) == (attributes.uid, attributes.gid);
     let mode = attributes.mode & if same_owner { 0o7777 } else { 0o777 };
     xattrs.set_local(file)?;
     file.set_permissions(Permissions::from_mode(mode))?;
@@ -226,7 +226,7 @@ pub(crate) fn preserve(
     file.set_times(times.set_accessed(attributes.atime.into()))
 }
 
-struct FilePiece {
+struct FileChunk {
     offset: u64,
     content: Bytes,
 }
@@ -234,26 +234,26 @@ struct FilePiece {
 /// A message to the writer thread. The file is published only after `End`; a channel that closes earlier means an
 /// interruption.
 enum SinkMessage {
-    Piece(FilePiece),
+    Chunk(FileChunk),
     End,
 }
 
 async fn receive(
     mut reader: FileReader,
     holes: &[(u64, u64)],
-    mut target: DownloadSink,
+    mut sink: DownloadSink,
     to: PathBuf,
     progress: &ProgressDisplay,
 ) -> Result<(), CliError> {
-    let (sender, mut pieces) = mpsc::channel(QUEUE_CAPACITY);
+    let (sender, mut chunks) = mpsc::channel(QUEUE_CAPACITY);
     let (result_sender, result_receiver) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
         let mut write = || -> Option<Result<(), CliError>> {
-            while let Some(message) = pieces.blocking_recv() {
+            while let Some(message) = chunks.blocking_recv() {
                 match message {
-                    SinkMessage::Piece(piece) => {
-                        if let Err(error) = target.write(&piece) {
-                            return Some(Err(target.failed(&to, &error)));
+                    SinkMessage::Chunk(chunk) => {
+                        if let Err(error) = sink.write(&chunk) {
+                            return Some(Err(sink.write_error(&to, &error)));
                         }
                     }
                     SinkMessage::End => return Some(Ok(())),
@@ -262,12 +262,12 @@ async fn receive(
             None
         };
         let result = match write() {
-            Some(Ok(())) => target.finish(&to),
+            Some(Ok(())) => sink.finish(&to),
             Some(Err(failure)) => Err(failure),
-            // Dropping the target removes what was written.
+            // Dropping the sink removes what was written.
             None => return,
         };
-        drop(pieces);
+        drop(chunks);
         // The receiver is gone if the command was interrupted.
         let _ = result_sender.send(result);
     });
@@ -281,9 +281,9 @@ async fn receive(
         }
         let Some(content) = reader.next_chunk().await? else { break };
         progress.bytes(content.len());
-        for piece in without_holes(FilePiece { offset, content }, &mut holes) {
+        for chunk in without_holes(FileChunk { offset, content }, &mut holes) {
             // If the writer thread has stopped, its error is returned below.
-            if sender.send(SinkMessage::Piece(piece)).await.is_err() {
+            if sender.send(SinkMessage::Chunk(chunk)).await.is_err() {
                 break;
             }
         }
@@ -295,11 +295,11 @@ async fn receive(
     result_receiver.await.unwrap_or_else(|_| Err(CliError::Failed("interrupted".to_owned())))
 }
 
-/// Splits a piece into the parts outside holes. A hole that extends past the piece stays in `holes`.
-fn without_holes(piece: FilePiece, holes: &mut Peekable<impl Iterator<Item = (u64, u64)>>) -> Vec<FilePiece> {
-    let FilePiece { offset, content } = piece;
+/// Splits a chunk into the parts outside holes. A hole that extends past the chunk stays in `holes`.
+fn without_holes(chunk: FileChunk, holes: &mut Peekable<impl Iterator<Item = (u64, u64)>>) -> Vec<FileChunk> {
+    let FileChunk { offset, content } = chunk;
     let end = offset + content.len() as u64;
-    let part = |from: u64, to: u64| FilePiece {
+    let part = |from: u64, to: u64| FileChunk {
         offset: from,
         content: content.slice((from - offset) as usize..(to - offset) as usize),
     };
@@ -326,15 +326,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn holes_are_cut_out_of_pieces() {
+    fn holes_are_cut_out_of_chunks() {
         let mut holes = [(10, 20), (30, 31), (45, 90)].into_iter().peekable();
         let mut cut = |offset: u64, length: usize| -> Vec<(u64, usize)> {
-            let pieces = without_holes(FilePiece { offset, content: vec![0; length].into() }, &mut holes);
-            pieces.iter().map(|piece| (piece.offset, piece.content.len())).collect()
+            let chunks = without_holes(FileChunk { offset, content: vec![0; length].into() }, &mut holes);
+            chunks.iter().map(|chunk| (chunk.offset, chunk.content.len())).collect()
         };
         assert_eq!(cut(0, 5), [(0, 5)]);
         assert_eq!(cut(5, 45), [(5, 5), (20, 10), (31, 14)]);
-        // The hole that extends past the piece is left for the next call.
+        // The hole that extends past the chunk is left for the next call.
         assert_eq!(holes.next(), Some((45, 90)));
     }
 }

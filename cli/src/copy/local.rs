@@ -71,7 +71,7 @@ pub(crate) fn entries(root: PathBuf) -> mpsc::Receiver<Result<LocalTreeEntry, Cl
     let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
     tokio::task::spawn_blocking(move || {
         for entry in walk(&root) {
-            if sender.blocking_send(describe(&root, entry)).is_err() {
+            if sender.blocking_send(to_tree_entry(&root, entry)).is_err() {
                 return;
             }
         }
@@ -79,12 +79,12 @@ pub(crate) fn entries(root: PathBuf) -> mpsc::Receiver<Result<LocalTreeEntry, Cl
     receiver
 }
 
-fn describe(root: &LocalPath, entry: walkdir::Result<walkdir::DirEntry>) -> Result<LocalTreeEntry, CliError> {
-    let described = entry.and_then(|entry| {
+fn to_tree_entry(root: &LocalPath, entry: walkdir::Result<walkdir::DirEntry>) -> Result<LocalTreeEntry, CliError> {
+    let result = entry.and_then(|entry| {
         let metadata = entry.metadata()?;
         Ok(LocalTreeEntry { depth: entry.depth(), metadata, path: entry.into_path() })
     });
-    described.map_err(|error| {
+    result.map_err(|error| {
         let reason = error.io_error().map_or_else(|| error.to_string(), reason);
         CliError::Failed(format!("{}: {reason}", error.path().unwrap_or(root).display()))
     })
@@ -122,15 +122,15 @@ mod tests {
 
         assert_eq!(SourceTotals::scan(dir.path()), SourceTotals { files: 2, bytes: 5 });
         let mut entries = entries(dir.path().to_owned());
-        let mut seen = Vec::new();
+        let mut visited_entries = Vec::new();
         while let Some(entry) = entries.recv().await {
             let LocalTreeEntry { path, depth, metadata } = entry.expect("readable");
             let name = path.strip_prefix(dir.path()).expect("the entry is inside the root").display().to_string();
             let kind = if metadata.is_dir() { "directory" } else { special_name(metadata.file_type()) };
-            seen.push((name, depth, kind));
+            visited_entries.push((name, depth, kind));
         }
         let expected =
             [("", 0, "directory"), ("d", 1, "directory"), ("d/f", 2, "special file"), ("d/l", 2, "symbolic link")];
-        assert_eq!(seen, expected.map(|(name, depth, kind)| (name.to_owned(), depth, kind)));
+        assert_eq!(visited_entries, expected.map(|(name, depth, kind)| (name.to_owned(), depth, kind)));
     }
 }

@@ -81,8 +81,8 @@ impl CopyDestination for LocalTarget {
             if from.attributes.kind == Kind::File {
                 return download(&client, &from.path, to, args, &progress).await;
             }
-            let created = tokio::task::spawn_blocking(move || get_node(&from.attributes, &to, args));
-            match created.await.expect("creating a file does not panic")? {
+            let create_task = tokio::task::spawn_blocking(move || get_node(&from.attributes, &to, args));
+            match create_task.await.expect("creating a file does not panic")? {
                 true => progress.file_done(),
                 false => progress.up_to_date(),
             }
@@ -91,8 +91,8 @@ impl CopyDestination for LocalTarget {
     }
 
     async fn finish(self, links: Vec<(PathBuf, PathBuf)>, pool: &mut TaskPool) -> Result<(), CliError> {
-        for (first, to) in &links {
-            match link(first, to, self.args.overwrite()) {
+        for (link_target, to) in &links {
+            match link(link_target, to, self.args.overwrite()) {
                 Ok(()) => self.progress.file_done(),
                 Err(failure) => pool.record_failure(failure)?,
             }
@@ -122,11 +122,11 @@ fn make_directory(path: &LocalPath, mode: u32, is_top: bool) -> Result<bool, Cli
         Ok(()) => return Ok(false),
         Err(error) => error,
     };
-    let existing = if is_top { std::fs::metadata(path) } else { std::fs::symlink_metadata(path) };
-    match existing {
-        Ok(existing) if existing.is_dir() => Ok(true),
-        Ok(existing) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let kind = existing.file_type();
+    let metadata = if is_top { std::fs::metadata(path) } else { std::fs::symlink_metadata(path) };
+    match metadata {
+        Ok(metadata) if metadata.is_dir() => Ok(true),
+        Ok(metadata) if error.kind() == io::ErrorKind::AlreadyExists => {
+            let kind = metadata.file_type();
             let type_name = if kind.is_file() { "file" } else { special_name(kind) };
             Err(CliError::Failed(format!("{}: cannot overwrite a {type_name} with a directory", path.display())))
         }
@@ -140,8 +140,8 @@ fn remove_temporary_bits(path: &LocalPath, mode: u32) -> io::Result<()> {
     if temporary_bits == 0 {
         return Ok(());
     }
-    let current = std::fs::metadata(path)?.mode() & 0o7777;
-    std::fs::set_permissions(path, Permissions::from_mode(current & !temporary_bits))
+    let current_mode = std::fs::metadata(path)?.mode() & 0o7777;
+    std::fs::set_permissions(path, Permissions::from_mode(current_mode & !temporary_bits))
 }
 
 async fn preserve_directory(
@@ -155,14 +155,14 @@ async fn preserve_directory(
     result.map_err(|error| CliError::local(to, &error))
 }
 
-fn link(first: &LocalPath, to: &LocalPath, overwrite: bool) -> Result<(), CliError> {
+fn link(link_target: &LocalPath, to: &LocalPath, overwrite: bool) -> Result<(), CliError> {
     let inode = |path| std::fs::symlink_metadata(path).map(|metadata| (metadata.dev(), metadata.ino()));
-    let copy = inode(first).map_err(|error| CliError::local(first, &error))?;
+    let copy = inode(link_target).map_err(|error| CliError::local(link_target, &error))?;
     // A rename over another name of the same file does nothing, and would leave both.
     if inode(to).is_ok_and(|existing| existing == copy) {
         return Ok(());
     }
-    create_entry(to, overwrite, |path| std::fs::hard_link(first, path))
+    create_entry(to, overwrite, |path| std::fs::hard_link(link_target, path))
 }
 
 fn create_entry(
@@ -183,7 +183,7 @@ fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<b
         return Ok(false);
     }
     let mode = Mode::from_raw_mode(attributes.mode & 0o777 & !umask());
-    let special = |kind: FileType| {
+    let mknod = |kind: FileType| {
         let device = attributes.device.unwrap_or(0);
         move |path: &LocalPath| Ok(mknodat(CWD, path, kind, mode, device)?)
     };
@@ -193,10 +193,10 @@ fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<b
             let target = OsStr::from_bytes(attributes.target.as_deref().unwrap_or_default());
             create_entry(to, overwrite, |path| std::os::unix::fs::symlink(target, path))?;
         }
-        Kind::Fifo => create_entry(to, overwrite, special(FileType::Fifo))?,
-        Kind::Socket => create_entry(to, overwrite, special(FileType::Socket))?,
-        Kind::CharDevice => create_entry(to, overwrite, special(FileType::CharacterDevice))?,
-        Kind::BlockDevice => create_entry(to, overwrite, special(FileType::BlockDevice))?,
+        Kind::Fifo => create_entry(to, overwrite, mknod(FileType::Fifo))?,
+        Kind::Socket => create_entry(to, overwrite, mknod(FileType::Socket))?,
+        Kind::CharDevice => create_entry(to, overwrite, mknod(FileType::CharacterDevice))?,
+        Kind::BlockDevice => create_entry(to, overwrite, mknod(FileType::BlockDevice))?,
         Kind::File | Kind::Directory => unreachable!("files and directories are handled by the caller"),
     }
     if args.preserve_level() > PreserveLevel::Permissions {

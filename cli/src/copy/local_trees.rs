@@ -43,7 +43,7 @@ pub(crate) struct CreatedDirectory {
 /// Waits until a directory has been created. Returns `None` if that failed.
 async fn wait_for_directory(mut directory: DirectoryWatch) -> Option<CreatedDirectory> {
     match &*directory.wait_for(|state| !matches!(state, MkdirState::Waiting)).await.ok()? {
-        MkdirState::Created(created) => Some((**created).clone()),
+        MkdirState::Created(directory) => Some((**directory).clone()),
         MkdirState::Waiting | MkdirState::Failed => None,
     }
 }
@@ -141,7 +141,7 @@ impl TreeUploader {
                 }
             };
             if metadata.is_dir() {
-                let directory = self.directory(path, to.clone(), metadata, parent, pool).await?;
+                let directory = self.schedule_directory(path, to.clone(), metadata, parent, pool).await?;
                 ancestors.push((to, directory));
             } else {
                 self.entry(path, to, &metadata, parent, pool).await?;
@@ -150,7 +150,7 @@ impl TreeUploader {
         Ok(())
     }
 
-    async fn directory(
+    async fn schedule_directory(
         &mut self,
         from: PathBuf,
         to: Path,
@@ -170,13 +170,15 @@ impl TreeUploader {
                 sender.send_replace(MkdirState::Failed);
                 return Ok(());
             }
-            let created = make_directory(&client, &path, mode, is_top)
+            let result = make_directory(&client, &path, mode, is_top)
                 .await
                 .map(|(attributes, existed)| CreatedDirectory { attributes, existed });
             sender.send_replace(
-                created.as_ref().map_or(MkdirState::Failed, |created| MkdirState::Created(Box::new(created.clone()))),
+                result
+                    .as_ref()
+                    .map_or(MkdirState::Failed, |directory| MkdirState::Created(Box::new(directory.clone()))),
             );
-            created.map(drop)
+            result.map(drop)
         })
         .await?;
         if self.uploader.args.preserve_level() > PreserveLevel::Permissions || metadata.mode() & OWNER_RWX != OWNER_RWX
@@ -202,9 +204,9 @@ impl TreeUploader {
             return Ok(());
         }
         if metadata.nlink() > 1 {
-            let first = self.first_links.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.clone());
-            if *first != to {
-                self.links.push((first.clone(), to));
+            let link_target = self.first_links.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.clone());
+            if *link_target != to {
+                self.links.push((link_target.clone(), to));
                 return Ok(());
             }
         }
@@ -233,14 +235,14 @@ impl TreeUploader {
     pub(crate) async fn finish(self, pool: &mut TaskPool) -> Result<(), CliError> {
         let Self { uploader, mut claims, links, directories, .. } = self;
         pool.drain().await?;
-        for (first, to) in links {
+        for (link_target, to) in links {
             if let Err(reason) = claims.claim(&to) {
                 pool.record_failure(CliError::Failed(format!("{to}: {reason}")))?;
                 continue;
             }
             let uploader = uploader.clone();
             pool.start(0, async move {
-                node::link(&uploader.client, &first, &to, uploader.options.overwrite).await?;
+                node::link(&uploader.client, &link_target, &to, uploader.options.overwrite).await?;
                 uploader.progress.file_done();
                 Ok(())
             })
@@ -251,7 +253,7 @@ impl TreeUploader {
             let uploader = uploader.clone();
             pool.start(0, async move {
                 match wait_for_directory(directory).await {
-                    Some(created) => finish_directory(&uploader, &from, &to, &metadata, created).await,
+                    Some(directory) => finish_directory(&uploader, &from, &to, &metadata, directory).await,
                     None => Ok(()),
                 }
             })
@@ -274,12 +276,12 @@ async fn finish_directory(
         // With `--update`, an existing directory may still have the temporary bits of an interrupted copy.
         if !existed || uploader.args.is_update() {
             let mode = Some(attributes.mode & !(OWNER_RWX & !metadata.mode()));
-            let changed = client.set_attr(attributes.inode, AttrChange { mode, ..AttrChange::default() }).await;
-            changed.map_err(|error| error.about(to))?;
+            let result = client.set_attr(attributes.inode, AttrChange { mode, ..AttrChange::default() }).await;
+            result.map_err(|error| error.about(to))?;
         }
         return Ok(());
     }
-    let read = {
+    let read_xattrs = {
         let from = from.to_owned();
         move || {
             let flags = OFlags::DIRECTORY.bits().cast_signed();
@@ -287,7 +289,7 @@ async fn finish_directory(
             PreservedXattrs::read_local(&directory, preserve_level)
         }
     };
-    let xattrs = tokio::task::spawn_blocking(read).await.expect("reading attributes does not panic");
+    let xattrs = tokio::task::spawn_blocking(read_xattrs).await.expect("reading attributes does not panic");
     let xattrs = xattrs.map_err(|error| CliError::local(from, &error))?;
     // Adding entries has changed the modification time, so force it to be set.
     let attributes = Attributes { mtime: Timestamp::from_nanos(0), ..attributes };

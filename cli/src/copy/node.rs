@@ -38,7 +38,7 @@ impl NewNode {
 pub(crate) async fn create(client: &Client, to: &Path, overwrite: bool, node: NewNode) -> Result<Attributes, CliError> {
     match node.create(client, to).await {
         Err(error) if overwrite && error.code() == Code::Exists => {}
-        created => return created.map_err(|error| super::upload::create_error(&error, overwrite)),
+        result => return result.map_err(|error| super::upload::create_error(&error, overwrite)),
     }
     let client = client.clone();
     let to = to.clone();
@@ -47,18 +47,18 @@ pub(crate) async fn create(client: &Client, to: &Path, overwrite: bool, node: Ne
 }
 
 async fn replace(client: &Client, to: &Path, node: &NewNode) -> Result<Attributes, CliError> {
-    let temporary = temporary_path(to)?;
-    let created = node.create(client, &temporary).await.map_err(|error| error.about(to))?;
-    if let Err(error) = client.rename(&temporary, to, true).await {
-        if let Err(error) = client.delete(&temporary, false).await {
+    let temp_path = temporary_path(to)?;
+    let attributes = node.create(client, &temp_path).await.map_err(|error| error.about(to))?;
+    if let Err(error) = client.rename(&temp_path, to, true).await {
+        if let Err(error) = client.delete(&temp_path, false).await {
             crate::base::exit::print_error(&format!(
-                "{temporary}: cannot remove this temporary file: {}",
+                "{temp_path}: cannot remove this temporary file: {}",
                 error.brief()
             ));
         }
         return Err(error.about(to).into());
     }
-    Ok(created)
+    Ok(attributes)
 }
 
 /// Creates a directory that its owner can fill. Returns its attributes and whether it already existed.
@@ -72,7 +72,7 @@ pub(crate) async fn make_directory(
 ) -> Result<(Attributes, bool), CliError> {
     let options = MkdirOptions { mode: mode & 0o777 | OWNER_RWX, umask: umask(), ..MkdirOptions::default() };
     let error = match client.mkdir(path, options).await {
-        Ok(created) => return Ok((created, false)),
+        Ok(attributes) => return Ok((attributes, false)),
         Err(error) => error,
     };
     let existing = if is_top { client.stat(path).await } else { client.lstat(path).await };
@@ -98,14 +98,14 @@ pub(crate) async fn link(client: &Client, copy: &Path, to: &Path, overwrite: boo
 
 /// Returns a random hidden name in the directory of `to`.
 fn temporary_path(to: &Path) -> Result<Path, CliError> {
-    let failed = |reason: String| CliError::Failed(format!("{to}: {reason}"));
-    let Some((directory, name)) = to.split_last() else { return Err(failed("is the root directory".to_owned())) };
+    let path_error = |reason: String| CliError::Failed(format!("{to}: {reason}"));
+    let Some((directory, name)) = to.split_last() else { return Err(path_error("is the root directory".to_owned())) };
     let mut random = [0; 4];
-    getrandom::fill(&mut random).map_err(|error| failed(format!("no source of randomness: {error}")))?;
+    getrandom::fill(&mut random).map_err(|error| path_error(format!("no source of randomness: {error}")))?;
     let name = &name.as_bytes()[..name.as_bytes().len().min(MAX_PREFIX_BYTES)];
     let suffix = format!(".{:08x}.part", u32::from_ne_bytes(random));
     let name = Name::new(&[b".", name, suffix.as_bytes()].concat()).expect("the shortened name is valid");
-    directory.join(name).map_err(|error| failed(error.to_string()))
+    directory.join(name).map_err(|error| path_error(error.to_string()))
 }
 
 #[cfg(test)]
@@ -116,8 +116,8 @@ mod tests {
     fn longest_name_has_a_valid_temporary_name() {
         let directory = Path::parse(b"/d").expect("valid path");
         let to = directory.join(Name::new(&[0xcf; 255]).expect("valid name")).expect("a path");
-        let temporary = temporary_path(&to).expect("valid path");
-        assert_eq!(temporary.split_last().expect("valid name").0, directory);
-        assert_ne!(temporary, to);
+        let temp_path = temporary_path(&to).expect("valid path");
+        assert_eq!(temp_path.split_last().expect("valid name").0, directory);
+        assert_ne!(temp_path, to);
     }
 }

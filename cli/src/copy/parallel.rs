@@ -16,15 +16,15 @@ const MAX_SMALL_FILE_BYTES: u64 = 1 << 20;
 /// Runs tasks concurrently up to a weight limit. Dropping the pool aborts them.
 #[derive(Debug)]
 pub(crate) struct TaskPool {
-    running: JoinSet<(usize, Result<(), CliError>)>,
+    tasks: JoinSet<(usize, Result<(), CliError>)>,
     /// The total weight of the running tasks.
-    load: usize,
+    total_weight: usize,
     failures: FailureTracker,
 }
 
 impl TaskPool {
     pub(crate) fn new(failures: FailureTracker) -> Self {
-        Self { running: JoinSet::new(), load: 0, failures }
+        Self { tasks: JoinSet::new(), total_weight: 0, failures }
     }
 
     /// Waits for capacity, and starts a task for a file of `length` bytes.
@@ -34,11 +34,11 @@ impl TaskPool {
         work: impl Future<Output = Result<(), CliError>> + Send + 'static,
     ) -> Result<(), CliError> {
         let weight = if length > MAX_SMALL_FILE_BYTES { LARGE_FILE_WEIGHT } else { 1 };
-        while self.load + weight > MAX_WEIGHT {
+        while self.total_weight + weight > MAX_WEIGHT {
             self.join_one().await?;
         }
-        self.load += weight;
-        self.running.spawn(async move { (weight, work.await) });
+        self.total_weight += weight;
+        self.tasks.spawn(async move { (weight, work.await) });
         Ok(())
     }
 
@@ -49,7 +49,7 @@ impl TaskPool {
 
     /// Waits for all running tasks.
     pub(crate) async fn drain(&mut self) -> Result<(), CliError> {
-        while !self.running.is_empty() {
+        while !self.tasks.is_empty() {
             self.join_one().await?;
         }
         Ok(())
@@ -62,10 +62,10 @@ impl TaskPool {
     }
 
     async fn join_one(&mut self) -> Result<(), CliError> {
-        match self.running.join_next().await {
+        match self.tasks.join_next().await {
             None => Ok(()),
             Some(Ok((weight, result))) => {
-                self.load -= weight;
+                self.total_weight -= weight;
                 result.or_else(|failure| self.failures.add(failure))
             }
             Some(Err(error)) => match error.try_into_panic() {
@@ -84,20 +84,20 @@ mod tests {
     async fn one_failure_does_not_stop_the_others() {
         let mut pool = TaskPool::new(FailureTracker::default());
         let (sender, mut receiver) = tokio::sync::mpsc::unbounded_channel();
-        for number in 0..40 {
+        for index in 0..40 {
             let sender = sender.clone();
             let work = async move {
-                sender.send(number).expect("the receiver is open");
-                if number == 3 { Err(CliError::Failed("3: odd".into())) } else { Ok(()) }
+                sender.send(index).expect("the receiver is open");
+                if index == 3 { Err(CliError::Failed("3: odd".into())) } else { Ok(()) }
             };
             pool.start(0, work).await.expect("below the failure limit");
         }
         assert!(matches!(pool.finish().await.expect("below the failure limit").result(), Err(CliError::Reported)));
         drop(sender);
-        let mut completed = 0;
+        let mut completed_tasks = 0;
         while receiver.recv().await.is_some() {
-            completed += 1;
+            completed_tasks += 1;
         }
-        assert_eq!(completed, 40);
+        assert_eq!(completed_tasks, 40);
     }
 }

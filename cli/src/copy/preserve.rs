@@ -22,12 +22,12 @@ pub(crate) struct SourceMetadata {
     xattrs: PreservedXattrs,
 }
 
-fn time(seconds: i64, nanos: i64) -> Timestamp {
+fn to_timestamp(seconds: i64, nanos: i64) -> Timestamp {
     Timestamp::from_signed_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
 }
 
 pub(crate) fn modified(metadata: &Metadata) -> Timestamp {
-    time(metadata.mtime(), metadata.mtime_nsec())
+    to_timestamp(metadata.mtime(), metadata.mtime_nsec())
 }
 
 impl SourceMetadata {
@@ -37,7 +37,7 @@ impl SourceMetadata {
             uid: metadata.uid(),
             gid: metadata.gid(),
             mtime: Some(modified(metadata)),
-            atime: Some(time(metadata.atime(), metadata.atime_nsec())),
+            atime: Some(to_timestamp(metadata.atime(), metadata.atime_nsec())),
             xattrs,
         }
     }
@@ -61,8 +61,8 @@ impl SourceMetadata {
         // The group bits are the mask of an ACL that is not set yet.
         let mode = self.mode & if self.xattrs.has_acl() { 0o700 } else { 0o777 };
         // A copy that is interrupted before all metadata is set must not look up to date.
-        let complete = self.xattrs == PreservedXattrs::default() && mode == self.mode;
-        let mtime = if complete { self.mtime } else { self.mtime.and(Some(Timestamp::from_nanos(0))) };
+        let is_complete = self.xattrs == PreservedXattrs::default() && mode == self.mode;
+        let mtime = if is_complete { self.mtime } else { self.mtime.and(Some(Timestamp::from_nanos(0))) };
         CreateOptions { mode, uid: Some(self.uid), gid: Some(self.gid), mtime, ..options }
     }
 
@@ -91,8 +91,8 @@ impl SourceMetadata {
         }
         let same_owner = (copy.uid, copy.gid) == (self.uid, self.gid);
         let mode = if same_owner { self.mode } else { self.mode & 0o777 };
-        let changed = mode != copy.mode || self.xattrs.has_acl() || copy.access_acl;
-        self.set_times(client, &place, &copy, preserve_level, changed.then_some(mode)).await
+        let needs_chmod = mode != copy.mode || self.xattrs.has_acl() || copy.access_acl;
+        self.set_times(client, &place, &copy, preserve_level, needs_chmod.then_some(mode)).await
     }
 
     /// Sets the owner and group, or only the group, or neither, as far as the user is permitted.

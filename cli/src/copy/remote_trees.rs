@@ -45,8 +45,8 @@ pub(crate) async fn sources(
     failures: &mut FailureTracker,
 ) -> Result<Vec<ResolvedPath>, CliError> {
     let mut sources = remote::expand_following(client, arguments, args.follow_links(), failures).await?;
-    let mut seen = HashSet::new();
-    sources.retain(|source| seen.insert(source.path.clone()));
+    let mut seen_paths = HashSet::new();
+    sources.retain(|source| seen_paths.insert(source.path.clone()));
     Ok(sources)
 }
 
@@ -68,12 +68,12 @@ pub(crate) async fn copy<T: CopyDestination>(
     let client = client.clone();
     let target = target(progress.clone());
     let copier = RemoteTreeCopier { client, args, target, claims, first_links, links };
-    let copied = match copier.run(copies, &mut pool).await {
+    let result = match copier.run(copies, &mut pool).await {
         Ok(()) => pool.finish().await,
         Err(failure) => Err(failure),
     };
     progress.end(has_trees);
-    copied?.result()
+    result?.result()
 }
 
 /// Returns the total number of files and bytes, from the usage that the cluster stores with each directory.
@@ -99,7 +99,7 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
     async fn run(mut self, copies: Vec<(ResolvedPath, T::Path)>, pool: &mut TaskPool) -> Result<(), CliError> {
         for (from, to) in copies {
             if from.attributes.is_directory() {
-                self.tree(from, to, pool).await?;
+                self.copy_tree(from, to, pool).await?;
             } else {
                 self.entry(from, to, pool).await?;
             }
@@ -109,11 +109,11 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
     }
 
     /// Copies a directory recursively, merging it with an existing one.
-    async fn tree(&mut self, from: ResolvedPath, to: T::Path, pool: &mut TaskPool) -> Result<(), CliError> {
+    async fn copy_tree(&mut self, from: ResolvedPath, to: T::Path, pool: &mut TaskPool) -> Result<(), CliError> {
         let mut pending = vec![(from, to)];
         let mut is_top = true;
         while let Some((from, to)) = pending.pop() {
-            if let Err(failure) = self.directory(from, to, is_top, &mut pending, pool).await {
+            if let Err(failure) = self.copy_directory(from, to, is_top, &mut pending, pool).await {
                 pool.record_failure(failure)?;
             }
             is_top = false;
@@ -123,7 +123,7 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
 
     /// Copies the entries of one directory and adds its subdirectories to `pending`. An error affects only this
     /// directory.
-    async fn directory(
+    async fn copy_directory(
         &mut self,
         from: ResolvedPath,
         to: T::Path,
@@ -165,9 +165,9 @@ impl<T: CopyDestination> RemoteTreeCopier<T> {
             )));
         }
         if self.args.recursive() && from.attributes.links > 1 {
-            let first = self.first_links.entry(from.attributes.inode).or_insert_with(|| to.clone());
-            if *first != to {
-                self.links.push((first.clone(), to));
+            let link_target = self.first_links.entry(from.attributes.inode).or_insert_with(|| to.clone());
+            if *link_target != to {
+                self.links.push((link_target.clone(), to));
                 return Ok(());
             }
         }

@@ -19,7 +19,7 @@ use crate::base::mode::umask;
 use crate::base::progress::ProgressDisplay;
 use crate::cluster::remote;
 
-pub(crate) use self::content::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
+pub(crate) use self::content::{SparseChunk, StandardInput, chunks, sparse_chunks, sparse_length};
 
 /// Converts the error of a create, adding the flag or command that would avoid it.
 pub(crate) fn create_error(error: &client::Error, overwrite: bool) -> CliError {
@@ -53,20 +53,21 @@ pub(crate) struct LocalFile {
 impl FileUploader {
     /// Uploads the content and the preserved metadata of a file.
     pub(crate) async fn file(&self, from: LocalFile, to: &Path) -> Result<(), CliError> {
-        let replaced = self.replaced(to).await?;
-        if replaced.as_ref().is_some_and(|existing| self.args.is_current(existing.mtime, from.modified)) {
+        let replaced_file = self.replaced_file(to).await?;
+        if replaced_file.as_ref().is_some_and(|existing| self.args.is_current(existing.mtime, from.modified)) {
             self.progress.up_to_date();
             return Ok(());
         }
         let preserve_level = self.args.preserve_level();
-        let opened = tokio::task::spawn_blocking({
+        let open_result = tokio::task::spawn_blocking({
             let path = from.path.clone();
             let follow = from.follow;
             move || open(&path, follow, preserve_level)
         });
-        let opened = opened.await.expect("opening a file does not panic");
-        let OpenedSource { source, length, content } = opened.map_err(|error| CliError::local(&from.path, &error))?;
-        let (source, preserve_level) = match replaced.filter(|_| preserve_level == PreserveLevel::Permissions) {
+        let open_result = open_result.await.expect("opening a file does not panic");
+        let OpenedSource { source, length, content } =
+            open_result.map_err(|error| CliError::local(&from.path, &error))?;
+        let (source, preserve_level) = match replaced_file.filter(|_| preserve_level == PreserveLevel::Permissions) {
             Some(existing) => (self.inherited_metadata(&existing, source.mode).await?, PreserveLevel::Attributes),
             None => (source, preserve_level),
         };
@@ -75,10 +76,10 @@ impl FileUploader {
             SourceContent::Whole(bytes) => self.put(to, bytes, options).await?,
             SourceContent::Stream(reader) => {
                 let options = CreateOptions { size_hint: length, ..options };
-                self.send(pieces(reader), &from.path, to, options).await?
+                self.send(chunks(reader), &from.path, to, options).await?
             }
             SourceContent::Sparse(file, length) => {
-                self.send_sparse(sparse_pieces(file, length), &from.path, to, length, options).await?
+                self.send_sparse(sparse_chunks(file, length), &from.path, to, length, options).await?
             }
         };
         source.preserve(&self.client, copy, preserve_level).await.map_err(|error| error.about(to))?;
@@ -88,13 +89,13 @@ impl FileUploader {
 
     /// Copies the standard input.
     pub(crate) async fn stdin(&self, to: &Path) -> Result<(), CliError> {
-        let replaced = self.replaced(to).await?;
+        let replaced_file = self.replaced_file(to).await?;
         let from = LocalPath::new("standard input");
-        match replaced {
+        match replaced_file {
             Some(existing) => {
                 let source = self.inherited_metadata(&existing, 0o777).await?;
                 let options = source.create_options(PreserveLevel::Attributes, self.options.clone());
-                let copy = self.send(pieces(StandardInput), from, to, options).await?;
+                let copy = self.send(chunks(StandardInput), from, to, options).await?;
                 source
                     .preserve(&self.client, copy, PreserveLevel::Attributes)
                     .await
@@ -102,7 +103,7 @@ impl FileUploader {
             }
             None => {
                 let options = CreateOptions { mode: 0o666, umask: umask(), ..self.options.clone() };
-                self.send(pieces(StandardInput), from, to, options).await?;
+                self.send(chunks(StandardInput), from, to, options).await?;
             }
         }
         self.progress.file_done();
@@ -110,7 +111,7 @@ impl FileUploader {
     }
 
     /// Returns the regular file at `to` that the upload would overwrite. Returns `None` if overwriting is not allowed.
-    async fn replaced(&self, to: &Path) -> Result<Option<Attributes>, CliError> {
+    async fn replaced_file(&self, to: &Path) -> Result<Option<Attributes>, CliError> {
         if !self.args.overwrite() {
             return Ok(None);
         }
@@ -136,23 +137,24 @@ impl FileUploader {
 
     async fn send(
         &self,
-        mut pieces: mpsc::Receiver<io::Result<Bytes>>,
+        mut chunks: mpsc::Receiver<io::Result<Bytes>>,
         from: &LocalPath,
         to: &Path,
         options: CreateOptions,
     ) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
-        let failed = |error: client::Error| create_error(&error, overwrite);
-        let mut writer = self.client.create(to, CreateOptions { atomic: true, ..options }).await.map_err(failed)?;
-        while let Some(piece) = pieces.recv().await {
-            let written = match piece {
-                Ok(piece) => {
-                    self.progress.bytes(piece.len());
-                    writer.write(piece).await.map_err(failed)
+        let to_cli_error = |error: client::Error| create_error(&error, overwrite);
+        let mut writer =
+            self.client.create(to, CreateOptions { atomic: true, ..options }).await.map_err(to_cli_error)?;
+        while let Some(chunk) = chunks.recv().await {
+            let write_result = match chunk {
+                Ok(chunk) => {
+                    self.progress.bytes(chunk.len());
+                    writer.write(chunk).await.map_err(to_cli_error)
                 }
                 Err(error) => Err(CliError::local(from, &error)),
             };
-            if let Err(failure) = written {
+            if let Err(failure) = write_result {
                 // The file is still unnamed, so it is removed with the session even if the abort fails.
                 if let Err(error) = writer.abort().await {
                     tracing::debug!(%error, "cannot abort an unfinished file");
@@ -160,34 +162,34 @@ impl FileUploader {
                 return Err(failure);
             }
         }
-        writer.close().await.map_err(failed)
+        writer.close().await.map_err(to_cli_error)
     }
 
     /// Uploads a sparse file without its holes.
     async fn send_sparse(
         &self,
-        mut pieces: mpsc::Receiver<io::Result<SparsePiece>>,
+        mut chunks: mpsc::Receiver<io::Result<SparseChunk>>,
         from: &LocalPath,
         to: &Path,
         length: u64,
         options: CreateOptions,
     ) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
-        let failed = |error: client::Error| create_error(&error, overwrite);
-        let writer = self.client.create_sparse(to, options).await.map_err(failed)?;
-        while let Some(piece) = pieces.recv().await {
-            let written = match piece {
-                Ok(SparsePiece { offset, content }) => {
+        let to_cli_error = |error: client::Error| create_error(&error, overwrite);
+        let writer = self.client.create_sparse(to, options).await.map_err(to_cli_error)?;
+        while let Some(chunk) = chunks.recv().await {
+            let write_result = match chunk {
+                Ok(SparseChunk { offset, content }) => {
                     self.progress.bytes(content.len());
-                    writer.write_at(offset, content).await.map_err(failed)
+                    writer.write_at(offset, content).await.map_err(to_cli_error)
                 }
                 Err(error) => Err(CliError::local(from, &error)),
             };
-            if let Err(failure) = written {
+            if let Err(failure) = write_result {
                 writer.abort().await;
                 return Err(failure);
             }
         }
-        writer.close(length).await.map_err(failed)
+        writer.close(length).await.map_err(to_cli_error)
     }
 }

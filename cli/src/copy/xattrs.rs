@@ -30,14 +30,14 @@ fn is_preserved(name: &[u8], preserve_level: PreserveLevel) -> bool {
 
 impl PreservedXattrs {
     pub(crate) fn has_acl(&self) -> bool {
-        self.has(ACCESS_ACL)
+        self.has_attribute(ACCESS_ACL)
     }
 
     pub(crate) fn has_default_acl(&self) -> bool {
-        self.has(DEFAULT_ACL)
+        self.has_attribute(DEFAULT_ACL)
     }
 
-    fn has(&self, name: &[u8]) -> bool {
+    fn has_attribute(&self, name: &[u8]) -> bool {
         self.0.iter().any(|(key, _)| key == name)
     }
 
@@ -99,8 +99,8 @@ impl PreservedXattrs {
     /// Sets the attributes on an open local file or directory, replacing inherited ACLs. Privileged attributes that
     /// this user cannot set are skipped.
     pub(crate) fn set_local(&self, file: impl AsFd) -> io::Result<()> {
-        for inherited in [ACCESS_ACL, DEFAULT_ACL].into_iter().filter(|name| !self.has(name)) {
-            match fremovexattr(&file, inherited) {
+        for acl_name in [ACCESS_ACL, DEFAULT_ACL].into_iter().filter(|name| !self.has_attribute(name)) {
+            match fremovexattr(&file, acl_name) {
                 Ok(()) | Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
                 Err(errno) => return Err(errno.into()),
             }
@@ -125,7 +125,7 @@ impl PreservedXattrs {
             match client.set_xattr(place, name, value, XattrMode::Any).await {
                 Err(error)
                     if error.kind() == types::ErrorKind::Denied && !name.starts_with(b"user.") && !is_acl(name) => {}
-                set => set?,
+                result => result?,
             }
         }
         Ok(())

@@ -57,22 +57,22 @@ pub(crate) struct SetfaclArgs {
 pub(crate) async fn get(client: &Client, args: GetfaclArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
     let mut out = CommandOutput::stdout();
-    let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let print = async |visited: &VisitedEntry| {
-        if visited.attributes.kind == Kind::Symlink {
-            return Err(CliError::Failed(format!("{}: a symbolic link has no access control list", visited.path)));
+    let roots = remote::expand_all(client, &args.paths, &mut failures).await?;
+    let print = async |entry: &VisitedEntry| {
+        if entry.attributes.kind == Kind::Symlink {
+            return Err(CliError::Failed(format!("{}: a symbolic link has no access control list", entry.path)));
         }
-        let failed = |error: client::Error| error.about(&visited.path);
-        let acl = client.acl(&visited.place).await.map_err(failed)?;
-        let default = match visited.attributes.default_acl {
-            true => client.default_acl(&visited.place).await.map_err(failed)?,
+        let with_path = |error: client::Error| error.about(&entry.path);
+        let acl = client.acl(&entry.place).await.map_err(with_path)?;
+        let default = match entry.attributes.default_acl {
+            true => client.default_acl(&entry.place).await.map_err(with_path)?,
             false => None,
         };
-        let path = escape_name(visited.path.as_bytes(), out.is_terminal());
+        let path = escape_name(entry.path.as_bytes(), out.is_terminal());
         out.line([b"# file: ".to_vec(), path].concat())?;
-        format_acls(&visited.attributes, &acl, default.as_ref()).iter().try_for_each(|line| out.line(line))
+        format_acls(&entry.attributes, &acl, default.as_ref()).iter().try_for_each(|line| out.line(line))
     };
-    walk::for_each_entry(client, found, args.recursive, &mut failures, print).await?;
+    walk::for_each_entry(client, roots, args.recursive, &mut failures, print).await?;
     out.flush()?;
     failures.result()
 }
@@ -93,14 +93,16 @@ fn format_acls(attributes: &Attributes, acl: &Acl, default: Option<&Acl>) -> Vec
 fn format_entries(acl: &Acl) -> Vec<String> {
     let mask = acl.mask().unwrap_or(Permissions::ALL);
     // Show the effective permissions if the mask restricts an entry.
-    let masked = |entry: String, permissions: Permissions| match mask.contain(permissions) {
+    let format_masked = |entry: String, permissions: Permissions| match mask.contain(permissions) {
         true => format!("{entry}:{permissions}"),
         false => format!("{entry}:{permissions}\t#effective:{}", permissions.and(mask)),
     };
     let mut lines = vec![format!("user::{}", acl.owner())];
-    lines.extend(acl.users().iter().map(|named| masked(format!("user:{}", user(named.id)), named.permissions)));
-    lines.push(masked("group:".to_owned(), acl.group()));
-    lines.extend(acl.groups().iter().map(|named| masked(format!("group:{}", group(named.id)), named.permissions)));
+    lines.extend(acl.users().iter().map(|named| format_masked(format!("user:{}", user(named.id)), named.permissions)));
+    lines.push(format_masked("group:".to_owned(), acl.group()));
+    lines.extend(
+        acl.groups().iter().map(|named| format_masked(format!("group:{}", group(named.id)), named.permissions)),
+    );
     lines.extend(acl.mask().map(|mask| format!("mask::{mask}")));
     lines.push(format!("other::{}", acl.others()));
     lines
@@ -113,9 +115,9 @@ pub(crate) async fn set(client: &Client, mut args: SetfaclArgs) -> Result<(), Cl
     let modify = resolve(args.modify.take()).await?;
     let remove = resolve(args.remove.take()).await?;
     let mut failures = FailureTracker::default();
-    let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let change = async |visited: &VisitedEntry| set_one(client, &args, &modify, &remove, visited).await;
-    walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;
+    let roots = remote::expand_all(client, &args.paths, &mut failures).await?;
+    let change = async |entry: &VisitedEntry| set_one(client, &args, &modify, &remove, entry).await;
+    walk::for_each_entry(client, roots, args.recursive, &mut failures, change).await?;
     failures.result()
 }
 
@@ -124,43 +126,43 @@ async fn set_one(
     args: &SetfaclArgs,
     modify: &AclSpec,
     remove: &AclSpec,
-    visited: &VisitedEntry,
+    entry: &VisitedEntry,
 ) -> Result<(), CliError> {
-    let place = &visited.place;
-    let attributes = &visited.attributes;
-    let failed = |error: client::Error| error.about(&visited.path);
-    let directory = attributes.is_directory();
+    let place = &entry.place;
+    let attributes = &entry.attributes;
+    let with_path = |error: client::Error| error.about(&entry.path);
+    let is_directory = attributes.is_directory();
     let edits = |default: bool| (modify.select(args.default, default), remove.select(args.default, default));
     let access = edits(false);
     let default = edits(true);
     let changes_default = !(default.0.is_empty() && default.1.is_empty());
-    if changes_default && !directory && !args.recursive {
-        return Err(CliError::Failed(format!("{}: only a directory has a default list", visited.path)));
+    if changes_default && !is_directory && !args.recursive {
+        return Err(CliError::Failed(format!("{}: only a directory has a default list", entry.path)));
     }
-    let invalid = |reason| CliError::Failed(format!("{}: invalid access control list: {reason}", visited.path));
-    let before = client.acl(place).await.map_err(failed)?;
-    let mut acl = before.clone();
+    let invalid_acl = |reason| CliError::Failed(format!("{}: invalid access control list: {reason}", entry.path));
+    let original_acl = client.acl(place).await.map_err(with_path)?;
+    let mut acl = original_acl.clone();
     if args.remove_all {
-        acl = base_entries(&acl).build().map_err(invalid)?;
+        acl = base_entries(&acl).build().map_err(invalid_acl)?;
     }
-    acl = spec::apply_edits(acl.into_entries(), &access.0, &access.1, directory).map_err(invalid)?;
-    if acl != before {
-        client.set_acl(place, &acl).await.map_err(failed)?;
+    acl = spec::apply_edits(acl.into_entries(), &access.0, &access.1, is_directory).map_err(invalid_acl)?;
+    if acl != original_acl {
+        client.set_acl(place, &acl).await.map_err(with_path)?;
     }
-    if !directory {
+    if !is_directory {
         return Ok(());
     }
     let existing_default = match attributes.default_acl && !(args.remove_all || args.remove_default) {
-        true => client.default_acl(place).await.map_err(failed)?,
+        true => client.default_acl(place).await.map_err(with_path)?,
         false => None,
     };
     if changes_default {
         // A new default ACL takes its base entries from the access ACL.
         let entries = existing_default.map_or_else(|| base_entries(&acl), Acl::into_entries);
-        let list = spec::apply_edits(entries, &default.0, &default.1, true).map_err(invalid)?;
-        client.set_default_acl(place, Some(&list)).await.map_err(failed)?;
+        let list = spec::apply_edits(entries, &default.0, &default.1, true).map_err(invalid_acl)?;
+        client.set_default_acl(place, Some(&list)).await.map_err(with_path)?;
     } else if attributes.default_acl && existing_default.is_none() {
-        client.set_default_acl(place, None).await.map_err(failed)?;
+        client.set_default_acl(place, None).await.map_err(with_path)?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use crate::base::exit::CliError;
 use crate::cluster::remote::{self, RemotePath};
-use crate::copy::upload::{StandardInput, pieces};
+use crate::copy::upload::{StandardInput, chunks};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AppendArgs {
@@ -27,15 +27,15 @@ pub(crate) struct AppendArgs {
 
 pub(crate) async fn run(client: &Client, args: AppendArgs) -> Result<(), CliError> {
     // Open all sources first, so that nothing is appended if one of them is missing.
-    let mut opened = Vec::new();
+    let mut readers = Vec::new();
     for source in &args.sources {
-        opened.push(open(source)?);
+        readers.push(open(source)?);
     }
-    let failed = |error: client::Error| CliError::Failed(error.brief());
+    let to_cli_error = |error: client::Error| CliError::Failed(error.brief());
     let options = AppendOptions { durability: args.durability };
-    let mut writer = client.append(&args.destination.path, options).await.map_err(failed)?;
-    for (source, pieces) in args.sources.iter().zip(opened) {
-        if let Err(failure) = send(&mut writer, source, pieces).await {
+    let mut writer = client.append(&args.destination.path, options).await.map_err(to_cli_error)?;
+    for (source, chunks) in args.sources.iter().zip(readers) {
+        if let Err(failure) = send(&mut writer, source, chunks).await {
             // Close the file. The data appended so far is kept.
             if let Err(error) = writer.abort().await {
                 tracing::debug!(%error, "cannot close the file");
@@ -43,25 +43,25 @@ pub(crate) async fn run(client: &Client, args: AppendArgs) -> Result<(), CliErro
             return Err(failure);
         }
     }
-    writer.close().await.map(|_| ()).map_err(failed)
+    writer.close().await.map(|_| ()).map_err(to_cli_error)
 }
 
 /// Opens a source, where `-` is stdin, and starts reading it.
 fn open(source: &LocalPath) -> Result<mpsc::Receiver<io::Result<Bytes>>, CliError> {
     if source.as_os_str() == "-" {
-        return Ok(pieces(StandardInput));
+        return Ok(chunks(StandardInput));
     }
-    File::open(source).map(pieces).map_err(|error| CliError::local(source, &error))
+    File::open(source).map(chunks).map_err(|error| CliError::local(source, &error))
 }
 
 async fn send(
     writer: &mut FileWriter,
     source: &LocalPath,
-    mut pieces: mpsc::Receiver<io::Result<Bytes>>,
+    mut chunks: mpsc::Receiver<io::Result<Bytes>>,
 ) -> Result<(), CliError> {
-    while let Some(piece) = pieces.recv().await {
-        let piece = piece.map_err(|error| CliError::local(source, &error))?;
-        writer.write(piece).await.map_err(|error| CliError::Failed(error.brief()))?;
+    while let Some(chunk) = chunks.recv().await {
+        let chunk = chunk.map_err(|error| CliError::local(source, &error))?;
+        writer.write(chunk).await.map_err(|error| CliError::Failed(error.brief()))?;
     }
     Ok(())
 }

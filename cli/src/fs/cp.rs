@@ -26,9 +26,9 @@ pub(crate) struct CpArgs {
 pub(crate) async fn run(client: &Client, args: CpArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
     let sources = remote_trees::sources(client, &args.sources, args.copy, &mut failures).await?;
-    let several = args.sources.len() > 1 || sources.len() > 1;
+    let has_several_sources = args.sources.len() > 1 || sources.len() > 1;
     let is_new_name = args.copy.no_target_directory();
-    let spec = super::mv::inspect_destination(client, &args.destination, several, is_new_name).await?;
+    let spec = super::mv::inspect_destination(client, &args.destination, has_several_sources, is_new_name).await?;
     let mut copies = Vec::new();
     for from in sources {
         let placement = spec.place(from.attributes.is_directory());
@@ -47,8 +47,8 @@ fn destination(
     args: &CpArgs,
     placement: Result<DestinationMode, &'static str>,
 ) -> Result<Path, String> {
-    let directory = from.attributes.is_directory();
-    if directory && !args.copy.recursive() {
+    let is_directory = from.attributes.is_directory();
+    if is_directory && !args.copy.recursive() {
         return Err(format!("{}: is a directory (use -r to copy it)", from.path));
     }
     let to = &args.destination.path;
@@ -61,7 +61,7 @@ fn destination(
     if from.path == to {
         return Err(format!("{to}: is the source and the destination"));
     }
-    if directory && to.starts_with(&from.path) {
+    if is_directory && to.starts_with(&from.path) {
         return Err(format!("{}: a directory cannot be copied into itself", from.path));
     }
     Ok(to)

@@ -66,42 +66,42 @@ pub(crate) async fn run(client: &Client, args: DuArgs) -> Result<(), CliError> {
         return snapshot::usage::run(client, &args.paths, SizeFormat::exact(args.bytes), args.json).await;
     }
     let mut failures = FailureTracker::default();
-    let mut lines = Vec::new();
-    for found in remote::expand_following(client, &args.paths, FollowLinks::IfPossible, &mut failures).await? {
-        if args.summarize || !found.attributes.is_directory() {
-            lines.push(DiskUsageRow::new(&(&found.path).into(), &found.attributes));
-        } else if let Err(failure) = entries(client, &found, &mut lines).await {
+    let mut rows = Vec::new();
+    for entry in remote::expand_following(client, &args.paths, FollowLinks::IfPossible, &mut failures).await? {
+        if args.summarize || !entry.attributes.is_directory() {
+            rows.push(DiskUsageRow::new(&(&entry.path).into(), &entry.attributes));
+        } else if let Err(failure) = append_entry_rows(client, &entry, &mut rows).await {
             failures.add(failure)?;
         }
     }
-    print_lines(&lines, args.json, |heading| table(&lines, SizeFormat::exact(args.bytes), heading))?;
+    print_lines(&rows, args.json, |with_header| table(&rows, SizeFormat::exact(args.bytes), with_header))?;
     failures.result()
 }
 
 /// Appends a row for each entry of a directory. Directories store their totals, so no tree is walked.
-async fn entries(
+async fn append_entry_rows(
     client: &Client,
     ResolvedPath { path, .. }: &ResolvedPath,
-    lines: &mut Vec<DiskUsageRow>,
+    rows: &mut Vec<DiskUsageRow>,
 ) -> Result<(), CliError> {
     let mut listing = client.list(path).await?;
     let path = LongPath::from(path);
     while let Some(page) = listing.next_page().await? {
-        lines.extend(page.iter().map(|entry| DiskUsageRow::new(&path.join(&entry.name), &entry.attributes)));
+        rows.extend(page.iter().map(|entry| DiskUsageRow::new(&path.join(&entry.name), &entry.attributes)));
     }
     Ok(())
 }
 
 /// Builds the table. The header is optional, because scripts expect only data rows.
-fn table(lines: &[DiskUsageRow], sizes: SizeFormat, heading: bool) -> Table {
+fn table(rows: &[DiskUsageRow], sizes: SizeFormat, with_header: bool) -> Table {
     let mut table = Table::new(&[Align::Right, Align::Right, Align::Right, Align::Left]);
-    if heading && !lines.is_empty() {
+    if with_header && !rows.is_empty() {
         table.row(["BYTES", "WITH REPLICAS", "FILES", "PATH"]);
     }
-    for line in lines {
-        let bytes = sizes.show(line.bytes);
-        let raw = sizes.show(line.raw_bytes);
-        table.row([bytes, raw, thousands(line.files), line.path.clone()]);
+    for row in rows {
+        let bytes = sizes.show(row.bytes);
+        let raw = sizes.show(row.raw_bytes);
+        table.row([bytes, raw, thousands(row.files), row.path.clone()]);
     }
     table
 }
@@ -112,22 +112,22 @@ mod tests {
 
     #[test]
     fn columns_are_sizes_files_and_path() {
-        let line = |path: &str, bytes, files| DiskUsageRow {
+        let row = |path: &str, bytes, files| DiskUsageRow {
             path: path.to_owned(),
             bytes,
             raw_bytes: 3 * bytes,
             files,
             directories: 0,
         };
-        let lines = [line("/a", 1024, 1), line("/b", 5, 2000)];
+        let rows = [row("/a", 1024, 1), row("/b", 5, 2000)];
         assert_eq!(
-            table(&lines, SizeFormat::Human, true).lines(),
+            table(&rows, SizeFormat::Human, true).lines(),
             [
                 "  BYTES  WITH REPLICAS  FILES  PATH",
                 "1.00KiB        3.00KiB      1  /a",
                 "     5B            15B  2,000  /b"
             ]
         );
-        assert_eq!(table(&lines[..1], SizeFormat::Bytes, false).lines(), ["1024  3072  1  /a"]);
+        assert_eq!(table(&rows[..1], SizeFormat::Bytes, false).lines(), ["1024  3072  1  /a"]);
     }
 }

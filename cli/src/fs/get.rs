@@ -44,10 +44,10 @@ pub(crate) async fn run(client: &Client, args: GetArgs) -> Result<(), CliError> 
 }
 
 async fn print(client: &Client, sources: &[ResolvedPath], mut failures: FailureTracker) -> Result<(), CliError> {
-    for found in sources {
-        if found.attributes.is_directory() {
-            failures.add(CliError::Failed(format!("{}: is a directory", found.path)))?;
-        } else if let Err(failure) = to_stdout(client, &found.path).await {
+    for source in sources {
+        if source.attributes.is_directory() {
+            failures.add(CliError::Failed(format!("{}: is a directory", source.path)))?;
+        } else if let Err(failure) = to_stdout(client, &source.path).await {
             failures.add(failure)?;
         }
     }
@@ -68,12 +68,12 @@ fn inspect_destination(args: &GetArgs, several_sources: bool) -> Result<Destinat
 }
 
 fn place(from: &ResolvedPath, args: &GetArgs, spec: DestinationSpec) -> Result<PathBuf, CliError> {
-    let directory = from.attributes.is_directory();
-    if directory && !args.copy.recursive() {
+    let is_directory = from.attributes.is_directory();
+    if is_directory && !args.copy.recursive() {
         return Err(CliError::Failed(format!("{}: is a directory (use -r to copy it)", from.path)));
     }
     let to = &args.destination;
-    match spec.place(directory) {
+    match spec.place(is_directory) {
         Ok(DestinationMode::AsNewName) => Ok(to.clone()),
         Ok(DestinationMode::IntoDirectory) => {
             Ok(from.path.last().map_or_else(|| to.clone(), |name| to.join(local_name(name))))

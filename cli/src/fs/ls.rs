@@ -36,19 +36,19 @@ pub(crate) struct LsArgs {
 pub(crate) async fn run(client: &Client, args: LsArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
     let follow = if args.long || args.directory { FollowLinks::Never } else { FollowLinks::IfPossible };
-    let found = remote::expand_following(client, &args.paths, follow, &mut failures).await?;
-    if args.long && !args.json && !found.is_empty() {
+    let entries = remote::expand_following(client, &args.paths, follow, &mut failures).await?;
+    if args.long && !args.json && !entries.is_empty() {
         load_cluster_users(client).await?;
     }
-    let headings = found.len() > 1 || args.recursive;
+    let with_headings = entries.len() > 1 || args.recursive;
     let mut lister =
         DirectoryLister { client, args, out: CommandOutput::stdout(), json: JsonArray::default(), has_output: false };
 
     let (directories, files): (Vec<_>, Vec<_>) =
-        found.into_iter().partition(|found| found.attributes.is_directory() && !lister.args.directory);
+        entries.into_iter().partition(|entry| entry.attributes.is_directory() && !lister.args.directory);
     lister.print_arguments(&files)?;
     for directory in directories {
-        if let Err(failure) = lister.directory(&directory, headings, &mut failures).await {
+        if let Err(failure) = lister.list_tree(&directory, with_headings, &mut failures).await {
             lister.out.flush()?;
             failures.add(failure)?;
         }
@@ -79,15 +79,15 @@ struct DirectoryLister<'c> {
 
 impl DirectoryLister<'_> {
     /// Prints the arguments that are listed themselves, with their full paths.
-    fn print_arguments(&mut self, found: &[ResolvedPath]) -> Result<(), CliError> {
-        let rows = found.iter().map(|found| {
-            let path = LongPath::from(&found.path);
-            ListingRow { name: path.as_bytes().to_vec(), path, attributes: &found.attributes }
+    fn print_arguments(&mut self, entries: &[ResolvedPath]) -> Result<(), CliError> {
+        let rows = entries.iter().map(|entry| {
+            let path = LongPath::from(&entry.path);
+            ListingRow { name: path.as_bytes().to_vec(), path, attributes: &entry.attributes }
         });
         self.print(&rows.collect::<Vec<_>>())
     }
 
-    async fn directory(
+    async fn list_tree(
         &mut self,
         top: &ResolvedPath,
         headings: bool,
@@ -147,15 +147,15 @@ impl DirectoryLister<'_> {
 
     /// Prints the names in a directory that may be read, but not searched.
     async fn print_names(&mut self, place: &Place, path: &LongPath, heading: bool) -> Result<(), ListError> {
-        let (mut entries, mut more) = self.client.list_readable(place, &[]).await?;
+        let (mut entries, mut has_more) = self.client.list_readable(place, &[]).await?;
         self.print_heading(path, heading)?;
         loop {
             for entry in &entries {
                 self.out.line(escape_name(entry.name.as_bytes(), self.out.is_terminal()))?;
                 self.has_output = true;
             }
-            let Some(last) = entries.last().filter(|_| more) else { return Ok(()) };
-            (entries, more) = self.client.list_readable(place, last.name.as_bytes()).await?;
+            let Some(last) = entries.last().filter(|_| has_more) else { return Ok(()) };
+            (entries, has_more) = self.client.list_readable(place, last.name.as_bytes()).await?;
         }
     }
 
@@ -177,9 +177,9 @@ impl DirectoryLister<'_> {
             });
         }
         self.has_output |= !rows.is_empty();
-        let terminal = self.out.is_terminal();
+        let is_terminal = self.out.is_terminal();
         if !self.args.long {
-            return rows.iter().try_for_each(|row| self.out.line(escape_name(&row.name, terminal)));
+            return rows.iter().try_for_each(|row| self.out.line(escape_name(&row.name, is_terminal)));
         }
         let sizes = SizeFormat::exact(self.args.bytes);
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Left, Align::Left, Align::Right, Align::Left]);
@@ -191,11 +191,11 @@ impl DirectoryLister<'_> {
             self.out.text("  ")?;
             match &attributes.target {
                 Some(target) => {
-                    self.out.text(escape_name(name, terminal))?;
+                    self.out.text(escape_name(name, is_terminal))?;
                     self.out.text(" -> ")?;
-                    self.out.line(escape_name(target, terminal))?;
+                    self.out.line(escape_name(target, is_terminal))?;
                 }
-                None => self.out.line(escape_name(name, terminal))?,
+                None => self.out.line(escape_name(name, is_terminal))?,
             }
         }
         Ok(())
@@ -204,7 +204,7 @@ impl DirectoryLister<'_> {
 
 /// Returns the columns of `ls -l` except the name, which may not be valid UTF-8.
 fn long_cells(attributes: &Attributes, sizes: SizeFormat) -> [String; 6] {
-    let directory = attributes.is_directory();
+    let is_directory = attributes.is_directory();
     [
         // As in coreutils, a plus sign marks an ACL.
         mode_text(attributes.kind, attributes.mode)
@@ -212,7 +212,7 @@ fn long_cells(attributes: &Attributes, sizes: SizeFormat) -> [String; 6] {
         if attributes.kind == Kind::File { attributes.replication.to_string() } else { "-".to_owned() },
         user(attributes.uid),
         group(attributes.gid),
-        if directory { "-".to_owned() } else { sizes.show(attributes.length.get()) },
+        if is_directory { "-".to_owned() } else { sizes.show(attributes.length.get()) },
         local_minutes(attributes.mtime),
     ]
 }

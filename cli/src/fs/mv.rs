@@ -34,7 +34,7 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), CliError> {
     let sources = remote::expand_no_follow(client, &args.sources, &mut failures).await?;
     let spec =
         inspect_destination(client, &args.destination, args.sources.len() > 1 || sources.len() > 1, false).await?;
-    let mut moved = HashSet::new();
+    let mut destinations = HashSet::new();
     for source in sources {
         let to = &args.destination.path;
         let to = match spec.place(source.attributes.is_directory()) {
@@ -53,14 +53,14 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), CliError> {
         };
         if source.path == to {
             failures.add(CliError::Failed(format!("{to}: is the source and the destination")))?;
-        } else if moved.contains(&to) {
+        } else if destinations.contains(&to) {
             let reason = "another source of this command went there too, and is not overwritten";
             failures.add(CliError::Failed(format!("{}: not moved to {to}: {reason}", source.path)))?;
         } else if let Err(error) = client.rename(&source.path, &to, args.force).await {
             let advice = [(Code::Exists, "use -f to replace a file")];
             failures.add(with_advice(&error, if args.force { &[] } else { &advice }))?;
         } else {
-            moved.insert(to);
+            destinations.insert(to);
         }
     }
     failures.result()

@@ -95,13 +95,15 @@ pub(crate) fn mode_text(kind: Kind, mode: u32) -> String {
         Kind::BlockDevice => 'b',
     });
     // For owner, group and others: the special bit, and how it shows with and without the permission to execute.
-    for (shift, special, with, without) in [(6, 0o4000, 's', 'S'), (3, 0o2000, 's', 'S'), (0, 0o1000, 't', 'T')] {
+    for (shift, special_bit, executable_letter, non_executable_letter) in
+        [(6, 0o4000, 's', 'S'), (3, 0o2000, 's', 'S'), (0, 0o1000, 't', 'T')]
+    {
         let bits = mode >> shift;
         text.push(if bits & 4 != 0 { 'r' } else { '-' });
         text.push(if bits & 2 != 0 { 'w' } else { '-' });
-        text.push(match (bits & 1 != 0, mode & special != 0) {
-            (true, true) => with,
-            (false, true) => without,
+        text.push(match (bits & 1 != 0, mode & special_bit != 0) {
+            (true, true) => executable_letter,
+            (false, true) => non_executable_letter,
             (true, false) => 'x',
             (false, false) => '-',
         });

@@ -67,7 +67,7 @@ struct PlannedUpload {
     /// The metadata of the source, or `None` for stdin.
     metadata: Option<Metadata>,
     /// Whether symbolic links are followed, so that the content of the target is copied.
-    followed: bool,
+    follows_links: bool,
 }
 
 impl PlannedUpload {
@@ -82,8 +82,8 @@ pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), CliError> 
     let spec = super::mv::inspect_destination(client, &args.destination, args.sources.len() > 1, is_new_name).await?;
     let mut failures = FailureTracker::default();
     let mut copies = Vec::new();
-    let mut seen = HashSet::new();
-    for source in args.sources.iter().filter(|source| seen.insert(*source)) {
+    let mut seen_sources = HashSet::new();
+    for source in args.sources.iter().filter(|source| seen_sources.insert(*source)) {
         match plan(source, &args, spec) {
             Ok(copy) => copies.push(copy),
             Err(failure) => failures.add(failure)?,
@@ -94,12 +94,12 @@ pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), CliError> 
     let progress = ProgressDisplay::new("stored", total);
     let mut pool = TaskPool::new(failures.with_progress(&progress));
     let has_trees = copies.iter().any(PlannedUpload::is_tree);
-    let copied = match copy_all(client, copies, &args, &progress, &mut pool).await {
+    let result = match copy_all(client, copies, &args, &progress, &mut pool).await {
         Ok(()) => pool.finish().await,
         Err(failure) => Err(failure),
     };
     progress.end(has_trees);
-    copied?.result()
+    result?.result()
 }
 
 fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<PlannedUpload, CliError> {
@@ -108,14 +108,14 @@ fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<Pl
     if source.as_os_str() == "-" {
         return match place(false)? {
             DestinationMode::AsNewName => {
-                Ok(PlannedUpload { from: source.to_owned(), to: to.clone(), metadata: None, followed: true })
+                Ok(PlannedUpload { from: source.to_owned(), to: to.clone(), metadata: None, follows_links: true })
             }
             DestinationMode::IntoDirectory => {
                 Err(CliError::Failed(format!("{to}: is a directory; name the file that the standard input goes to")))
             }
         };
     }
-    let (metadata, followed) =
+    let (metadata, follows_links) =
         stat_source(source, args.copy.follow_links()).map_err(|error| CliError::local(source, &error))?;
     let is_tree = metadata.is_dir();
     if is_tree && !args.copy.recursive() {
@@ -128,7 +128,7 @@ fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<Pl
         // The content of `.` or `/` goes into the directory itself.
         (DestinationMode::IntoDirectory, None) | (DestinationMode::AsNewName, _) => to.clone(),
     };
-    Ok(PlannedUpload { from: source.to_owned(), to, metadata: Some(metadata), followed })
+    Ok(PlannedUpload { from: source.to_owned(), to, metadata: Some(metadata), follows_links })
 }
 
 /// Returns the metadata of a source, and whether symbolic links were followed.
@@ -151,11 +151,11 @@ async fn count_sources(copies: &[PlannedUpload]) -> SourceTotals {
             None => {}
         }
     }
-    let counted = tokio::task::spawn_blocking(move || {
+    let count_task = tokio::task::spawn_blocking(move || {
         trees.iter().for_each(|tree| totals.add(&SourceTotals::scan(tree)));
         totals
     });
-    counted.await.expect("counting files does not panic")
+    count_task.await.expect("counting files does not panic")
 }
 
 async fn copy_all(
@@ -170,11 +170,11 @@ async fn copy_all(
         FileUploader { client: client.clone(), args: args.copy, options: args.options(), progress: progress.clone() };
     let claims = ClaimedDestinations::new(roots, Path::starts_with);
     let mut trees = TreeUploader::new(uploader, args.skip_special, claims);
-    for PlannedUpload { from, to, metadata, followed } in copies {
+    for PlannedUpload { from, to, metadata, follows_links } in copies {
         match metadata {
             Some(metadata) if metadata.is_dir() => trees.tree(from, &to, pool).await?,
             // Read the content of a followed argument, whatever its file type.
-            Some(metadata) if followed => {
+            Some(metadata) if follows_links => {
                 let file = LocalFile { path: from, modified: modified(&metadata), follow: true };
                 trees.file(file, to, metadata.size(), None, pool).await?;
             }

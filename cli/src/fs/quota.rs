@@ -71,17 +71,17 @@ impl QuotaRow {
 
 pub(crate) async fn run(client: &Client, args: QuotaArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
-    let mut lines = Vec::new();
-    for found in remote::expand_all(client, &args.paths, &mut failures).await? {
-        match apply_flags(client, &args, found).await {
-            Ok(line) => lines.push(line),
+    let mut rows = Vec::new();
+    for directory in remote::expand_all(client, &args.paths, &mut failures).await? {
+        match apply_flags(client, &args, directory).await {
+            Ok(row) => rows.push(row),
             Err(failure) => failures.add(failure)?,
         }
     }
     if args.space.is_some() || args.inodes.is_some() {
         return failures.result();
     }
-    print_lines(&lines, args.json, |heading| table(&lines, SizeFormat::exact(args.bytes), heading))?;
+    print_lines(&rows, args.json, |with_header| table(&rows, SizeFormat::exact(args.bytes), with_header))?;
     failures.result()
 }
 
@@ -112,19 +112,20 @@ async fn apply_flags(
 }
 
 /// Builds the table. The header is optional, because scripts expect only data rows.
-fn table(lines: &[QuotaRow], sizes: SizeFormat, heading: bool) -> Table {
+fn table(rows: &[QuotaRow], sizes: SizeFormat, with_header: bool) -> Table {
     let mut table = Table::new(&[Align::Right, Align::Right, Align::Right, Align::Right, Align::Left]);
-    if heading && !lines.is_empty() {
+    if with_header && !rows.is_empty() {
         table.row(["WITH REPLICAS", "QUOTA", "FILES+DIRECTORIES", "QUOTA", "PATH"]);
     }
-    let format_limit = |quota: Option<u64>, show: &dyn Fn(u64) -> String| quota.map_or("none".to_owned(), show);
-    for line in lines {
+    let format_limit =
+        |quota: Option<u64>, formatter: &dyn Fn(u64) -> String| quota.map_or("none".to_owned(), formatter);
+    for row in rows {
         table.row([
-            sizes.show(line.raw_bytes),
-            format_limit(line.raw_bytes_quota, &|bytes| sizes.show(bytes)),
-            thousands(line.inodes),
-            format_limit(line.inodes_quota, &thousands),
-            line.path.clone(),
+            sizes.show(row.raw_bytes),
+            format_limit(row.raw_bytes_quota, &|bytes| sizes.show(bytes)),
+            thousands(row.inodes),
+            format_limit(row.inodes_quota, &thousands),
+            row.path.clone(),
         ]);
     }
     table
@@ -144,13 +145,13 @@ mod tests {
 
     #[test]
     fn usage_column_precedes_its_limit() {
-        let line = QuotaRow {
+        let row = QuotaRow {
             path: "/a".to_owned(),
             raw_bytes: 3072,
             raw_bytes_quota: Some(4096),
             inodes: 1000,
             inodes_quota: None,
         };
-        assert_eq!(table(&[line], SizeFormat::Human, false).lines(), ["3.00KiB  4.00KiB  1,000  none  /a"]);
+        assert_eq!(table(&[row], SizeFormat::Human, false).lines(), ["3.00KiB  4.00KiB  1,000  none  /a"]);
     }
 }

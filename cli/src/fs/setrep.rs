@@ -33,54 +33,57 @@ pub(crate) struct SetrepArgs {
 
 pub(crate) async fn run(client: &Client, cluster: &ClusterArgs, args: SetrepArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
-    let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let paths: Vec<Path> = found.iter().map(|found| found.path.clone()).collect();
-    let change = async |visited: &walk::VisitedEntry| {
-        match visited.attributes.kind {
+    let roots = remote::expand_all(client, &args.paths, &mut failures).await?;
+    let paths: Vec<Path> = roots.iter().map(|root| root.path.clone()).collect();
+    let change = async |entry: &walk::VisitedEntry| {
+        match entry.attributes.kind {
             Kind::File => {}
             Kind::Directory if !args.recursive => {
-                let path = &visited.path;
+                let path = &entry.path;
                 return Err(CliError::Failed(format!("{path}: is a directory; -R changes every file below it")));
             }
             // Links and special files have no replicas.
             _ => return Ok(()),
         }
         let change = AttrChange { replication: Some(args.replicas), ..AttrChange::default() };
-        client.set_attr(&visited.place, change).await.map_err(|error| error.about(&visited.path))?;
+        client.set_attr(&entry.place, change).await.map_err(|error| error.about(&entry.path))?;
         Ok(())
     };
-    walk::for_each_entry(client, found, args.recursive, &mut failures, change).await?;
+    walk::for_each_entry(client, roots, args.recursive, &mut failures, change).await?;
     if args.wait {
-        wait(&Admin::unconnected(&cluster.client_config()?), &paths, args.replicas).await?;
+        wait_for_replication(&Admin::unconnected(&cluster.client_config()?), &paths, args.replicas).await?;
     }
     failures.result()
 }
 
 /// Returns whether a block has too few or too many replicas, or is in a stripe that survives fewer losses than
 /// `replicas` would.
-fn is_pending(found: &DetailedFinding, replicas: u8) -> bool {
-    let Found::Block(block) = &found.finding.what else { return false };
-    let is_weaker = found.stripe.is_some_and(|stripe| stripe.margin + 1 < replicas.into());
+fn is_pending(details: &DetailedFinding, replicas: u8) -> bool {
+    let Found::Block(block) = &details.finding.what else { return false };
+    let is_weaker = details.stripe.is_some_and(|stripe| stripe.margin + 1 < replicas.into());
     !block.writing && (is_weaker || block.live < block.wanted || block.replicas.len() > block.wanted as usize)
 }
 
 /// Waits until no block is pending.
-async fn wait(admin: &Admin, paths: &[Path], replicas: u8) -> Result<(), CliError> {
+async fn wait_for_replication(admin: &Admin, paths: &[Path], replicas: u8) -> Result<(), CliError> {
     let mut last_reported = 0;
     loop {
-        let mut pending = 0;
+        let mut pending_blocks = 0;
         for path in paths {
             let mut fsck = admin.fsck(path, true, false).await?;
             while let Some((findings, _)) = fsck.next_detailed().await? {
-                pending += findings.iter().filter(|found| is_pending(found, replicas)).count() as u64;
+                pending_blocks += findings.iter().filter(|details| is_pending(details, replicas)).count() as u64;
             }
         }
-        if pending == 0 {
+        if pending_blocks == 0 {
             return Ok(());
         }
-        if pending != last_reported {
-            exit::print_error(&format!("{} with too few or too many replicas", count(pending, "block", "blocks")));
-            last_reported = pending;
+        if pending_blocks != last_reported {
+            exit::print_error(&format!(
+                "{} with too few or too many replicas",
+                count(pending_blocks, "block", "blocks")
+            ));
+            last_reported = pending_blocks;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -121,8 +121,8 @@ fn parse(text: OsString) -> Result<TrashSelector, String> {
             .map(|path| TrashSelector::Path(path.path))
             .map_err(|error| error.to_string());
     }
-    let number = text.to_str().and_then(|text| text.parse().ok().filter(|number| *number > 0));
-    number.map(|number: u64| TrashSelector::Item(TrashId::new(number))).ok_or_else(|| {
+    let id = text.to_str().and_then(|text| text.parse().ok().filter(|id| *id > 0));
+    id.map(|id: u64| TrashSelector::Item(TrashId::new(id))).ok_or_else(|| {
         "neither a path, which starts with a slash, nor a number that `ashlar fs trash ls` shows".to_owned()
     })
 }
@@ -180,7 +180,7 @@ pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &TrashFormatAr
     if out.is_terminal() {
         table.row(["ITEM", "USER", "REMOVED", "EXPIRES", "SIZE", "PATH"]);
     }
-    let (mut page, mut more) = client.trash_page(uid, None).await?;
+    let (mut page, mut has_more) = client.trash_page(uid, None).await?;
     loop {
         for item in &page {
             if args.json {
@@ -197,10 +197,10 @@ pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &TrashFormatAr
                 String::from_utf8_lossy(&path).into_owned(),
             ]);
         }
-        if !more {
+        if !has_more {
             break;
         }
-        (page, more) = client.trash_page(uid, page.last()).await?;
+        (page, has_more) = client.trash_page(uid, page.last()).await?;
     }
     if args.json {
         json.end(&mut out)?
@@ -226,12 +226,12 @@ fn find(items: &[TrashItem], selector: &TrashSelector) -> Result<TrashId, CliErr
     match selector {
         TrashSelector::Item(item) => Ok(*item),
         TrashSelector::Path(path) => {
-            let found = items.iter().rfind(|item| item.from == path.into());
-            let missing = || {
+            let latest_item = items.iter().rfind(|item| item.from == path.into());
+            let not_found = || {
                 let text = format!("{path}: the trash has no item from this path; see ashlar fs trash ls");
                 CliError::Failed(text)
             };
-            found.map(|item| item.item).ok_or_else(missing)
+            latest_item.map(|item| item.item).ok_or_else(not_found)
         }
     }
 }
@@ -264,21 +264,21 @@ async fn empty(client: &Client, args: TrashEmptyArgs) -> Result<(), CliError> {
     let uid = args.owner.resolve_uid(client).await?;
     let items = all_items(client, uid).await?;
     let mut failures = FailureTracker::default();
-    let mut chosen = Vec::new();
+    let mut selected_ids = Vec::new();
     for selector in &args.items {
         match find(&items, selector) {
-            Ok(item) => chosen.push(item),
+            Ok(item) => selected_ids.push(item),
             Err(failure) => failures.add(failure)?,
         }
     }
     if !args.yes {
-        let selected = items.iter().filter(|item| args.items.is_empty() || chosen.contains(&item.item));
-        rm::confirm(selected.map(|item| DeletionTotals::new(&item.attributes)).sum())?;
+        let selected_items = items.iter().filter(|item| args.items.is_empty() || selected_ids.contains(&item.item));
+        rm::confirm(selected_items.map(|item| DeletionTotals::new(&item.attributes)).sum())?;
     }
     if args.items.is_empty() {
         client.empty_trash(uid, None).await?;
     }
-    for item in chosen {
+    for item in selected_ids {
         if let Err(error) = client.empty_trash(uid, Some(item)).await {
             failures.add(error.into())?;
         }
@@ -295,8 +295,8 @@ mod tests {
         let path = Path::parse(b"/a/b").expect("valid path");
         assert_eq!(parse("/a//b".into()), Ok(TrashSelector::Path(path)));
         assert_eq!(parse("17".into()), Ok(TrashSelector::Item(TrashId::new(17))));
-        for invalid in ["", "0", "-1", "a/b", "99999999999999999999999", "/../x"] {
-            assert!(parse(invalid.into()).is_err(), "{invalid:?}");
+        for input in ["", "0", "-1", "a/b", "99999999999999999999999", "/../x"] {
+            assert!(parse(input.into()).is_err(), "{input:?}");
         }
     }
 }

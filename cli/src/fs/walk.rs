@@ -61,30 +61,30 @@ pub(super) async fn for_each_entry(
         .rev()
         .map(|root| VisitedEntry { place: root.place(), path: (&root.path).into(), attributes: root.attributes })
         .collect();
-    while let Some(visited) = pending.pop() {
-        if recursive && visited.attributes.is_directory() {
-            match entries(client, &visited).await {
+    while let Some(entry) = pending.pop() {
+        if recursive && entry.attributes.is_directory() {
+            match list_children(client, &entry).await {
                 Ok(children) => pending.extend(children.into_iter().rev()),
                 Err(failure) => failures.add(failure)?,
             }
         }
-        if let Err(failure) = visit(&visited).await {
+        if let Err(failure) = visit(&entry).await {
             failures.add(failure)?;
         }
     }
     Ok(())
 }
 
-async fn entries(client: &Client, directory: &VisitedEntry) -> Result<Vec<VisitedEntry>, CliError> {
-    let failed = |error: client::Error| error.about(&directory.path);
+async fn list_children(client: &Client, directory: &VisitedEntry) -> Result<Vec<VisitedEntry>, CliError> {
+    let with_path = |error: client::Error| error.about(&directory.path);
     let mut children = Vec::new();
     let mut listing = match client.list(&directory.place).await {
         Ok(listing) => listing,
         // The directory was removed concurrently.
         Err(error) if is_absent(&error) => return Ok(children),
-        Err(error) => return Err(failed(error).into()),
+        Err(error) => return Err(with_path(error).into()),
     };
-    while let Some(page) = listing.next_page().await.map_err(failed)? {
+    while let Some(page) = listing.next_page().await.map_err(with_path)? {
         // As in coreutils, symbolic links inside a tree are neither followed nor changed.
         children.extend(page.into_iter().filter(|entry| entry.attributes.kind != Kind::Symlink).map(|entry| {
             VisitedEntry {

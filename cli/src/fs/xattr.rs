@@ -42,12 +42,12 @@ pub(crate) struct SetfattrArgs {
 pub(crate) async fn get(client: &Client, args: GetfattrArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
     let mut out = CommandOutput::stdout();
-    for found in remote::expand_all(client, &args.paths, &mut failures).await? {
-        let printed = match &args.name {
-            Some(name) => print_value(client, &found, name.as_bytes(), &mut out).await,
-            None => print_all(client, &found, args.dump, &mut out).await,
+    for entry in remote::expand_all(client, &args.paths, &mut failures).await? {
+        let result = match &args.name {
+            Some(name) => print_value(client, &entry, name.as_bytes(), &mut out).await,
+            None => print_all(client, &entry, args.dump, &mut out).await,
         };
-        if let Err(failure) = printed {
+        if let Err(failure) = result {
             out.flush()?;
             failures.add(failure)?;
         }
@@ -58,26 +58,26 @@ pub(crate) async fn get(client: &Client, args: GetfattrArgs) -> Result<(), CliEr
 
 async fn print_value(
     client: &Client,
-    found: &ResolvedPath,
+    entry: &ResolvedPath,
     name: &[u8],
     out: &mut CommandOutput,
 ) -> Result<(), CliError> {
-    out.raw(client.xattr(found.place(), name).await?)
+    out.raw(client.xattr(entry.place(), name).await?)
 }
 
 /// Prints all attributes in the format of getfattr(1), but without quoting names.
-async fn print_all(client: &Client, found: &ResolvedPath, dump: bool, out: &mut CommandOutput) -> Result<(), CliError> {
-    let names = client.xattr_names(found.place()).await?;
+async fn print_all(client: &Client, entry: &ResolvedPath, dump: bool, out: &mut CommandOutput) -> Result<(), CliError> {
+    let names = client.xattr_names(entry.place()).await?;
     if names.is_empty() {
         return Ok(());
     }
-    let terminal = out.is_terminal();
-    out.line([b"# file: ".to_vec(), escape_name(&found.path.to_bytes(), terminal)].concat())?;
+    let is_terminal = out.is_terminal();
+    out.line([b"# file: ".to_vec(), escape_name(&entry.path.to_bytes(), is_terminal)].concat())?;
     for name in names {
-        let mut line = escape_name(&name, terminal);
+        let mut line = escape_name(&name, is_terminal);
         if dump {
             line.push(b'=');
-            line.extend(value_text(&client.xattr(found.place(), &name).await?).into_bytes());
+            line.extend(value_text(&client.xattr(entry.place(), &name).await?).into_bytes());
         }
         out.line(line)?;
     }
@@ -93,11 +93,11 @@ fn value_text(value: &[u8]) -> String {
 
 pub(crate) async fn set(client: &Client, args: SetfattrArgs) -> Result<(), CliError> {
     let mut failures = FailureTracker::default();
-    for found in remote::expand_all(client, &args.paths, &mut failures).await? {
+    for entry in remote::expand_all(client, &args.paths, &mut failures).await? {
         let result = match (&args.remove, &args.name) {
-            (Some(name), _) => client.remove_xattr(found.place(), name.as_bytes()).await,
+            (Some(name), _) => client.remove_xattr(entry.place(), name.as_bytes()).await,
             (None, Some(name)) => {
-                client.set_xattr(found.place(), name.as_bytes(), args.value.as_bytes(), XattrMode::Any).await
+                client.set_xattr(entry.place(), name.as_bytes(), args.value.as_bytes(), XattrMode::Any).await
             }
             (None, None) => unreachable!("clap requires --name or --remove"),
         };

@@ -80,8 +80,8 @@ async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddres
     }
     let statuses = admin.status().await.into_iter().filter_map(|(_, status)| status.ok());
     let members: BTreeSet<_> = statuses.flat_map(|status| status.members).map(|member| member.address).collect();
-    let in_use = admin.report().await?.into_iter().filter(|node| node.service != client::Service::Decommissioned);
-    let datanodes: Vec<_> = in_use.map(|node| node.transfer).collect();
+    let active_nodes = admin.report().await?.into_iter().filter(|node| node.service != client::Service::Decommissioned);
+    let datanodes: Vec<_> = active_nodes.map(|node| node.transfer).collect();
     let datanode_files = files.iter().filter(|editor| editor.file.datanode.is_some());
     let names: Vec<_> = datanode_files.filter_map(|editor| node_name(&editor.path)).collect();
     let file_counts = (files.iter().filter(|editor| editor.file.namenode.is_some()).count(), names.len());
@@ -95,15 +95,15 @@ async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddres
             datanodes.len()
         )));
     }
-    let mut taken = BTreeSet::from(["cluster", "secrets"]);
-    if let Some(name) = names.into_iter().find(|name| !hosts::is_key_name(name) || !taken.insert(name)) {
+    let mut used_names = BTreeSet::from(["cluster", "secrets"]);
+    if let Some(name) = names.into_iter().find(|name| !hosts::is_key_name(name) || !used_names.insert(name)) {
         return Err(CliError::Failed(format!(
             "{name:?} cannot be the name of a datanode's key; rename node-{name}.toml"
         )));
     }
     let Some(host) = host else { return Ok(()) };
-    let bound = host.resolve_own().await.and_then(std::net::TcpListener::bind);
-    bound.map_err(|error| CliError::Failed(format!("--host is not an address of this machine: {error}")))?;
+    let listener = host.resolve_own().await.and_then(std::net::TcpListener::bind);
+    listener.map_err(|error| CliError::Failed(format!("--host is not an address of this machine: {error}")))?;
     let mut ports = BTreeSet::new();
     match members.iter().chain(&datanodes).find(|address| !ports.insert(address.rsplit(':').next())) {
         Some(address) => Err(CliError::Failed(format!("another node has the port of {address}; leave out --host"))),
@@ -131,14 +131,14 @@ fn install_key(editor: &mut ConfigEditor, cluster: &KeyPair) -> Result<Option<(S
 
 /// Replaces the host in all node addresses. HTTP servers stay on loopback, because they have no certificates.
 fn move_to(editor: &mut ConfigEditor, host: &NodeAddress) -> Result<(), CliError> {
-    let moved = |address: &NodeAddress| host.with_port(address.port()).to_string();
-    let namenodes: Array = addresses(&editor.path, &editor.file.namenodes)?.iter().map(moved).collect();
+    let with_new_host = |address: &NodeAddress| host.with_port(address.port()).to_string();
+    let namenodes: Array = addresses(&editor.path, &editor.file.namenodes)?.iter().map(with_new_host).collect();
     editor.set(&[], "namenodes", namenodes);
     let namenode = editor.file.namenode.as_ref();
     let datanode = editor.file.datanode.as_ref();
     let listeners = [
-        ("namenode", namenode.and_then(|settings| settings.member.listen.as_ref()).map(moved)),
-        ("datanode", datanode.map(|settings| moved(&settings.listen))),
+        ("namenode", namenode.and_then(|settings| settings.member.listen.as_ref()).map(with_new_host)),
+        ("datanode", datanode.map(|settings| with_new_host(&settings.listen))),
     ];
     for (section, listen) in listeners {
         if let Some(listen) = listen {

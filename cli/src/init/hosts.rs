@@ -70,8 +70,8 @@ impl FromStr for HostSpec {
         if rack.as_ref().is_some_and(|rack| !is_rack(rack)) {
             return Err(format!("{text:?}: invalid rack; write a path such as /room1/rack7"));
         }
-        let invalid = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
-        let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| invalid())?;
+        let syntax_error = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
+        let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| syntax_error())?;
         if let Some(ip) = address.socket().map(|address| address.ip()).filter(|ip| ip.is_unspecified()) {
             return Err(format!(
                 "{ip} is not the address of a host; you can set `listen` to {ip} in the node's file later"
@@ -108,9 +108,9 @@ impl MultiHostPlan {
         let addresses = |hosts: &[HostSpec], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
         let namenode_addresses = addresses(namenodes, NAMENODE_PORT);
         let datanode_addresses = addresses(datanodes, DATANODE_PORT);
-        let all = || namenode_addresses.iter().chain(&datanode_addresses);
-        let remote = all().find(|address| !address.is_loopback());
-        if let (Some(loopback), Some(remote)) = (all().find(|address| address.is_loopback()), remote) {
+        let all_addresses = || namenode_addresses.iter().chain(&datanode_addresses);
+        let remote = all_addresses().find(|address| !address.is_loopback());
+        if let (Some(loopback), Some(remote)) = (all_addresses().find(|address| address.is_loopback()), remote) {
             return Err(CliError::Usage(format!(
                 "{loopback} is a loopback address, so {remote} cannot reach it; give each host its network address"
             )));
@@ -138,13 +138,13 @@ impl MultiHostPlan {
                 .map(|(index, host)| (name(host, "dn", index), host.rack.clone()))
                 .collect(),
         };
-        let mut used = BTreeSet::new();
+        let mut used_addresses = BTreeSet::new();
         let nodes = || plan.layout.namenodes.iter().chain(&plan.layout.datanodes).cloned();
         // Compare HTTP ports per host, because every machine uses the same loopback address.
         let servers = nodes().zip(plan.layout.http.iter().flatten());
         let servers = servers.map(|(node, http)| node.with_port(http.port()));
         for address in nodes().chain(servers) {
-            if !used.insert(address.clone()) {
+            if !used_addresses.insert(address.clone()) {
                 return Err(CliError::Usage(format!("{address} is named twice; give each node its own")));
             }
         }
@@ -360,10 +360,10 @@ mod tests {
         let plan = MultiHostPlan::new(&namenodes, &datanodes, None, false).expect("valid input");
         plan.create(dir.path()).expect("created");
         let load = |file: PathBuf| {
-            let loaded = config::load_as_written(&file).expect("valid configuration");
-            assert_eq!(loaded.check(&file), Ok(()));
-            let credentials = loaded.credentials(&file).expect("readable").expect("the file has credentials");
-            (loaded, credentials.key_pair)
+            let config_file = config::load_as_written(&file).expect("valid configuration");
+            assert_eq!(config_file.check(&file), Ok(()));
+            let credentials = config_file.credentials(&file).expect("readable").expect("the file has credentials");
+            (config_file, credentials.key_pair)
         };
         let keys = plan.keys.expect("generated");
         assert_eq!(load(layout::client_file(dir.path())).1, keys.cluster);
@@ -375,7 +375,7 @@ mod tests {
             (file.datanode.expect("a datanode section").listen, &pair),
             (address("10.0.1.2:9866"), &keys.datanodes[1].1)
         );
-        let on_datanode: Vec<_> = fs::read_dir(dir.path().join("dn2")).expect("a directory").collect();
-        assert_eq!(on_datanode.len(), 3, "a datanode must not get client credentials: {on_datanode:?}");
+        let datanode_files: Vec<_> = fs::read_dir(dir.path().join("dn2")).expect("a directory").collect();
+        assert_eq!(datanode_files.len(), 3, "a datanode must not get client credentials: {datanode_files:?}");
     }
 }

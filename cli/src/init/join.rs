@@ -15,8 +15,8 @@ use crate::base::exit::CliError;
 use crate::base::output::CommandOutput;
 
 /// Returns the listen address of a new node: the requested one, or a free port if the cluster is on this machine.
-pub(super) fn listen_address(requested: Option<&NodeAddress>, seed: &str) -> Result<NodeAddress, CliError> {
-    match requested {
+pub(super) fn listen_address(requested_address: Option<&NodeAddress>, seed: &str) -> Result<NodeAddress, CliError> {
+    match requested_address {
         Some(NodeAddress::Ip(listen)) if listen.ip().is_unspecified() => {
             let ip = listen.ip();
             return Err(CliError::Usage(format!(
@@ -31,19 +31,19 @@ pub(super) fn listen_address(requested: Option<&NodeAddress>, seed: &str) -> Res
             format!("{seed} is another machine; specify the address at which it reaches this one: --listen HOST:PORT");
         return Err(CliError::Usage(text));
     }
-    let bound = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-    bound.map(Into::into).map_err(|error| CliError::Failed(format!("no free port: {error}")))
+    let free_address = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
+    free_address.map(Into::into).map_err(|error| CliError::Failed(format!("no free port: {error}")))
 }
 
 /// Returns the HTTP address of a new node. Uses `port` if given, else the default port, or a free one if that is in use
 /// locally.
 pub(super) fn http_address(node: &NodeAddress, offset: i16, port: Option<u16>) -> Result<SocketAddr, CliError> {
-    let default = hosts::http_address(node, offset, port);
-    if port.is_some() || !node.is_loopback() || TcpListener::bind(default).is_ok() {
-        return Ok(default);
+    let default_address = hosts::http_address(node, offset, port);
+    if port.is_some() || !node.is_loopback() || TcpListener::bind(default_address).is_ok() {
+        return Ok(default_address);
     }
-    let bound = TcpListener::bind((default.ip(), 0)).and_then(|listener| listener.local_addr());
-    bound.map_err(|error| CliError::Failed(format!("{}: no free port: {error}", default.ip())))
+    let free_address = TcpListener::bind((default_address.ip(), 0)).and_then(|listener| listener.local_addr());
+    free_address.map_err(|error| CliError::Failed(format!("{}: no free port: {error}", default_address.ip())))
 }
 
 /// The options for a new namenode.
@@ -109,9 +109,9 @@ pub(super) async fn create(
         Some((_, status)) => status?,
         None => unreachable!("one address is queried"),
     };
-    let canonical = layout::create_dir(dir)?;
+    let canonical_dir = layout::create_dir(dir)?;
     let _lock = layout::lock(dir)?;
-    let dir = canonical;
+    let dir = canonical_dir;
     let cluster = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;
     let founders: Vec<(u64, DiskId)> = status.founders.iter().map(|(node, disk)| (node.get(), *disk)).collect();
     if founders.is_empty() {
@@ -152,7 +152,7 @@ pub(super) async fn create(
 }
 
 pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), CliError> {
-    let CreatedNamenode { node, file, listen, http, has_web_ui } = create(dir, request, |unused| unused).await?;
+    let CreatedNamenode { node, file, listen, http, has_web_ui } = create(dir, request, |next_id| next_id).await?;
     let mut out = CommandOutput::stdout();
     out.line(format!("created the directory of namenode {node}; start it:"))?;
     out.line(format!("  ashlar namenode -c {}", file.display()))?;
@@ -172,11 +172,11 @@ pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), Cli
 /// Returns configuration lines for the cluster's non-default shared settings, which must not depend on which member
 /// leads.
 async fn shared_settings(config: &Config) -> String {
-    let default = namenode::NamenodeSettings::default().shared();
+    let defaults = namenode::NamenodeSettings::default().shared();
     // Older namenodes do not report their settings.
     let description = Admin::unconnected(config).describe().await.into_iter().find_map(|(_, details)| details.ok());
     let settings =
-        description.unwrap_or_default().settings.into_iter().filter(|(name, value)| default.get(name) != Some(value));
+        description.unwrap_or_default().settings.into_iter().filter(|(name, value)| defaults.get(name) != Some(value));
     settings.map(|(name, value)| format!("{name} = {value}\n")).collect()
 }
 

@@ -58,15 +58,15 @@ impl JoinedCluster {
             keys::write(&path, &KeyPair::generate())?;
         }
         let pair = key_file::read(&path).map_err(|error| CliError::Failed(error.to_string()))?;
-        let joined = invitation.join(seed, pair.public()).await?;
-        if joined.name != name {
-            let text = format!("the invitation is for {0}; run the same command with --datanode {0}", joined.name);
-            std::fs::rename(&path, dir.join(format!("{}.key", joined.name)))
+        let membership = invitation.join(seed, pair.public()).await?;
+        if membership.name != name {
+            let text = format!("the invitation is for {0}; run the same command with --datanode {0}", membership.name);
+            std::fs::rename(&path, dir.join(format!("{}.key", membership.name)))
                 .map_err(|error| CliError::local(&path, &error))?;
             return Err(CliError::Failed(text));
         }
         let credentials = keys::credentials(invitation.cluster_key, &file);
-        Ok(Self { id: joined.cluster, namenodes: joined.namenodes, credentials })
+        Ok(Self { id: membership.cluster, namenodes: membership.namenodes, credentials })
     }
 }
 
@@ -91,9 +91,9 @@ pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(Pat
     }
     let listen = listen_address(request.listen, seed)?;
     let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
-    let canonical = layout::create_dir(dir)?;
+    let canonical_dir = layout::create_dir(dir)?;
     let _lock = layout::lock(dir)?;
-    let dir = canonical;
+    let dir = canonical_dir;
     let file = layout::node_file(&dir, name);
     if file.exists() {
         return Err(CliError::Failed(format!("{}: already exists; choose another name or directory", file.display())));
@@ -133,17 +133,17 @@ pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(Pat
             Err(error) => return Err(CliError::Failed(error.to_string())),
         }
     }
-    let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
-    let list = |texts: Vec<String>| texts.iter().map(|text| quoted(text)).collect::<Vec<_>>().join(", ");
+    let quote = |text: &str| toml::Value::String(text.to_owned()).to_string();
+    let quote_list = |texts: Vec<String>| texts.iter().map(|text| quote(text)).collect::<Vec<_>>().join(", ");
     let JoinedCluster { id, namenodes, credentials } = cluster;
-    let namenodes = list(namenodes);
-    let volumes = list(volumes.iter().map(|volume| volume.display().to_string()).collect());
-    let rack = request.rack.map_or_else(String::new, |rack| format!("rack = {}\n", quoted(rack)));
+    let namenodes = quote_list(namenodes);
+    let volumes = quote_list(volumes.iter().map(|volume| volume.display().to_string()).collect());
+    let rack = request.rack.map_or_else(String::new, |rack| format!("rack = {}\n", quote(rack)));
     let text = format!(
         "# Datanode {name}. Run it: ashlar datanode -c node-{name}.toml\n# Relative paths are seen from the directory of this \
          file.\ncluster = \"{id}\"\nnamenodes = [{namenodes}]\n{credentials}\n[datanode]\nhost = {}\n{rack}listen = \
          \"{listen}\"\nvolumes = [{volumes}]\n\n[http]\nlisten = \"{http}\"\n",
-        quoted(name),
+        quote(name),
     );
     layout::write(&file, &text).map_err(|error| CliError::local(&file, &error))?;
     Ok((file, http))

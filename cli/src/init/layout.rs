@@ -58,8 +58,8 @@ pub(crate) fn node_file(dir: &Path, name: &str) -> PathBuf {
 /// Creates the directory if necessary and returns its canonical path. Its mode lets other users open `client.toml` and
 /// the datanodes' sockets by name, but not list it.
 pub(crate) fn create_dir(dir: &Path) -> Result<PathBuf, CliError> {
-    let created = create_with_mode(dir, 0o711);
-    created.and_then(|()| dir.canonicalize()).map_err(|error| CliError::local(dir, &error))
+    let result = create_with_mode(dir, 0o711);
+    result.and_then(|()| dir.canonicalize()).map_err(|error| CliError::local(dir, &error))
 }
 
 /// Creates a directory and any missing parents. The umask applies.
@@ -81,8 +81,9 @@ pub(crate) fn create_log_dir(dir: &Path) -> std::io::Result<PathBuf> {
 /// Locks the directory until the returned file is dropped. Fails if another process holds the lock.
 pub(crate) fn lock(dir: &Path) -> Result<File, CliError> {
     let path = dir.join("lock");
-    let failed = |error: std::io::Error| CliError::local(&path, &error);
-    let mut file = File::options().read(true).write(true).create(true).truncate(false).open(&path).map_err(failed)?;
+    let local_error = |error: std::io::Error| CliError::local(&path, &error);
+    let mut file =
+        File::options().read(true).write(true).create(true).truncate(false).open(&path).map_err(local_error)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
         Err(rustix::io::Errno::WOULDBLOCK) => {
@@ -96,9 +97,9 @@ pub(crate) fn lock(dir: &Path) -> Result<File, CliError> {
                 dir.display()
             )));
         }
-        Err(errno) => return Err(failed(errno.into())),
+        Err(errno) => return Err(local_error(errno.into())),
     }
-    file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(failed)?;
+    file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id())).map_err(local_error)?;
     Ok(file)
 }
 
@@ -143,8 +144,8 @@ impl ClusterLayout {
     /// Returns whether the directory holds a cluster, after removing a partially created one. Fails if it has node
     /// files without `client.toml`, so that unrelated data is never adopted.
     pub(crate) fn exists(dir: &Path) -> Result<bool, CliError> {
-        let unfinished = dir.join(UNFINISHED_MARKER);
-        if unfinished.exists() {
+        let marker = dir.join(UNFINISHED_MARKER);
+        if marker.exists() {
             clear(dir).map_err(|error| CliError::local(dir, &error))?;
             return Ok(false);
         }
@@ -164,10 +165,10 @@ impl ClusterLayout {
 
     /// Writes the files and formats the directories of a new cluster.
     pub(crate) fn create(&self, dir: &Path, keys: Option<&ClusterKeys>) -> Result<(), CliError> {
-        let failed = |error: std::io::Error| CliError::local(dir, &error);
-        let unfinished = dir.join(UNFINISHED_MARKER);
-        File::create(&unfinished).and_then(|file| file.sync_all()).map_err(failed)?;
-        create_log_dir(dir).map_err(failed)?;
+        let local_error = |error: std::io::Error| CliError::local(dir, &error);
+        let marker = dir.join(UNFINISHED_MARKER);
+        File::create(&marker).and_then(|file| file.sync_all()).map_err(local_error)?;
+        create_log_dir(dir).map_err(local_error)?;
         let data_dirs: Vec<PathBuf> = self.namenode_names().iter().map(|name| dir.join(name)).collect();
         namenode::found(&data_dirs, self.cluster).map_err(|error| CliError::Failed(error.to_string()))?;
         for name in self.datanode_names() {
@@ -184,7 +185,7 @@ impl ClusterLayout {
         }
         // The files must be durable before the marker is removed, and the removal before any data is written.
         let sync = || File::open(dir).and_then(|dir| dir.sync_all());
-        sync().and_then(|()| fs::remove_file(&unfinished)).and_then(|()| sync()).map_err(failed)
+        sync().and_then(|()| fs::remove_file(&marker)).and_then(|()| sync()).map_err(local_error)
     }
 
     /// Returns the path and text of every configuration file, with `client.toml` last.
@@ -233,8 +234,8 @@ impl ClusterLayout {
     /// Returns the preamble that all configuration files share. `key_file` is used only if the cluster has keys.
     pub(crate) fn preamble(&self, heading: &str, key_file: &str) -> String {
         let mut text = format!("# {heading}\n# Relative paths are seen from the directory of this file.\n");
-        let quoted: Vec<_> = self.namenodes.iter().map(|address| format!("\"{address}\"")).collect();
-        write!(text, "cluster = \"{}\"\nnamenodes = [{}]\n", self.cluster, quoted.join(", "))
+        let quoted_addresses: Vec<_> = self.namenodes.iter().map(|address| format!("\"{address}\"")).collect();
+        write!(text, "cluster = \"{}\"\nnamenodes = [{}]\n", self.cluster, quoted_addresses.join(", "))
             .expect("writing to a String cannot fail");
         text + &self.cluster_key.map_or_else(String::new, |key| keys::credentials(key, key_file))
     }
@@ -243,8 +244,8 @@ impl ClusterLayout {
     pub(crate) fn load(dir: &Path) -> Result<Self, CliError> {
         let path = client_file(dir);
         let client = config::load_as_written(&path)?;
-        let (cluster, texts) = client.membership(&path)?;
-        let namenodes = config::addresses(&path, &texts)?;
+        let (cluster, address_list) = client.membership(&path)?;
+        let namenodes = config::addresses(&path, &address_list)?;
         let mut http = Vec::new();
         for number in 1..=namenodes.len() {
             let path = node_file(dir, &format!("nn{number}"));
@@ -269,18 +270,19 @@ impl ClusterLayout {
         let ListenAddresses { namenodes, datanodes, http } = addresses;
         // Nodes without an HTTP server do not gain one.
         let http: Vec<_> = self.http.iter().zip(http).map(|(old, new)| old.map(|_| new)).collect();
-        let quoted = |namenodes: &[NodeAddress], datanodes: &[NodeAddress], http: &[Option<SocketAddr>]| {
+        let quote_all = |namenodes: &[NodeAddress], datanodes: &[NodeAddress], http: &[Option<SocketAddr>]| {
             let servers = http.iter().flatten().copied().map(NodeAddress::Ip);
-            let all = namenodes.iter().chain(datanodes).cloned().chain(servers);
-            all.map(|address| format!("\"{address}\"")).collect::<Vec<_>>()
+            let addresses = namenodes.iter().chain(datanodes).cloned().chain(servers);
+            addresses.map(|address| format!("\"{address}\"")).collect::<Vec<_>>()
         };
-        let old = quoted(&self.namenodes, &self.datanodes, &self.http);
-        let replacements: Vec<(String, String)> = old.into_iter().zip(quoted(&namenodes, &datanodes, &http)).collect();
+        let old = quote_all(&self.namenodes, &self.datanodes, &self.http);
+        let replacements: Vec<(String, String)> =
+            old.into_iter().zip(quote_all(&namenodes, &datanodes, &http)).collect();
         let gateways = [super::s3_files::node_file(dir), super::hdfs_files::node_file(dir)];
         let gateways = gateways.into_iter().filter(|file| file.exists());
         for path in self.files(dir, None).into_iter().map(|(path, _)| path).chain(gateways) {
-            let moved = fs::read_to_string(&path).and_then(|text| write(&path, &replace_all(&text, &replacements)));
-            moved.map_err(|error| CliError::local(&path, &error))?;
+            let result = fs::read_to_string(&path).and_then(|text| write(&path, &replace_all(&text, &replacements)));
+            result.map_err(|error| CliError::local(&path, &error))?;
         }
         (self.namenodes, self.datanodes, self.http) = (namenodes, datanodes, http);
         Ok(())
@@ -309,16 +311,16 @@ fn replace_all(text: &str, replacements: &[(String, String)]) -> String {
 
 /// Replaces a file atomically.
 pub(super) fn write(path: &Path, text: &str) -> std::io::Result<()> {
-    let new = path.with_extension("toml.new");
-    let mut file = File::create(&new)?;
+    let temp_path = path.with_extension("toml.new");
+    let mut file = File::create(&temp_path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(&new, path)
+    fs::rename(&temp_path, path)
 }
 
 /// Returns the entries of `dir` that are named like node directories or files, sorted.
 fn node_entries(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
-    let numbered = |name: &str, prefix: &str| {
+    let is_numbered = |name: &str, prefix: &str| {
         name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(|letter: char| letter.is_ascii_digit()))
     };
     let mut paths = Vec::new();
@@ -326,7 +328,7 @@ fn node_entries(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
-        if ["nn", "dn", "node-nn", "node-dn"].iter().any(|prefix| numbered(&name, prefix)) {
+        if ["nn", "dn", "node-nn", "node-dn"].iter().any(|prefix| is_numbered(&name, prefix)) {
             paths.push(entry.path());
         }
     }

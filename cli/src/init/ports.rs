@@ -55,28 +55,30 @@ impl ListenAddresses {
 impl PortChoice {
     pub(crate) fn choose(self, namenodes: usize, datanodes: usize) -> Result<ListenAddresses, CliError> {
         let nodes = namenodes + datanodes;
-        let split = |mut all: Vec<SocketAddr>| {
-            let http = all.split_off(nodes);
-            let datanodes = all.split_off(namenodes);
-            ListenAddresses::new(all, datanodes, http)
+        let split = |mut addresses: Vec<SocketAddr>| {
+            let http = addresses.split_off(nodes);
+            let datanodes = addresses.split_off(namenodes);
+            ListenAddresses::new(addresses, datanodes, http)
         };
         match self {
             Self::From(base) => {
-                let all = port_range(base, 2 * nodes)
+                let addresses = port_range(base, 2 * nodes)
                     .ok_or_else(|| CliError::Usage(format!("--ports {base}: there are not enough ports above it")))?;
-                match all.iter().find(|address| !is_free(**address)) {
-                    Some(taken) => Err(CliError::Failed(format!("{taken} is taken; choose other ports with --ports"))),
-                    None => Ok(split(all)),
+                match addresses.iter().find(|address| !is_free(**address)) {
+                    Some(busy_address) => {
+                        Err(CliError::Failed(format!("{busy_address} is taken; choose other ports with --ports")))
+                    }
+                    None => Ok(split(addresses)),
                 }
             }
             Self::WellKnown => {
                 let range =
                     |base, count| port_range(base, count).expect("there are enough ports above the well-known ones");
                 let http = [range(NAMENODE_HTTP_PORT, namenodes), range(DATANODE_HTTP_PORT, datanodes)].concat();
-                let preferred =
+                let default_addresses =
                     ListenAddresses::new(range(NAMENODE_PORT, namenodes), range(DATANODE_PORT, datanodes), http);
-                let free = preferred.all().all(is_free);
-                if free { Ok(preferred) } else { Self::Free.choose(namenodes, datanodes) }
+                let are_free = default_addresses.all().all(is_free);
+                if are_free { Ok(default_addresses) } else { Self::Free.choose(namenodes, datanodes) }
             }
             Self::Free => free_port_range(2 * nodes).map(split),
         }
@@ -117,9 +119,9 @@ mod tests {
         let failure = PortChoice::From(address.port()).choose(1, 0).expect_err("the port is in use");
         assert_eq!(failure.to_string(), format!("{address} is taken; choose other ports with --ports"));
 
-        let free = PortChoice::Free.choose(3, 2).expect("free ports exist");
-        assert_eq!((free.namenodes.len(), free.datanodes.len(), free.http.len()), (3, 2, 5));
-        assert!(free.all().all(|address| address.ip().is_loopback() && is_free(address)));
+        let addresses = PortChoice::Free.choose(3, 2).expect("free ports exist");
+        assert_eq!((addresses.namenodes.len(), addresses.datanodes.len(), addresses.http.len()), (3, 2, 5));
+        assert!(addresses.all().all(|address| address.ip().is_loopback() && is_free(address)));
     }
 
     #[test]

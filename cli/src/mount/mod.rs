@@ -59,22 +59,22 @@ pub(crate) struct MountArgs {
 /// unchanged.
 ///
 /// The syntax is `mount.ashlar CLUSTER[:/DIRECTORY] MOUNTPOINT [-sfnv] [-N NAMESPACE] [-o OPTIONS] [-t TYPE]`.
-pub(crate) fn helper_arguments(original: Vec<OsString>) -> Vec<OsString> {
-    let program = original.first().map(Path::new).and_then(Path::file_name);
+pub(crate) fn helper_arguments(argv: Vec<OsString>) -> Vec<OsString> {
+    let program = argv.first().map(Path::new).and_then(Path::file_name);
     // For the type `fuse.ashlar`, which the mount table shows, the helper of fuse3 runs `ashlar DEVICE MOUNTPOINT -o OPTIONS`.
-    let is_from_fuse = matches!(&original[..], [_, device, _, flag, _]
+    let is_from_fuse = matches!(&argv[..], [_, device, _, flag, _]
         if flag == "-o" && device.to_str().is_some_and(|device| device.contains(':') && !device.starts_with('-')));
     if program != Some("mount.ashlar".as_ref()) && !is_from_fuse {
-        return original;
+        return argv;
     }
     let mut arguments = vec!["ashlar".into(), "mount".into()];
-    let mut remaining = original.into_iter().skip(1);
+    let mut remaining_args = argv.into_iter().skip(1);
     let mut positionals = 0;
-    while let Some(argument) = remaining.next() {
+    while let Some(argument) = remaining_args.next() {
         match argument.to_str() {
-            Some("-o") => arguments.extend(["-o".into()].into_iter().chain(remaining.next())),
+            Some("-o") => arguments.extend(["-o".into()].into_iter().chain(remaining_args.next())),
             // The process is already in that mount namespace, and the type is implied.
-            Some("-N" | "-t") => drop(remaining.next()),
+            Some("-N" | "-t") => drop(remaining_args.next()),
             // These flags concern mtab and verbosity, and may be combined. Only `-f` has an effect.
             Some(flags) if flags.starts_with('-') && flags.chars().skip(1).all(|flag| "sfnv".contains(flag)) => {
                 if flags.contains('f') {
@@ -165,14 +165,14 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), CliError> {
 async fn serve(args: &MountArgs, options: FuseOptions) -> Result<(), CliError> {
     let mut stop = ShutdownSignal::listen()?;
     let client = stop.run_startup(args.cluster.connect()).await?;
-    let mut mounted = ActiveMount::new(client, &args.point, options).await?;
+    let mut active_mount = ActiveMount::new(client, &args.point, options).await?;
     if args.detached {
         background::clear_parent_death_signal()?;
     }
     let mut out = CommandOutput::stdout();
     match out.line(format!("{READY_PREFIX}{}", args.point.display())).and_then(|()| out.flush()) {
         // The parent has stopped waiting for the mount.
-        Err(CliError::OutputClosed) if args.detached => return mounted.unmount().await,
+        Err(CliError::OutputClosed) if args.detached => return active_mount.unmount().await,
         Ok(()) | Err(CliError::OutputClosed) => {}
         Err(failure) => return Err(failure),
     }
@@ -180,14 +180,14 @@ async fn serve(args: &MountArgs, options: FuseOptions) -> Result<(), CliError> {
         background::detach_stdio(args.log_file.is_some())?;
     }
     tokio::select! {
-        ended = mounted.ended() => return ended,
+        result = active_mount.ended() => return result,
         reason = stop.recv() => tracing::info!(reason, "stopping"),
     }
-    if mounted.mount.is_kept() {
-        let point = mounted.mount.point().to_owned();
-        return close_and_report(&point, Ok(mounted.mount.hand_over().await), &mounted.client).await;
+    if active_mount.mount.is_kept() {
+        let point = active_mount.mount.point().to_owned();
+        return close_and_report(&point, Ok(active_mount.mount.hand_over().await), &active_mount.client).await;
     }
-    mounted.unmount().await
+    active_mount.unmount().await
 }
 
 /// A mount with its dedicated client.
@@ -198,38 +198,42 @@ pub(crate) struct ActiveMount {
 }
 
 impl ActiveMount {
-    pub(crate) async fn new(client: Client, point: &Path, options: FuseOptions) -> Result<Self, CliError> {
+    pub(crate) async fn new(client: Client, mountpoint: &Path, options: FuseOptions) -> Result<Self, CliError> {
         // This process may change its directory later.
-        let point = std::path::absolute(point).map_err(|error| CliError::local(point, &error))?;
-        let mount = Mount::new(client.clone(), &point, options).await;
+        let mountpoint = std::path::absolute(mountpoint).map_err(|error| CliError::local(mountpoint, &error))?;
+        let mount = Mount::new(client.clone(), &mountpoint, options).await;
         let mount = mount.map_err(|error| CliError::Failed(error.to_string()))?;
         Ok(Self { mount, client })
     }
 
     /// Waits for an external unmount. Fails if any data could not be stored.
     pub(crate) async fn ended(&mut self) -> Result<(), CliError> {
-        let lost = self.mount.ended().await;
-        close_and_report(self.mount.point(), lost, &self.client).await
+        let lost_files = self.mount.ended().await;
+        close_and_report(self.mount.point(), lost_files, &self.client).await
     }
 
     /// Flushes pending writes and unmounts. Fails if any data could not be stored while it was mounted.
     pub(crate) async fn unmount(self) -> Result<(), CliError> {
-        let point = self.mount.point().to_owned();
-        let lost = self.mount.unmount().await;
-        close_and_report(&point, lost, &self.client).await
+        let mountpoint = self.mount.point().to_owned();
+        let lost_files = self.mount.unmount().await;
+        close_and_report(&mountpoint, lost_files, &self.client).await
     }
 }
 
-async fn close_and_report(point: &Path, lost: std::io::Result<usize>, client: &Client) -> Result<(), CliError> {
-    let lost = lost.map_err(|error| CliError::local(point, &error))?;
+async fn close_and_report(
+    mountpoint: &Path,
+    lost_files: std::io::Result<usize>,
+    client: &Client,
+) -> Result<(), CliError> {
+    let lost_files = lost_files.map_err(|error| CliError::local(mountpoint, &error))?;
     if let Err(error) = client.close().await {
         tracing::debug!(%error, "cannot close the session");
     }
-    match lost {
+    match lost_files {
         0 => Ok(()),
         files => Err(CliError::Failed(format!(
             "{}: {files} written files or deferred changes could not be stored; the log names them",
-            point.display()
+            mountpoint.display()
         ))),
     }
 }

@@ -139,10 +139,9 @@ impl FromStr for MountOption {
 }
 
 fn unknown_option_error(name: &str) -> String {
-    let nearest = KNOWN_OPTIONS
-        .iter()
-        .max_by(|one, other| strsim::jaro_winkler(one, name).total_cmp(&strsim::jaro_winkler(other, name)));
-    format!("{name:?} is not an option of this mount; did you mean {}?", nearest.expect("the list is not empty"))
+    let suggestion =
+        KNOWN_OPTIONS.iter().max_by(|a, b| strsim::jaro_winkler(a, name).total_cmp(&strsim::jaro_winkler(b, name)));
+    format!("{name:?} is not an option of this mount; did you mean {}?", suggestion.expect("the list is not empty"))
 }
 
 pub(super) fn path(text: &str) -> Result<Path, String> {
@@ -172,16 +171,16 @@ impl MountOption {
     }
 }
 
-/// Changes the kernel's flags for the mount at `point`. The daemon's settings are not affected.
-pub(super) fn remount(point: &std::path::Path, options: &FuseOptions) -> Result<(), CliError> {
-    let disabled = options.refused.iter().map(|feature| match feature {
+/// Changes the kernel's flags for the mount at `mountpoint`. The daemon's settings are not affected.
+pub(super) fn remount(mountpoint: &std::path::Path, options: &FuseOptions) -> Result<(), CliError> {
+    let restriction_flags = options.refused.iter().map(|feature| match feature {
         DisabledFeature::Privileges => MountFlags::NOSUID,
         DisabledFeature::Devices => MountFlags::NODEV,
         DisabledFeature::Programs => MountFlags::NOEXEC,
     });
     let read_only = options.read_only.then_some(MountFlags::RDONLY);
-    rustix::mount::mount_remount(point, disabled.chain(read_only).collect(), c"")
-        .map_err(|error| CliError::local(point, &error.into()))
+    rustix::mount::mount_remount(mountpoint, restriction_flags.chain(read_only).collect(), c"")
+        .map_err(|error| CliError::local(mountpoint, &error.into()))
 }
 
 #[cfg(test)]

@@ -32,11 +32,11 @@ pub(super) struct RemoveBucketArgs {
 }
 
 pub(super) async fn make(client: &Client, args: MakeBucketArgs) -> Result<(), CliError> {
-    let usage = |error: types::PathError| CliError::Usage(format!("{}: {error}", args.root));
-    let root = Path::parse(args.root.as_bytes()).map_err(usage)?;
+    let usage_error = |error: types::PathError| CliError::Usage(format!("{}: {error}", args.root));
+    let root = Path::parse(args.root.as_bytes()).map_err(usage_error)?;
     let mut failures = FailureTracker::default();
     for bucket in &args.buckets {
-        let path = Name::new(bucket.as_bytes()).and_then(|name| root.join(name)).map_err(usage)?;
+        let path = Name::new(bucket.as_bytes()).and_then(|name| root.join(name)).map_err(usage_error)?;
         if let Err(failure) = create_bucket(client, bucket, &root, &path).await {
             failures.add(failure)?;
         }

@@ -27,8 +27,8 @@ pub(super) async fn run(client: &Client, args: ObjectCpArgs) -> Result<(), CliEr
     let condition = if_absent.then_some(Condition::Absent);
     let source = (from.bucket.as_str(), from.key.as_bytes());
     let target = (to.bucket.as_str(), key.as_bytes());
-    let copied = client.objects().duplicate(source, target, condition).await;
-    copied.map(drop).map_err(|error| {
+    let result = client.objects().duplicate(source, target, condition).await;
+    result.map(drop).map_err(|error| {
         with_advice(
             &error,
             &[

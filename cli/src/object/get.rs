@@ -52,13 +52,13 @@ impl FromStr for RangeArg {
     type Err = ParseRangeError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let number = |digits: &str| digits.parse::<u64>().map_err(|_| ParseRangeError);
+        let parse_offset = |digits: &str| digits.parse::<u64>().map_err(|_| ParseRangeError);
         let (first, last) = text.split_once('-').ok_or(ParseRangeError)?;
         if first.is_empty() {
-            return number(last).map(Self::Last);
+            return parse_offset(last).map(Self::Last);
         }
-        let first = number(first)?;
-        let last = if last.is_empty() { None } else { Some(number(last)?) };
+        let first = parse_offset(first)?;
+        let last = if last.is_empty() { None } else { Some(parse_offset(last)?) };
         if last.is_some_and(|last| last < first) { Err(ParseRangeError) } else { Ok(Self::From { first, last }) }
     }
 }
@@ -77,8 +77,8 @@ impl RangeArg {
 
 pub(super) async fn run(client: &Client, args: ObjectGetArgs) -> Result<(), CliError> {
     let ObjectGetArgs { from, to, force, range, version_id } = args;
-    let last = from.key.rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
-    let to = to.unwrap_or_else(|| PathBuf::from(last));
+    let file_name = from.key.rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
+    let to = to.unwrap_or_else(|| PathBuf::from(file_name));
     let mut reader = match version_id {
         Some(id) => versions::content(
             &from,
@@ -114,32 +114,34 @@ async fn download(
     to: &Path,
     force: bool,
 ) -> Result<(), CliError> {
-    let failed = |error: &std::io::Error| CliError::local(to, error);
+    let local_error = |error: &std::io::Error| CliError::local(to, error);
     if !force && to.exists() {
         return Err(CliError::Failed(format!("{}: already exists (use -f to replace it)", to.display())));
     }
-    let file = AtomicFile::create(to, 0o666).map_err(|error| failed(&error))?;
-    for (mut offset, until) in without_holes((start, end), holes) {
-        reader.seek(offset, until);
+    let file = AtomicFile::create(to, 0o666).map_err(|error| local_error(&error))?;
+    for (mut offset, part_end) in without_holes((start, end), holes) {
+        reader.seek(offset, part_end);
         while let Some(chunk) = reader.next_chunk().await? {
-            file.file().write_all_at(&chunk, offset - start).map_err(|error| failed(&error))?;
+            file.file().write_all_at(&chunk, offset - start).map_err(|error| local_error(&error))?;
             offset += chunk.len() as u64;
         }
     }
-    file.file().set_len(end - start).map_err(|error| failed(&error))?;
-    file.publish(force).map_err(|error| failed(&error))
+    file.file().set_len(end - start).map_err(|error| local_error(&error))?;
+    file.publish(force).map_err(|error| local_error(&error))
 }
 
 /// Returns the parts of a range that lie outside long holes.
 fn without_holes((start, end): (u64, u64), holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let mut parts = Vec::new();
     let mut offset = start;
-    for (from, until) in holes.iter().copied().filter(|(from, until)| until - from >= MIN_HOLE_BYTES) {
-        parts.push((offset, from.min(end)));
-        offset = offset.max(until);
+    for (range_start, range_end) in
+        holes.iter().copied().filter(|(range_start, range_end)| range_end - range_start >= MIN_HOLE_BYTES)
+    {
+        parts.push((offset, range_start.min(end)));
+        offset = offset.max(range_end);
     }
     parts.push((offset, end));
-    parts.retain(|(from, until)| from < until);
+    parts.retain(|(range_start, range_end)| range_start < range_end);
     parts
 }
 
@@ -160,7 +162,7 @@ mod tests {
 
     #[test]
     fn ranges_are_clamped_to_the_object() {
-        for (text, within) in [
+        for (text, expected) in [
             ("0-0", Some((0, 1))),
             ("2-", Some((2, 10))),
             ("-3", Some((7, 10))),
@@ -170,10 +172,10 @@ mod tests {
             ("-0", None),
             ("0-18446744073709551615", Some((0, 10))),
         ] {
-            assert_eq!(text.parse::<RangeArg>().map(|range| range.within(10)), Ok(within), "{text}");
+            assert_eq!(text.parse::<RangeArg>().map(|range| range.within(10)), Ok(expected), "{text}");
         }
-        for invalid in ["", "-", "5", "5-3", "a-b", "1-2-3"] {
-            assert!(invalid.parse::<RangeArg>().is_err(), "{invalid}");
+        for input in ["", "-", "5", "5-3", "a-b", "1-2-3"] {
+            assert!(input.parse::<RangeArg>().is_err(), "{input}");
         }
     }
 }

@@ -10,7 +10,7 @@ use types::Code;
 use super::name::ObjectName;
 use crate::base::exit::{CliError, with_advice};
 use crate::cluster::session;
-use crate::copy::upload::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
+use crate::copy::upload::{SparseChunk, StandardInput, chunks, sparse_chunks, sparse_length};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ObjectPutArgs {
@@ -40,8 +40,8 @@ pub(super) async fn run(client: &Client, args: ObjectPutArgs) -> Result<(), CliE
     };
     let options = PutOptions { condition, ..PutOptions::default() };
     let local_error = |error: &std::io::Error| CliError::local(&from, error);
-    let (mut pieces, length) = if from.as_os_str() == "-" {
-        (pieces(StandardInput), None)
+    let (mut chunks, length) = if from.as_os_str() == "-" {
+        (chunks(StandardInput), None)
     } else {
         let file = File::open(&from).map_err(|error| local_error(&error))?;
         let metadata = file.metadata().map_err(|error| local_error(&error))?;
@@ -51,12 +51,12 @@ pub(super) async fn run(client: &Client, args: ObjectPutArgs) -> Result<(), CliE
         if let Some(length) = sparse_length(&file, &metadata).map_err(|error| local_error(&error))? {
             return put_sparse(client, (&from, file, length), &to, options).await;
         }
-        (pieces(file), metadata.is_file().then_some(metadata.len()))
+        (chunks(file), metadata.is_file().then_some(metadata.len()))
     };
     let mut writer = client.objects().writer(&to.bucket, to.key.as_bytes(), length).await.map_err(put_error)?;
-    while let Some(piece) = pieces.recv().await {
+    while let Some(chunk) = chunks.recv().await {
         // On an error, dropping the writer discards the partial object.
-        writer.write(piece.map_err(|error| local_error(&error))?).await.map_err(put_error)?;
+        writer.write(chunk.map_err(|error| local_error(&error))?).await.map_err(put_error)?;
     }
     writer.finish(options).await.map_err(put_error)?;
     Ok(())
@@ -70,13 +70,13 @@ async fn put_sparse(
     options: PutOptions,
 ) -> Result<(), CliError> {
     let writer = client.objects().sparse_writer(&to.bucket, to.key.as_bytes()).await.map_err(put_error)?;
-    let mut pieces = sparse_pieces(file, length);
-    while let Some(piece) = pieces.recv().await {
-        let written = match piece {
-            Ok(SparsePiece { offset, content }) => writer.write_at(offset, content).await.map_err(put_error),
+    let mut chunks = sparse_chunks(file, length);
+    while let Some(chunk) = chunks.recv().await {
+        let write_result = match chunk {
+            Ok(SparseChunk { offset, content }) => writer.write_at(offset, content).await.map_err(put_error),
             Err(error) => Err(CliError::local(from, &error)),
         };
-        if let Err(failure) = written {
+        if let Err(failure) = write_result {
             writer.abort().await;
             return Err(failure);
         }

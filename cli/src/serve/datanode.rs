@@ -46,8 +46,8 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     if let Some(command) = command {
         return add_volume(&file, &path, &command);
     }
-    let (cluster, texts) = file.membership(&path)?;
-    let namenodes = addresses(&path, &texts)?;
+    let (cluster, address_list) = file.membership(&path)?;
+    let namenodes = addresses(&path, &address_list)?;
     let credentials = file.credentials(&path)?;
     let Some(settings) = file.datanode.clone() else { return Err(file.wrong_role_error(&path, "datanode").into()) };
     let name = match settings.host.as_str() {
@@ -55,13 +55,13 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
         host => host.to_owned(),
     };
 
-    let failed = |error: datanode::DatanodeStartError| CliError::Failed(format!("datanode {name}: {error}"));
+    let start_error = |error: datanode::DatanodeStartError| CliError::Failed(format!("datanode {name}: {error}"));
     let mut registry = Registry::default();
     let mut stop = ShutdownSignal::listen()?;
-    let starting =
-        Datanode::start(DatanodeConfig { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
-    let server = stop.run_startup(starting).await?;
-    let client = client::Config { namenodes: texts, ..file.client };
+    let startup = Datanode::start(DatanodeConfig { cluster, namenodes, credentials, settings }, &mut registry)
+        .map_err(start_error);
+    let server = stop.run_startup(startup).await?;
+    let client = client::Config { namenodes: address_list, ..file.client };
     let web = match http::datanode(&file.http, registry, &server, &client).await {
         Ok(web) => web,
         Err(failure) => {

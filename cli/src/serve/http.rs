@@ -26,14 +26,13 @@ pub(super) async fn namenode(
     let stop = CancellationToken::new();
     let probe = server.probe();
     let cluster = ClusterMonitor::watch(config.clone(), stop.clone());
-    let observe = Arc::new(move || {
+    let refresh_metrics = Arc::new(move || {
         let probe = probe.clone();
         async move { probe.observe().await }.boxed()
     });
-    let judge = cluster.health_probe();
+    let health_probe = cluster.health_probe();
     let pages = Some(SiteBackend { cluster, config: config.clone() });
-    let endpoints =
-        NodeEndpoints { verdict_of: "cluster", registry, refresh_metrics: observe, health_probe: judge, pages };
+    let endpoints = NodeEndpoints { verdict_of: "cluster", registry, refresh_metrics, health_probe, pages };
     let http = HttpServer::open(settings, endpoints, stop).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
@@ -46,17 +45,16 @@ pub(super) async fn datanode(
     config: &client::Config,
 ) -> Result<Option<HttpServer>, CliError> {
     let probe = server.probe();
-    let health_probe = server.probe();
-    let observe = Arc::new(move || {
+    let health_source = server.probe();
+    let refresh_metrics = Arc::new(move || {
         probe.observe();
         async {}.boxed()
     });
-    let judge = Arc::new(move || {
-        let (is_serving, reasons) = health_probe.health();
+    let health_probe = Arc::new(move || {
+        let (is_serving, reasons) = health_source.health();
         async move { HealthVerdict::of(is_serving, reasons) }.boxed()
     });
-    let endpoints =
-        NodeEndpoints { verdict_of: "datanode", registry, refresh_metrics: observe, health_probe: judge, pages: None };
+    let endpoints = NodeEndpoints { verdict_of: "datanode", registry, refresh_metrics, health_probe, pages: None };
     let http = HttpServer::open(settings, endpoints, CancellationToken::new()).await.map_err(http_error)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "datanode", http.address(), config)))
 }

@@ -73,9 +73,9 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
     let options = QuickstartOptions { dir: dir.clone(), namenodes, datanodes, s3, hdfs, ports, settings: Vec::new() };
     let mut stop = ShutdownSignal::listen()?;
     let mut cluster = stop.run_startup(QuickstartCluster::start_locked(options, lock)).await?;
-    let mut mounted = match mountpoint.as_deref() {
+    let mut active_mount = match mountpoint.as_deref() {
         Some(mountpoint) => match mount(&cluster, mountpoint).await {
-            Ok(mounted) => Some(mounted),
+            Ok(active_mount) => Some(active_mount),
             Err(failure) => {
                 cluster.stop().await;
                 return Err(failure);
@@ -98,11 +98,11 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
             tracing::info!(reason, "stopping");
             Ok(())
         }
-        failure = wait_for_mount_failure(&mut mounted) => Err(failure),
+        failure = wait_for_mount_failure(&mut active_mount) => Err(failure),
     };
     // Unmount first, because flushing pending writes needs the servers.
-    let unmount_result = match mounted {
-        Some(mounted) => mounted.unmount().await,
+    let unmount_result = match active_mount {
+        Some(active_mount) => active_mount.unmount().await,
         None => Ok(()),
     };
     cluster.stop().await;
@@ -120,12 +120,12 @@ async fn mount(cluster: &QuickstartCluster, mountpoint: &Path) -> Result<ActiveM
 }
 
 /// Waits for an external unmount, after which the cluster keeps running. Resolves only if the mount lost data.
-async fn wait_for_mount_failure(mounted: &mut Option<ActiveMount>) -> CliError {
-    let result = match mounted {
+async fn wait_for_mount_failure(active_mount: &mut Option<ActiveMount>) -> CliError {
+    let result = match active_mount {
         Some(mount) => mount.ended().await,
         None => std::future::pending().await,
     };
-    *mounted = None;
+    *active_mount = None;
     match result {
         Ok(()) => std::future::pending().await,
         Err(failure) => failure,
@@ -274,16 +274,16 @@ impl QuickstartCluster {
             client,
             _lock: lock,
         };
-        let started = match cluster.start_servers(&options, &layout).await {
+        let start_result = match cluster.start_servers(&options, &layout).await {
             Ok(()) => ready::wait(cluster.client_config(), layout.replication()).await,
             Err(failure) => Err(failure),
         };
-        let started = match started {
+        let start_result = match start_result {
             Ok(()) => cluster.start_gateways(&options, &layout).await,
             Err(failure) => Err(failure),
         };
         // Stop the servers that did start (invariant 2).
-        if let Err(failure) = started {
+        if let Err(failure) = start_result {
             cluster.stop().await;
             return Err(failure);
         }
@@ -295,8 +295,8 @@ impl QuickstartCluster {
         for name in layout.namenode_names() {
             let path = layout::node_file(dir, &name);
             let file = config::load(&path, &options.settings)?;
-            let (cluster, texts) = file.membership(&path)?;
-            let namenodes = config::addresses(&path, &texts)?;
+            let (cluster, address_list) = file.membership(&path)?;
+            let namenodes = config::addresses(&path, &address_list)?;
             let Some(settings) = file.namenode.clone() else {
                 return Err(file.wrong_role_error(&path, "namenode").into());
             };
@@ -304,8 +304,8 @@ impl QuickstartCluster {
             let credentials = file.credentials(&path)?;
             let old_key = file.old_key()?;
             let config = namenode::NamenodeConfig { cluster, namenodes, credentials, old_key, settings };
-            let started = Namenode::start(config, &mut registry).await;
-            let server = started.map_err(|error| CliError::Failed(format!("namenode {name}: {error}")))?;
+            let start_result = Namenode::start(config, &mut registry).await;
+            let server = start_result.map_err(|error| CliError::Failed(format!("namenode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));
             let web = http::namenode(&file.http, registry, &server, self.client_config()).await;
             self.namenodes.push((name, server));
@@ -314,16 +314,16 @@ impl QuickstartCluster {
         for name in layout.datanode_names() {
             let path = layout::node_file(dir, &name);
             let file = config::load(&path, &[])?;
-            let (cluster, texts) = file.membership(&path)?;
-            let namenodes = config::addresses(&path, &texts)?;
+            let (cluster, address_list) = file.membership(&path)?;
+            let namenodes = config::addresses(&path, &address_list)?;
             let Some(settings) = file.datanode.clone() else {
                 return Err(file.wrong_role_error(&path, "datanode").into());
             };
             let mut registry = Registry::default();
             let config =
                 datanode::DatanodeConfig { cluster, namenodes, credentials: file.credentials(&path)?, settings };
-            let started = Datanode::start(config, &mut registry).await;
-            let server = started.map_err(|error| CliError::Failed(format!("datanode {name}: {error}")))?;
+            let start_result = Datanode::start(config, &mut registry).await;
+            let server = start_result.map_err(|error| CliError::Failed(format!("datanode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));
             let web = http::datanode(&file.http, registry, &server, &self.client).await;
             self.datanodes.push((name, server));
@@ -352,16 +352,16 @@ impl QuickstartCluster {
     async fn failed(&mut self) -> (String, String) {
         let namenodes = self.namenodes.iter().map(|(name, server)| {
             let name = name.clone();
-            let failed = server.failed();
-            async move { (name, failed.await.to_string()) }.boxed()
+            let failure = server.failed();
+            async move { (name, failure.await.to_string()) }.boxed()
         });
         let datanodes = self.datanodes.iter().map(|(name, server)| {
             let name = name.clone();
-            let failed = server.failed();
-            async move { (name, failed.await.to_string()) }.boxed()
+            let failure = server.failed();
+            async move { (name, failure.await.to_string()) }.boxed()
         });
-        let (failed, _, _) = select_all(namenodes.chain(datanodes).collect::<Vec<_>>()).await;
-        failed
+        let (failure, _, _) = select_all(namenodes.chain(datanodes).collect::<Vec<_>>()).await;
+        failure
     }
 
     /// Stops all servers gracefully.
@@ -424,12 +424,12 @@ fn prepare(options: &QuickstartOptions) -> Result<ClusterLayout, CliError> {
         PortChoice::From(base) => layout.namenodes.first().is_some_and(|first| first.port() == *base),
         PortChoice::WellKnown | PortChoice::Free => true,
     };
-    let free = || {
+    let are_ports_free = || {
         let nodes = layout.namenodes.iter().chain(&layout.datanodes).filter_map(tls::NodeAddress::socket);
         nodes.chain(layout.http.iter().flatten().copied()).all(is_free)
     };
     // Move only a loopback cluster: other hosts depend on the addresses of a networked one.
-    if layout.namenodes.iter().all(tls::NodeAddress::is_loopback) && (!ports_match || !free()) {
+    if layout.namenodes.iter().all(tls::NodeAddress::is_loopback) && (!ports_match || !are_ports_free()) {
         let addresses = ports.choose(namenode_total, datanode_total)?;
         tracing::info!(?addresses, "the cluster moves to other ports");
         layout.move_to(dir, addresses)?;

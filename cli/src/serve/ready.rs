@@ -28,7 +28,9 @@ pub(crate) async fn wait(config: Config, replication: usize) -> Result<(), CliEr
 async fn wait_for_writes(client: &Client, replication: usize, deadline: Instant) -> Result<(), CliError> {
     loop {
         let reason = match datanodes_alive(client).await {
-            Ok(alive) if alive < replication => format!("{alive} of {replication} datanodes have registered"),
+            Ok(live_count) if live_count < replication => {
+                format!("{live_count} of {replication} datanodes have registered")
+            }
             Ok(_) => match probe(client).await {
                 Ok(()) => return Ok(()),
                 // These may be transient, as during a leader change or while a datanode registers again.

@@ -38,8 +38,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
 }
 
 pub(crate) async fn start(settings: S3Settings, config: client::Config) -> Result<S3Gateway, CliError> {
-    let started = S3Gateway::start(settings, config.clone()).await;
-    let gateway = started.map_err(|error| CliError::Failed(format!("s3 gateway: {error}")))?;
+    let start_result = S3Gateway::start(settings, config.clone()).await;
+    let gateway = start_result.map_err(|error| CliError::Failed(format!("s3 gateway: {error}")))?;
     certificate::watch(gateway.certificate(), "S3 gateway", gateway.address(), &config);
     Ok(gateway)
 }
@@ -71,11 +71,11 @@ fn file_has_tls(path: &Path) -> Result<bool, CliError> {
 /// The file is written first and both steps are idempotent, so the next start completes an interrupted one.
 async fn ensure_access_key(dir: &Path, config: client::Config, endpoint: &str, region: &str) -> Result<(), CliError> {
     let path = dir.join("s3.env");
-    let failed = |error: access_keys::SecretError| CliError::Failed(error.to_string());
+    let secret_error = |error: access_keys::SecretError| CliError::Failed(error.to_string());
     let (id, secret) = match read_saved_key(&path)? {
-        Some(saved) => saved,
+        Some(saved_key) => saved_key,
         None => {
-            let (id, secret) = access_keys::generate().map_err(failed)?;
+            let (id, secret) = access_keys::generate().map_err(secret_error)?;
             (id, secret.to_string())
         }
     };
@@ -88,15 +88,15 @@ async fn ensure_access_key(dir: &Path, config: client::Config, endpoint: &str, r
     let user = config.user.clone();
     let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
     let client = Client::connect(client::Config { user: superuser, ..config }).await?;
-    let sealing = SealingKey::load(&secrets_file(dir)).map_err(failed)?;
-    let sealed = sealing.seal(&id, &secret).map_err(failed)?;
-    let stored = match client.objects().put_access_key(&id, &user, sealed).await {
+    let sealing_key = SealingKey::load(&secrets_file(dir)).map_err(secret_error)?;
+    let sealed_secret = sealing_key.seal(&id, &secret).map_err(secret_error)?;
+    let result = match client.objects().put_access_key(&id, &user, sealed_secret).await {
         // An earlier start has registered the key.
         Err(error) if error.code() == Code::Exists => Ok(()),
-        stored => stored,
+        result => result,
     };
     client.close().await?;
-    Ok(stored?)
+    Ok(result?)
 }
 
 /// Reads the access key ID and the secret from `s3.env`. Returns `None` if the file or either value is missing.
@@ -123,11 +123,11 @@ fn shell_variable(text: &str, name: &str) -> Option<String> {
 
 /// Atomically replaces a file with one that only its owner can read.
 fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
-    let new = path.with_extension("env.new");
-    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    let temp_path = path.with_extension("env.new");
+    let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
     file.write_all(text.as_bytes())?;
     file.sync_all()?;
-    fs::rename(&new, path)
+    fs::rename(&temp_path, path)
 }
 
 #[cfg(test)]
@@ -147,9 +147,9 @@ mod tests {
         assert_eq!(last_address(dir.path()).as_deref(), Some("[::1]:9000"));
         assert_eq!(read_saved_key(&env).expect("readable"), Some(("A".to_owned(), "b=c".to_owned())));
         prepare(dir.path(), "namenodes = [\"127.0.0.1:1\"]\n").expect("created");
-        let first = fs::read(secrets_file(dir.path())).expect("the file exists");
+        let original_key = fs::read(secrets_file(dir.path())).expect("the file exists");
         prepare(dir.path(), "").expect("idempotent");
-        assert_eq!(fs::read(secrets_file(dir.path())).expect("the file exists"), first);
+        assert_eq!(fs::read(secrets_file(dir.path())).expect("the file exists"), original_key);
         let file = config::load_as_written(&node_file(dir.path())).expect("valid configuration");
         let settings = file.s3.expect("an s3 section");
         assert_eq!(settings.secrets_key, secrets_file(dir.path()), "the path must resolve relative to the file");

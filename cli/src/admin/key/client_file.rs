@@ -20,7 +20,7 @@ pub(in crate::admin) fn cluster_key(file: Option<&Path>) -> Result<Option<Public
 
 /// A fully written configuration file that stays unnamed until the cluster has registered its key.
 pub(super) struct PendingClientFile {
-    new: AtomicFile,
+    output: AtomicFile,
     path: PathBuf,
 }
 
@@ -33,7 +33,7 @@ impl PendingClientFile {
         access_key: &str,
         user: &User,
     ) -> Result<Self, CliError> {
-        let failed = |error: std::io::Error| CliError::local(path, &error);
+        let local_error = |error: std::io::Error| CliError::local(path, &error);
         let no_cluster_key = || {
             let text = "--client-file is for clusters with keys, and the configuration of this one has no cluster_key; clients \
                         on the machine of a namenode need no file";
@@ -56,17 +56,17 @@ impl PendingClientFile {
             settings.namenodes,
             *pair.to_base64(),
         );
-        let new = AtomicFile::create(path, 0o600).map_err(failed)?;
-        new.file().write_all(text.as_bytes()).and_then(|()| new.file().sync_all()).map_err(failed)?;
-        Ok(Self { new, path: path.to_owned() })
+        let output = AtomicFile::create(path, 0o600).map_err(local_error)?;
+        output.file().write_all(text.as_bytes()).and_then(|()| output.file().sync_all()).map_err(local_error)?;
+        Ok(Self { output, path: path.to_owned() })
     }
 
     /// Durably gives the file its name. Fails if the name already exists.
     pub(super) fn publish(self) -> Result<(), CliError> {
-        let Self { new, path } = self;
+        let Self { output, path } = self;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let published = new.publish(false).and_then(|()| File::open(directory)?.sync_all());
-        published.map_err(|error| CliError::local(&path, &error))
+        let result = output.publish(false).and_then(|()| File::open(directory)?.sync_all());
+        result.map_err(|error| CliError::local(&path, &error))
     }
 }
 
@@ -90,9 +90,9 @@ mod tests {
 
         std::fs::write(&admin_config, format!("namenodes = [\"10.0.0.1:8020\"]\ncluster_key = \"{cluster}\"\n"))
             .expect("written");
-        let new = write().expect("written");
+        let pending_file = write().expect("written");
         assert!(!path.exists(), "the file must not exist before it is published");
-        new.publish().expect("published");
+        pending_file.publish().expect("published");
         assert_eq!(path.metadata().expect("the file exists").permissions().mode() & 0o777, 0o600);
         let file = config::load_as_written(&path).expect("valid configuration");
         let credentials = file.credentials(&path).expect("readable").expect("the file has credentials");

@@ -55,12 +55,12 @@ impl CompareArgs {
     pub(super) fn run(&self, json: bool, stop: &InterruptFlag) -> anyhow::Result<()> {
         let mut out = std::io::stdout();
         let names: Vec<_> = self.directories.iter().map(|directory| directory.display().to_string()).collect();
-        let line = |start: [&str; 2], cells: &[String]| {
+        let format_row = |labels: [&str; 2], cells: &[String]| {
             let cells = cells.iter().zip(&names).map(|(cell, name)| format!("  {cell:>0$}", name.len().max(10)));
-            format!("{:<17}{:<8}{}", start[0], start[1], cells.collect::<String>())
+            format!("{:<17}{:<8}{}", labels[0], labels[1], cells.collect::<String>())
         };
         if !json {
-            writeln!(out, "{}", line(["workload", "unit"], &names))?;
+            writeln!(out, "{}", format_row(["workload", "unit"], &names))?;
         }
         let mut print = |workload: Workload, samples: Samples| {
             let (metric, unit) = workload.label();
@@ -72,17 +72,17 @@ impl CompareArgs {
             } else {
                 let cells: Vec<_> =
                     measurements.map(|measurement| types::thousands(measurement.value.round() as u64)).collect();
-                writeln!(out, "{}", line([metric, unit], &cells))?;
+                writeln!(out, "{}", format_row([metric, unit], &cells))?;
             }
             anyhow::Ok(())
         };
-        let (old, new): (Vec<_>, Vec<_>) =
+        let (aged_workloads, fresh_workloads): (Vec<_>, Vec<_>) =
             self.workloads().into_iter().partition(|workload| workload.needs_old_files());
-        for workload in new {
+        for workload in fresh_workloads {
             print(workload, self.measure(workload, stop)?)?;
         }
-        if !old.is_empty() {
-            self.measure_old(&old, stop, old_files::age, print)?;
+        if !aged_workloads.is_empty() {
+            self.measure_old(&aged_workloads, stop, old_files::age, print)?;
         }
         Ok(())
     }
@@ -122,9 +122,9 @@ impl CompareArgs {
             })?;
         }
         age(stop)?;
-        let mut unused = roots.iter();
+        let mut remaining_roots = roots.iter();
         for &workload in workloads {
-            let run = |_: &Path| self.sample(workload, unused.next().expect("each run was prepared"), stop);
+            let run = |_: &Path| self.sample(workload, remaining_roots.next().expect("each run was prepared"), stop);
             report(workload, self.for_each_run(workload, run)?)?;
         }
         Ok(roots.into_iter().try_for_each(TempDir::close)?)
@@ -185,9 +185,9 @@ mod tests {
                     .is_normal()
             );
         }
-        let interrupted = InterruptFlag::default();
-        interrupted.set();
-        assert!(args.measure(Workload::Create, &interrupted).is_err());
+        let interrupt = InterruptFlag::default();
+        interrupt.set();
+        assert!(args.measure(Workload::Create, &interrupt).is_err());
         assert_eq!(dir.path().read_dir().expect("listed").count(), 0);
     }
 
@@ -197,23 +197,23 @@ mod tests {
         let trees = || dirs.each_ref().map(|dir| dir.path().read_dir().expect("listed").count());
         let directories = dirs.iter().map(|dir| dir.path().into()).collect();
         let args = CompareArgs { directories, only: Vec::new(), runs: 2, files: 7, size: ByteSize::ZERO };
-        let old: Vec<_> =
+        let workloads: Vec<_> =
             Workload::value_variants().iter().copied().filter(|workload| workload.needs_old_files()).collect();
         let trees_when_aged = std::cell::Cell::new(None);
         let age = |_: &InterruptFlag| {
             trees_when_aged.set(Some(trees()));
             Ok(())
         };
-        let mut reported = Vec::new();
-        args.measure_old(&old, &InterruptFlag::default(), age, |workload, samples| {
-            assert_eq!(trees_when_aged.get(), Some([2 * old.len(); 2]));
-            assert_eq!(trees(), [2 * old.len(); 2]);
+        let mut reported_workloads = Vec::new();
+        args.measure_old(&workloads, &InterruptFlag::default(), age, |workload, samples| {
+            assert_eq!(trees_when_aged.get(), Some([2 * workloads.len(); 2]));
+            assert_eq!(trees(), [2 * workloads.len(); 2]);
             assert_eq!(Workload::from_str(workload.label().0, false), Ok(workload));
             assert_eq!(samples.iter().flatten().filter(|sample| sample.value.is_normal()).count(), 4);
-            reported.push(workload);
+            reported_workloads.push(workload);
             Ok(())
         })?;
-        assert_eq!((reported, trees()), (old, [0; 2]));
+        assert_eq!((reported_workloads, trees()), (workloads, [0; 2]));
         Ok(())
     }
 }

@@ -130,11 +130,11 @@ impl WorkloadRunner<'_> {
     pub(super) fn measure(&self, workload: Workload) -> anyhow::Result<f64> {
         let mut content = random_content()?;
         let started = Instant::now();
-        let completed = self.run(workload, &mut content)?;
+        let count = self.run(workload, &mut content)?;
         if workload.needs_old_files() {
             self.commit_deferred_changes()?;
         }
-        Ok(completed as f64 / started.elapsed().as_secs_f64())
+        Ok(count as f64 / started.elapsed().as_secs_f64())
     }
 
     /// Creates the files that a workload needs.
@@ -198,41 +198,41 @@ impl WorkloadRunner<'_> {
     fn run(&self, workload: Workload, content: &mut [u8]) -> anyhow::Result<u64> {
         let page = &content[..PAGE];
         match workload {
-            Workload::Create => self.for_each_file(THREADS, |number| File::create_new(self.small_file(number))),
+            Workload::Create => self.for_each_file(THREADS, |index| File::create_new(self.small_file(index))),
             Workload::WriteSmall => {
-                self.for_each_file(THREADS, |number| open_to_write(&self.small_file(number))?.write_all(page))
+                self.for_each_file(THREADS, |index| open_to_write(&self.small_file(index))?.write_all(page))
             }
-            Workload::Open => self.for_each_file(THREADS, |number| File::open(self.small_file(number))),
+            Workload::Open => self.for_each_file(THREADS, |index| File::open(self.small_file(index))),
             Workload::StatCold | Workload::StatOld => {
-                self.for_each_file(THREADS, |number| fs::metadata(self.small_file(number)))
+                self.for_each_file(THREADS, |index| fs::metadata(self.small_file(index)))
             }
-            Workload::Rename => self.for_each_file(THREADS, |number| {
-                fs::rename(self.small_file(number), self.small_file(number).with_extension("new"))
+            Workload::Rename => self.for_each_file(THREADS, |index| {
+                fs::rename(self.small_file(index), self.small_file(index).with_extension("new"))
             }),
-            Workload::Unlink => self.for_each_file(THREADS, |number| fs::remove_file(self.small_file(number))),
-            Workload::Mkdir => self.for_each_file(THREADS, |number| fs::create_dir(self.small_file(number))),
-            Workload::Unpack => self.for_each_file(1, |number| unpack(&self.small_file(number), page)),
+            Workload::Unlink => self.for_each_file(THREADS, |index| fs::remove_file(self.small_file(index))),
+            Workload::Mkdir => self.for_each_file(THREADS, |index| fs::create_dir(self.small_file(index))),
+            Workload::Unpack => self.for_each_file(1, |index| unpack(&self.small_file(index), page)),
             Workload::AppendFsync => {
                 let file = File::options().create_new(true).append(true).open(self.large_file())?;
                 self.for_each_file(1, |_| (&file).write_all(page).and_then(|()| file.sync_all()))
             }
             Workload::OverwriteFsync => {
                 let file = open_to_write(&self.large_file())?;
-                self.for_each_file(1, |number| {
-                    file.write_all_at(&content[..DATABASE_PAGE], self.scattered_offset(number, DATABASE_PAGE))?;
+                self.for_each_file(1, |index| {
+                    file.write_all_at(&content[..DATABASE_PAGE], self.scattered_offset(index, DATABASE_PAGE))?;
                     file.sync_all()
                 })
             }
             Workload::WriteRandom => {
                 let file = open_to_write(&self.large_file())?;
-                let completed =
-                    self.for_each_file(1, |number| file.write_all_at(page, self.scattered_offset(number, PAGE)))?;
-                Ok(file.sync_all().map(|()| completed)?)
+                let count =
+                    self.for_each_file(1, |index| file.write_all_at(page, self.scattered_offset(index, PAGE)))?;
+                Ok(file.sync_all().map(|()| count)?)
             }
             Workload::WriteLarge => {
                 let file = File::create_new(self.large_file())?;
-                let completed = self.for_each_mib(|offset| file.write_all_at(content, offset))?;
-                Ok(file.sync_all().map(|()| completed)?)
+                let count = self.for_each_mib(|offset| file.write_all_at(content, offset))?;
+                Ok(file.sync_all().map(|()| count)?)
             }
             Workload::ReadFirst | Workload::ReadLarge => {
                 let file = File::open(self.large_file())?;
@@ -241,8 +241,8 @@ impl WorkloadRunner<'_> {
             Workload::ReadRandom => {
                 let file = File::open(self.large_file())?;
                 fadvise(&file, 0, None, Advice::Random)?;
-                self.for_each_file(THREADS, |number| {
-                    file.read_exact_at(&mut [0; PAGE], self.scattered_offset(number, PAGE))
+                self.for_each_file(THREADS, |index| {
+                    file.read_exact_at(&mut [0; PAGE], self.scattered_offset(index, PAGE))
                 })
             }
             Workload::ReadOld => self.read_tree(),
@@ -265,9 +265,9 @@ impl WorkloadRunner<'_> {
         operation: impl Fn(u32) -> io::Result<T> + Sync,
     ) -> anyhow::Result<u64> {
         let work = &|first| {
-            for number in (first..self.files).step_by(threads as usize) {
+            for index in (first..self.files).step_by(threads as usize) {
                 self.stop.check()?;
-                operation(number)?;
+                operation(index)?;
             }
             anyhow::Ok(())
         };
@@ -279,9 +279,9 @@ impl WorkloadRunner<'_> {
     }
 
     fn for_each_mib(&self, mut operation: impl FnMut(u64) -> io::Result<()>) -> anyhow::Result<u64> {
-        for number in 0..self.mib() {
+        for index in 0..self.mib() {
             self.stop.check()?;
-            operation(number * MIB as u64)?;
+            operation(index * MIB as u64)?;
         }
         Ok(self.mib())
     }
@@ -291,12 +291,12 @@ impl WorkloadRunner<'_> {
     }
 
     /// Returns the offset of a pseudo-random page. The factor is prime, so every page is visited before any repeats.
-    fn scattered_offset(&self, number: u32, page: usize) -> u64 {
-        u64::from(number) * 2_654_435_761 % (self.mib() * (MIB / page) as u64) * page as u64
+    fn scattered_offset(&self, index: u32, page: usize) -> u64 {
+        u64::from(index) * 2_654_435_761 % (self.mib() * (MIB / page) as u64) * page as u64
     }
 
-    fn small_file(&self, number: u32) -> PathBuf {
-        self.root.join(format!("{}/{number}", number % THREADS))
+    fn small_file(&self, index: u32) -> PathBuf {
+        self.root.join(format!("{}/{index}", index % THREADS))
     }
 
     fn large_file(&self) -> PathBuf {

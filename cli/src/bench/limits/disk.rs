@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use types::ByteSize;
 
-use super::{BenchTarget, PIECE_BYTES, for_each_piece};
+use super::{BenchTarget, CHUNK_BYTES, for_each_chunk};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::{BenchSample, latencies};
 
@@ -19,18 +19,18 @@ const SYNC_TIME: Duration = Duration::from_secs(2);
 /// Creates an unnamed file of the target's size that is entirely in the page cache.
 pub(super) fn cached_file(target: &BenchTarget) -> anyhow::Result<File> {
     let mut file = tempfile::tempfile_in(target.dir)?;
-    let piece = vec![7_u8; PIECE_BYTES];
-    for_each_piece(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
+    let chunk = vec![7_u8; CHUNK_BYTES];
+    for_each_chunk(target.bytes, &target.stop, |length| Ok(file.write_all(&chunk[..length])?))?;
     file.rewind()?;
     Ok(file)
 }
 
 pub(super) fn pagecache_read(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let file = cached_file(target)?;
-    let mut buffer = vec![0_u8; PIECE_BYTES];
+    let mut buffer = vec![0_u8; CHUNK_BYTES];
     let mut offset = 0;
     let meter = CostMeter::start();
-    for_each_piece(target.bytes, &target.stop, |length| {
+    for_each_chunk(target.bytes, &target.stop, |length| {
         file.read_exact_at(&mut buffer[..length], offset)?;
         offset += length as u64;
         Ok(())
@@ -42,9 +42,9 @@ pub(super) fn pagecache_read(target: &BenchTarget) -> anyhow::Result<BenchSample
 /// Measures a sequential write followed by one sync.
 pub(super) fn disk_write(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let mut file = tempfile::tempfile_in(target.dir)?;
-    let piece = vec![7_u8; PIECE_BYTES];
+    let chunk = vec![7_u8; CHUNK_BYTES];
     let meter = CostMeter::start();
-    for_each_piece(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
+    for_each_chunk(target.bytes, &target.stop, |length| Ok(file.write_all(&chunk[..length])?))?;
     file.sync_data()?;
     let cost = meter.stop();
     Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))

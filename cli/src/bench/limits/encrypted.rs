@@ -7,7 +7,7 @@ use rustls::{ClientConnection, ServerConnection, StreamOwned};
 use tls::{Acceptor, Connector, KeyPair};
 
 use super::network::{connected_pair, join_thread, read_all, wait_for_ack};
-use super::{BenchTarget, PIECE_BYTES, for_each_piece};
+use super::{BenchTarget, CHUNK_BYTES, for_each_chunk};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::BenchSample;
 
@@ -22,14 +22,14 @@ pub(super) fn tls(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let (sender, receiver) = connected_pair()?;
     let mut sender = StreamOwned::new(client, sender);
     let receiver = StreamOwned::new(server, receiver);
-    let piece = vec![7_u8; PIECE_BYTES];
+    let chunk = vec![7_u8; CHUNK_BYTES];
     let meter = CostMeter::start();
     thread::scope(|scope| {
         let reader = scope.spawn(move || read_all(receiver, target.bytes));
-        let sent = for_each_piece(target.bytes, &target.stop, |length| Ok(sender.write_all(&piece[..length])?))
+        let send_result = for_each_chunk(target.bytes, &target.stop, |length| Ok(sender.write_all(&chunk[..length])?))
             .and_then(|()| wait_for_ack(&mut sender));
         drop(sender); // an interrupted sender ends the reader as well
-        sent.and(join_thread(reader))
+        send_result.and(join_thread(reader))
     })?;
     let cost = meter.stop();
     Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))

@@ -1,7 +1,7 @@
 //! `bench limits`: measures the machine without Ashlar, as a baseline for Ashlar's results.
 //!
 //! 1. A limit does the minimum work for its task: no checksums, framing or locks.
-//! 2. Data is transferred in pieces of [`PIECE_BYTES`] bytes, between ordinary blocking threads.
+//! 2. Data is transferred in chunks of [`CHUNK_BYTES`] bytes, between ordinary blocking threads.
 //! 3. The first run is a warm-up, because a virtual machine is slow when it first touches memory.
 //! 4. Files stay in the page cache and are never synced, unless the sync is being measured.
 
@@ -20,7 +20,7 @@ use types::ByteSize;
 use super::report::{BenchReporter, BenchSample, Measurement};
 
 /// The number of bytes transferred per call.
-pub(crate) const PIECE_BYTES: usize = 1 << 20;
+pub(crate) const CHUNK_BYTES: usize = 1 << 20;
 
 /// A baseline benchmark: its metric, its unit and the function that runs it once.
 #[derive(Debug, Clone, Copy)]
@@ -98,26 +98,26 @@ impl BaselineBenchmark {
 
 /// Measures every limit `runs` times and prints each result when it is ready. Blocks the thread.
 pub(crate) fn run(target: &BenchTarget, runs: usize, reporter: &mut BenchReporter) -> anyhow::Result<()> {
-    for limit in ALL {
-        limit.run_once(target)?;
-        let samples: Vec<BenchSample> = (0..runs).map(|_| limit.run_once(target)).collect::<anyhow::Result<_>>()?;
-        reporter.print(&limit.measurement(&samples))?;
+    for baseline in ALL {
+        baseline.run_once(target)?;
+        let samples: Vec<BenchSample> = (0..runs).map(|_| baseline.run_once(target)).collect::<anyhow::Result<_>>()?;
+        reporter.print(&baseline.measurement(&samples))?;
     }
     Ok(())
 }
 
-/// Calls `step` with the length of each piece of `bytes`. Fails if `stop` is set.
-fn for_each_piece(
+/// Calls `process` with the length of each chunk of `bytes`. Fails if `stop` is set.
+fn for_each_chunk(
     bytes: ByteSize,
     stop: &InterruptFlag,
-    mut step: impl FnMut(usize) -> anyhow::Result<()>,
+    mut process: impl FnMut(usize) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut remaining = bytes.get();
     while remaining > 0 {
         stop.check()?;
-        let piece = remaining.min(PIECE_BYTES as u64);
-        step(piece as usize)?;
-        remaining -= piece;
+        let length = remaining.min(CHUNK_BYTES as u64);
+        process(length as usize)?;
+        remaining -= length;
     }
     Ok(())
 }
@@ -131,15 +131,15 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let target = BenchTarget {
             dir: dir.path(),
-            bytes: ByteSize::new(3 * PIECE_BYTES as u64 + 5),
+            bytes: ByteSize::new(3 * CHUNK_BYTES as u64 + 5),
             stop: InterruptFlag::default(),
         };
-        for limit in ALL {
-            let sample = limit.run_once(&target).expect(limit.metric);
-            assert!(sample.value > 0.0, "{}", limit.metric);
+        for baseline in ALL {
+            let sample = baseline.run_once(&target).expect(baseline.metric);
+            assert!(sample.value > 0.0, "{}", baseline.metric);
         }
-        let remaining: Vec<_> = dir.path().read_dir().expect("the directory can be listed").collect();
-        assert!(remaining.is_empty(), "{remaining:?}");
+        let leftovers: Vec<_> = dir.path().read_dir().expect("the directory can be listed").collect();
+        assert!(leftovers.is_empty(), "{leftovers:?}");
     }
 
     #[test]
@@ -147,8 +147,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let target = BenchTarget { dir: dir.path(), bytes: ByteSize::mib(1), stop: InterruptFlag::default() };
         target.stop.set();
-        for limit in ALL {
-            assert!(limit.run_once(&target).expect_err("stopped").is::<Interrupted>(), "{}", limit.metric);
+        for baseline in ALL {
+            assert!(baseline.run_once(&target).expect_err("stopped").is::<Interrupted>(), "{}", baseline.metric);
         }
     }
 }

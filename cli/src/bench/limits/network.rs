@@ -9,26 +9,28 @@ use anyhow::{Context as _, anyhow};
 use types::ByteSize;
 
 use super::disk::cached_file;
-use super::{BenchTarget, PIECE_BYTES, for_each_piece};
+use super::{BenchTarget, CHUNK_BYTES, for_each_chunk};
 use crate::bench::cost::CostMeter;
 use crate::bench::report::BenchSample;
 
-/// The acknowledgement that the last receiver sends. Timing stops when it arrives, not when the last piece is sent.
+/// The acknowledgement that the last receiver sends. Timing stops when it arrives, not when the last chunk is sent.
 pub(super) const ACK: [u8; 1] = [1];
 
 pub(super) fn tcp(target: &BenchTarget) -> anyhow::Result<BenchSample> {
-    let piece = vec![7_u8; PIECE_BYTES];
-    transfer(target, |mut to| for_each_piece(target.bytes, &target.stop, |length| Ok(to.write_all(&piece[..length])?)))
+    let chunk = vec![7_u8; CHUNK_BYTES];
+    transfer(target, |mut stream| {
+        for_each_chunk(target.bytes, &target.stop, |length| Ok(stream.write_all(&chunk[..length])?))
+    })
 }
 
 /// Measures the upper bound for reads: from the page cache through a socket into the reader's buffer.
 pub(super) fn sendfile(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let file = cached_file(target)?;
-    transfer(target, |to| {
-        for_each_piece(target.bytes, &target.stop, |length| {
+    transfer(target, |stream| {
+        for_each_chunk(target.bytes, &target.stop, |length| {
             let mut remaining = length;
             while remaining > 0 {
-                let sent = rustix::fs::sendfile(to, &file, None, remaining)?;
+                let sent = rustix::fs::sendfile(stream, &file, None, remaining)?;
                 anyhow::ensure!(sent > 0, "the file ended early");
                 remaining -= sent;
             }
@@ -49,7 +51,7 @@ pub(super) fn fsync3(target: &BenchTarget) -> anyhow::Result<BenchSample> {
 }
 
 fn chain(target: &BenchTarget, sync: bool) -> anyhow::Result<BenchSample> {
-    let piece = vec![7_u8; PIECE_BYTES];
+    let chunk = vec![7_u8; CHUNK_BYTES];
     let files: Vec<File> = (0..3).map(|_| tempfile::tempfile_in(target.dir)).collect::<Result<_, _>>()?;
     let links: Vec<(TcpStream, TcpStream)> = (0..3).map(|_| connected_pair()).collect::<anyhow::Result<_>>()?;
     let mut senders = Vec::new();
@@ -58,51 +60,54 @@ fn chain(target: &BenchTarget, sync: bool) -> anyhow::Result<BenchSample> {
         senders.push(sender);
         receivers.push(receiver);
     }
-    let mut first = senders.remove(0);
+    let mut first_hop = senders.remove(0);
     // Hops 0 and 1 forward the data; the last hop only acknowledges.
     let downstreams = senders.into_iter().map(Some).chain([None]);
 
     let meter = CostMeter::start();
     thread::scope(|scope| {
         let hops: Vec<_> = (receivers.into_iter().zip(downstreams).zip(files))
-            .map(|((from, next), file)| scope.spawn(move || hop(from, next, file, sync, target)))
+            .map(|((upstream, downstream), file)| {
+                scope.spawn(move || run_hop(upstream, downstream, file, sync, target))
+            })
             .collect();
-        let sent = for_each_piece(target.bytes, &target.stop, |length| Ok(first.write_all(&piece[..length])?))
-            .and_then(|()| wait_for_ack(&mut first));
-        drop(first); // an interrupted sender ends the hops as well
-        let received = hops.into_iter().map(join_thread).collect::<anyhow::Result<Vec<()>>>();
-        sent.and(received.map(|_| ()))
+        let send_result =
+            for_each_chunk(target.bytes, &target.stop, |length| Ok(first_hop.write_all(&chunk[..length])?))
+                .and_then(|()| wait_for_ack(&mut first_hop));
+        drop(first_hop); // an interrupted sender ends the hops as well
+        let receive_result = hops.into_iter().map(join_thread).collect::<anyhow::Result<Vec<()>>>();
+        send_result.and(receive_result.map(|_| ()))
     })?;
     let cost = meter.stop();
     Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
-fn hop(
-    mut from: TcpStream,
-    mut next: Option<TcpStream>,
+fn run_hop(
+    mut upstream: TcpStream,
+    mut downstream: Option<TcpStream>,
     mut file: File,
     sync: bool,
     target: &BenchTarget,
 ) -> anyhow::Result<()> {
-    let mut buffer = vec![0_u8; PIECE_BYTES];
+    let mut buffer = vec![0_u8; CHUNK_BYTES];
     let mut remaining = target.bytes.get();
     while remaining > 0 {
         target.stop.check()?;
-        let length = from.read(&mut buffer)?;
+        let length = upstream.read(&mut buffer)?;
         anyhow::ensure!(length > 0, "the pipeline failed");
         file.write_all(&buffer[..length])?;
-        if let Some(next) = &mut next {
-            next.write_all(&buffer[..length])?;
+        if let Some(downstream) = &mut downstream {
+            downstream.write_all(&buffer[..length])?;
         }
         remaining -= length as u64;
     }
     if sync {
         file.sync_data()?;
     }
-    if let Some(next) = &mut next {
-        wait_for_ack(next)?;
+    if let Some(downstream) = &mut downstream {
+        wait_for_ack(downstream)?;
     }
-    from.write_all(&ACK)?;
+    upstream.write_all(&ACK)?;
     Ok(())
 }
 
@@ -112,30 +117,30 @@ fn transfer(target: &BenchTarget, send: impl FnOnce(&TcpStream) -> anyhow::Resul
     let meter = CostMeter::start();
     thread::scope(|scope| {
         let reader = scope.spawn(move || read_all(receiver, target.bytes));
-        let sent = send(&sender).and_then(|()| wait_for_ack(&mut sender));
+        let send_result = send(&sender).and_then(|()| wait_for_ack(&mut sender));
         drop(sender);
-        let received = join_thread(reader);
-        sent.and(received)
+        let receive_result = join_thread(reader);
+        send_result.and(receive_result)
     })?;
     let cost = meter.stop();
     Ok(BenchSample::from_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
-pub(super) fn read_all(mut from: impl Read + Write, bytes: ByteSize) -> anyhow::Result<()> {
-    let mut buffer = vec![0_u8; PIECE_BYTES];
+pub(super) fn read_all(mut stream: impl Read + Write, bytes: ByteSize) -> anyhow::Result<()> {
+    let mut buffer = vec![0_u8; CHUNK_BYTES];
     let mut remaining = bytes.get();
     while remaining > 0 {
-        let length = from.read(&mut buffer)?;
+        let length = stream.read(&mut buffer)?;
         anyhow::ensure!(length > 0, "the sender stopped");
         remaining -= length as u64;
     }
-    from.write_all(&ACK)?;
+    stream.write_all(&ACK)?;
     Ok(())
 }
 
-pub(super) fn wait_for_ack(from: &mut impl Read) -> anyhow::Result<()> {
+pub(super) fn wait_for_ack(stream: &mut impl Read) -> anyhow::Result<()> {
     let mut ack = [0_u8; ACK.len()];
-    from.read_exact(&mut ack).context("no reply from the end of the pipeline")
+    stream.read_exact(&mut ack).context("no reply from the end of the pipeline")
 }
 
 pub(super) fn join_thread(thread: thread::ScopedJoinHandle<'_, anyhow::Result<()>>) -> anyhow::Result<()> {

@@ -106,10 +106,12 @@ impl MountBenchArgs {
                     samples.push(self.sample(workload, mount, testbed).await?);
                 }
             }
-            let [measured, limit] = samples;
-            let limit = Measurement::new(workload.limit(), workload.unit(), &limit);
-            reporter.print(&limit)?;
-            reporter.print(&Measurement::new(workload.metric(), workload.unit(), &measured).with_baseline(&limit))?;
+            let [mount_samples, baseline] = samples;
+            let baseline = Measurement::new(workload.baseline_metric(), workload.unit(), &baseline);
+            reporter.print(&baseline)?;
+            reporter.print(
+                &Measurement::new(workload.metric(), workload.unit(), &mount_samples).with_baseline(&baseline),
+            )?;
         }
         Ok(())
     }
@@ -146,9 +148,9 @@ impl MountBenchArgs {
         let client = testbed.connect().await?;
         client.mkdir(testbed.base(), MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
         client.close().await?;
-        let local = testbed.local().to_owned();
+        let local_dir = testbed.local().to_owned();
         let create_dir = |name: &str| -> anyhow::Result<PathBuf> {
-            let path = local.join(name);
+            let path = local_dir.join(name);
             std::fs::create_dir(&path)?;
             Ok(path)
         };
@@ -161,13 +163,13 @@ impl MountBenchArgs {
         mount_command.args(["--cluster", &testbed.addresses().join(",")]);
         let mut baseline_command = Command::new(&program);
         baseline_command.args(["bench", "mount", "--passthrough"]).args([&source, &baseline_mountpoint]);
-        let started = tokio::task::spawn_blocking(move || {
+        let mount_task = tokio::task::spawn_blocking(move || {
             anyhow::Ok([
                 BenchMount::start(mount_command, mountpoint)?,
                 BenchMount::start(baseline_command, baseline_mountpoint)?,
             ])
         });
-        started.await?
+        mount_task.await?
     }
 }
 

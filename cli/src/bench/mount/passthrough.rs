@@ -25,8 +25,8 @@ const MAX_IO: u32 = 1 << 20;
 const MAX_BACKGROUND: u16 = 256;
 const THREADS: usize = 4;
 
-/// Serves `source` at `mountpoint` until it is unmounted. Calls `ready` once it is mounted.
-pub(super) fn serve(source: &Path, mountpoint: &Path, ready: impl FnOnce()) -> io::Result<()> {
+/// Serves `source` at `mountpoint` until it is unmounted. Calls `on_mounted` once it is mounted.
+pub(super) fn serve(source: &Path, mountpoint: &Path, on_mounted: impl FnOnce()) -> io::Result<()> {
     let mut config = fuser::Config::default();
     config.mount_options = vec![MountOption::FSName("passthrough".to_owned()), MountOption::DefaultPermissions];
     config.n_threads = Some(THREADS);
@@ -35,7 +35,7 @@ pub(super) fn serve(source: &Path, mountpoint: &Path, ready: impl FnOnce()) -> i
     let mountpoint = &mountpoint.canonicalize()?;
     let session = Session::new(Passthrough::new(source), mountpoint, &config)?;
     fuse_mount::raise_read_ahead(mountpoint)?;
-    ready();
+    on_mounted();
     session.run()
 }
 
@@ -201,7 +201,7 @@ impl Filesystem for Passthrough {
     }
 
     fn open(&self, _: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
-        let opened = || {
+        let open_file = || {
             let path = self.path(inode)?;
             let mode = flags.0 & 0b11;
             let mut options = OpenOptions::new();
@@ -209,7 +209,7 @@ impl Filesystem for Passthrough {
             let truncate = flags.0 & 0o1000 != 0;
             Ok(self.open(options.read(mode != 1).write(mode != 0).truncate(truncate).open(path)?))
         };
-        respond!(reply, opened(), |handle| reply.opened(handle, FopenFlags::FOPEN_KEEP_CACHE));
+        respond!(reply, open_file(), |handle| reply.opened(handle, FopenFlags::FOPEN_KEEP_CACHE));
     }
 
     fn create(
@@ -224,12 +224,12 @@ impl Filesystem for Passthrough {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let created = || {
+        let create_file = || {
             let path = self.child(parent, name)?;
             let file = OpenOptions::new().read(true).write(true).create(true).mode(mode & !umask).open(&path)?;
             Ok((self.entry(&path)?, self.open(file)))
         };
-        respond!(reply, created(), |(attr, handle)| {
+        respond!(reply, create_file(), |(attr, handle)| {
             reply.created(&CACHE_TTL, &attr, Generation(0), handle, FopenFlags::empty());
         });
     }
@@ -292,7 +292,7 @@ impl Filesystem for Passthrough {
     }
 
     fn opendir(&self, _: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
-        let listed = || {
+        let open_directory = || {
             let mut entries = Vec::new();
             for entry in fs::read_dir(self.path(inode)?)? {
                 let entry = entry?;
@@ -303,7 +303,7 @@ impl Filesystem for Passthrough {
             self.directories.lock().insert(handle, Arc::new(entries));
             Ok(FileHandle(handle))
         };
-        respond!(reply, listed(), |handle| reply.opened(handle, FopenFlags::empty()));
+        respond!(reply, open_directory(), |handle| reply.opened(handle, FopenFlags::empty()));
     }
 
     fn readdir(&self, _: &Request, _: INodeNo, handle: FileHandle, offset: u64, mut reply: ReplyDirectory) {
@@ -322,7 +322,7 @@ impl Filesystem for Passthrough {
     fn readdirplus(&self, _: &Request, inode: INodeNo, handle: FileHandle, offset: u64, mut reply: ReplyDirectoryPlus) {
         let listing = || Ok::<_, io::Error>((self.path(inode)?, self.listing(handle)?));
         let (path, entries) = match listing() {
-            Ok(opened) => opened,
+            Ok(directory) => directory,
             Err(error) => return reply.error(errno(&error)),
         };
         for (index, (name, ..)) in entries.iter().enumerate().skip(offset as usize) {

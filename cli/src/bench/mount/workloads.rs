@@ -13,7 +13,7 @@ use super::super::report::{BenchSample, latencies};
 use super::drop_dentry_cache;
 
 /// The size of each sequential read and write in bytes.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 const SMALL_IO_BYTES: usize = 4096;
 /// The number of threads that create files.
 const CREATE_THREADS: u32 = 8;
@@ -74,8 +74,8 @@ impl MountWorkloadTarget {
         self.root.join("tree")
     }
 
-    fn small_file(&self, number: u32) -> PathBuf {
-        self.tree().join((number / FILES_PER_DIRECTORY).to_string()).join(number.to_string())
+    fn small_file(&self, index: u32) -> PathBuf {
+        self.tree().join((index / FILES_PER_DIRECTORY).to_string()).join(index.to_string())
     }
 
     fn is_written(&self) -> bool {
@@ -97,7 +97,7 @@ impl MountWorkload {
         }
     }
 
-    pub(super) const fn limit(self) -> &'static str {
+    pub(super) const fn baseline_metric(self) -> &'static str {
         match self {
             Self::Write => "limit.fuse_write",
             Self::Read => "limit.fuse_read",
@@ -170,11 +170,11 @@ impl MountWorkload {
 /// Writes the large file from end to end, and makes it durable.
 fn write(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
     let file = OpenOptions::new().create(true).truncate(true).write(true).open(target.large_file())?;
-    let piece: Vec<u8> = (0..PIECE_BYTES).map(|offset| (offset % 251) as u8).collect();
+    let chunk: Vec<u8> = (0..CHUNK_BYTES).map(|offset| (offset % 251) as u8).collect();
     let mut offset = 0;
     while offset < target.bytes {
-        let length = PIECE_BYTES.min(usize::try_from(target.bytes - offset).unwrap_or(PIECE_BYTES));
-        file.write_all_at(&piece[..length], offset)?;
+        let length = CHUNK_BYTES.min(usize::try_from(target.bytes - offset).unwrap_or(CHUNK_BYTES));
+        file.write_all_at(&chunk[..length], offset)?;
         offset += length as u64;
     }
     file.sync_all()?;
@@ -183,12 +183,12 @@ fn write(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
 
 fn read(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
     let file = File::open(target.large_file())?;
-    let mut buffer = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; CHUNK_BYTES];
     let mut offset = 0;
     while offset < target.bytes {
         let length = file.read_at(&mut buffer, offset)?;
         anyhow::ensure!(
-            length > 0 && buffer[0] == (offset % PIECE_BYTES as u64 % 251) as u8,
+            length > 0 && buffer[0] == (offset % CHUNK_BYTES as u64 % 251) as u8,
             "the file has wrong content at offset {offset}"
         );
         offset += length as u64;
@@ -199,7 +199,7 @@ fn read(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
 /// Reads random pages, with a different sequence in each thread.
 fn read_random(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
     let pages = (target.bytes / SMALL_IO_BYTES as u64).max(1);
-    let mut merged = latencies();
+    let mut merged_histogram = latencies();
     let histograms: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
         let reader = |thread: u64| {
             move || {
@@ -222,22 +222,22 @@ fn read_random(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> 
         threads.into_iter().map(|thread| thread.join().expect("a reader does not panic")).collect()
     });
     for latencies in histograms? {
-        merged.add(latencies)?;
+        merged_histogram.add(latencies)?;
     }
-    Ok(WorkloadOutcome::ops(READS, Some(merged)))
+    Ok(WorkloadOutcome::ops(READS, Some(merged_histogram)))
 }
 
 /// Creates, writes and closes the small files in parallel.
 fn create(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
-    let mut merged = latencies();
+    let mut merged_histogram = latencies();
     let histograms: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
         let writer = |thread: u32| {
             move || {
                 let content = vec![7; SMALL_IO_BYTES];
                 let mut latencies = latencies();
-                for number in (thread..target.files).step_by(CREATE_THREADS as usize) {
+                for index in (thread..target.files).step_by(CREATE_THREADS as usize) {
                     let started = Instant::now();
-                    fs::write(target.small_file(number), &content)?;
+                    fs::write(target.small_file(index), &content)?;
                     latencies.record(started.elapsed().as_nanos() as u64)?;
                 }
                 anyhow::Ok(latencies)
@@ -247,9 +247,9 @@ fn create(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
         threads.into_iter().map(|thread| thread.join().expect("a writer does not panic")).collect()
     });
     for latencies in histograms? {
-        merged.add(latencies)?;
+        merged_histogram.add(latencies)?;
     }
-    Ok(WorkloadOutcome::ops(target.files.into(), Some(merged)))
+    Ok(WorkloadOutcome::ops(target.files.into(), Some(merged_histogram)))
 }
 
 /// Stats every entry of a tree, as `ls -lR` does, and returns the number of entries.

@@ -17,12 +17,12 @@ use tokio_util::task::TaskTracker;
 use types::ByteSize;
 
 use super::connection::{GeneratedBody, empty, repeated_body};
-use crate::bench::limits::PIECE_BYTES;
+use crate::bench::limits::CHUNK_BYTES;
 
 pub(super) struct BaselineServer {
     address: SocketAddr,
     stop: CancellationToken,
-    accepting: JoinHandle<anyhow::Result<()>>,
+    accept_task: JoinHandle<anyhow::Result<()>>,
 }
 
 impl BaselineServer {
@@ -31,8 +31,8 @@ impl BaselineServer {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
         let stop = CancellationToken::new();
-        let accepting = tokio::spawn(accept(listener, size.get(), stop.clone()));
-        Ok(Self { address, stop, accepting })
+        let accept_task = tokio::spawn(accept(listener, size.get(), stop.clone()));
+        Ok(Self { address, stop, accept_task })
     }
 
     pub(super) fn address(&self) -> SocketAddr {
@@ -41,23 +41,23 @@ impl BaselineServer {
 
     pub(super) async fn stop(self) -> anyhow::Result<()> {
         self.stop.cancel();
-        self.accepting.await?
+        self.accept_task.await?
     }
 }
 
 async fn accept(listener: TcpListener, size: u64, stop: CancellationToken) -> anyhow::Result<()> {
-    let piece = Bytes::from(vec![7; PIECE_BYTES]);
+    let chunk = Bytes::from(vec![7; CHUNK_BYTES]);
     let tracker = TaskTracker::new();
     loop {
         let (stream, _) = tokio::select! {
             () = stop.cancelled() => break,
-            accepted = listener.accept() => accepted?,
+            connection = listener.accept() => connection?,
         };
         stream.set_nodelay(true)?;
-        let piece = piece.clone();
+        let chunk = chunk.clone();
         let stop = stop.clone();
         tracker.spawn(async move {
-            let service = service_fn(move |request| handle_request(request, piece.clone(), size));
+            let service = service_fn(move |request| handle_request(request, chunk.clone(), size));
             tokio::select! {
                 () = stop.cancelled() => {}
                 // Clients disconnect at the end of each run.
@@ -72,11 +72,11 @@ async fn accept(listener: TcpListener, size: u64, stop: CancellationToken) -> an
 
 async fn handle_request(
     request: Request<Incoming>,
-    piece: Bytes,
+    chunk: Bytes,
     size: u64,
 ) -> anyhow::Result<Response<GeneratedBody>> {
     if request.method() == Method::GET {
-        let body = repeated_body(piece, size);
+        let body = repeated_body(chunk, size);
         return Ok(Response::builder().header(CONTENT_LENGTH, size).body(body)?);
     }
     let mut body = request.into_body();

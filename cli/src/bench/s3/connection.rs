@@ -39,21 +39,21 @@ impl BenchHttpConnection {
         Ok(Self { host: address.to_string(), sender, task })
     }
 
-    /// Sends a PUT of `length` bytes that repeat `piece`, or a GET. Returns the length of the response body.
+    /// Sends a PUT of `length` bytes that repeat `chunk`, or a GET. Returns the length of the response body.
     pub(super) async fn transfer(
         &mut self,
         method: &Method,
         target: &str,
-        (piece, length): (&Bytes, u64),
+        (chunk, length): (&Bytes, u64),
     ) -> anyhow::Result<u64> {
         let (body, length) =
-            if *method == Method::PUT { (repeated_body(piece.clone(), length), length) } else { (empty(), 0) };
+            if *method == Method::PUT { (repeated_body(chunk.clone(), length), length) } else { (empty(), 0) };
         let mut response = self.send(method, target, body, length).await?;
-        let mut received = 0;
+        let mut received_bytes = 0;
         while let Some(frame) = response.frame().await {
-            received += frame?.data_ref().map_or(0, |data| data.len() as u64);
+            received_bytes += frame?.data_ref().map_or(0, |data| data.len() as u64);
         }
-        Ok(received)
+        Ok(received_bytes)
     }
 
     pub(super) async fn get_text(&mut self, target: &str) -> anyhow::Result<String> {
@@ -93,11 +93,11 @@ pub(super) fn empty() -> GeneratedBody {
     Empty::new().boxed_unsync()
 }
 
-/// Returns a body of `length` bytes that repeats `piece`.
-pub(super) fn repeated_body(piece: Bytes, length: u64) -> GeneratedBody {
-    let pieces = stream::unfold(length, move |remaining| {
-        let part = piece.slice(..piece.len().min(usize::try_from(remaining).unwrap_or(usize::MAX)));
+/// Returns a body of `length` bytes that repeats `chunk`.
+pub(super) fn repeated_body(chunk: Bytes, length: u64) -> GeneratedBody {
+    let frames = stream::unfold(length, move |remaining| {
+        let part = chunk.slice(..chunk.len().min(usize::try_from(remaining).unwrap_or(usize::MAX)));
         async move { (remaining > 0).then(|| (Ok(Frame::data(part.clone())), remaining - part.len() as u64)) }
     });
-    StreamBody::new(pieces).boxed_unsync()
+    StreamBody::new(frames).boxed_unsync()
 }

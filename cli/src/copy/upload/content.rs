@@ -17,15 +17,15 @@ use crate::copy::xattrs::PreservedXattrs;
 
 /// Files up to this length are read as a whole before anything is sent.
 const MAX_BUFFERED_BYTES: u64 = 1 << 20;
-/// The size of the pieces in which longer files are read.
-const PIECE_BYTES: u64 = 1 << 20;
-/// The maximum size of a piece of a sparse file. Each piece becomes a block, so long ones are better.
-const SPARSE_PIECE_BYTES: u64 = 8 << 20;
-/// The shortest hole to preserve. Shorter ones are stored as zeros, because each piece between holes costs a block and
+/// The size of the chunks in which longer files are read.
+const CHUNK_BYTES: u64 = 1 << 20;
+/// The maximum size of a chunk of a sparse file. Each chunk becomes a block, so long ones are better.
+const SPARSE_CHUNK_BYTES: u64 = 8 << 20;
+/// The shortest hole to preserve. Shorter ones are stored as zeros, because each chunk between holes costs a block and
 /// a commit.
 const MIN_HOLE_BYTES: u64 = 64 << 10;
-/// The number of pieces to read ahead.
-const READ_AHEAD_PIECES: usize = 4;
+/// The number of chunks to read ahead.
+const READ_AHEAD_CHUNKS: usize = 4;
 /// How long to wait for a pending signal after stdin ends.
 const SIGNAL_DELAY: Duration = Duration::from_millis(50);
 /// The unit of `st_blocks` in bytes.
@@ -95,25 +95,25 @@ pub(crate) struct StandardInput;
 
 impl Read for StandardInput {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = io::stdin().read(buffer)?;
-        if read == 0 && !buffer.is_empty() {
+        let bytes_read = io::stdin().read(buffer)?;
+        if bytes_read == 0 && !buffer.is_empty() {
             std::thread::sleep(SIGNAL_DELAY);
         }
-        Ok(read)
+        Ok(bytes_read)
     }
 }
 
 /// Reads ahead on a blocking thread, which exits when the receiver is dropped.
-pub(crate) fn pieces(mut from: impl Read + Send + 'static) -> mpsc::Receiver<io::Result<Bytes>> {
-    let (sender, receiver) = mpsc::channel(READ_AHEAD_PIECES);
+pub(crate) fn chunks(mut reader: impl Read + Send + 'static) -> mpsc::Receiver<io::Result<Bytes>> {
+    let (sender, receiver) = mpsc::channel(READ_AHEAD_CHUNKS);
     tokio::task::spawn_blocking(move || {
         loop {
-            let mut piece = Vec::with_capacity(PIECE_BYTES as usize);
-            let read = (&mut from).take(PIECE_BYTES).read_to_end(&mut piece);
-            let is_last = !matches!(read, Ok(1..));
-            let message = match read {
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES as usize);
+            let read_result = (&mut reader).take(CHUNK_BYTES).read_to_end(&mut chunk);
+            let is_last = !matches!(read_result, Ok(1..));
+            let message = match read_result {
                 Ok(0) => return,
-                Ok(_) => Ok(Bytes::from(piece)),
+                Ok(_) => Ok(Bytes::from(chunk)),
                 Err(error) => Err(error),
             };
             if sender.blocking_send(message).is_err() || is_last {
@@ -126,22 +126,22 @@ pub(crate) fn pieces(mut from: impl Read + Send + 'static) -> mpsc::Receiver<io:
 
 /// A run of data in a sparse file.
 #[derive(Debug)]
-pub(crate) struct SparsePiece {
+pub(crate) struct SparseChunk {
     pub(crate) offset: u64,
     pub(crate) content: Bytes,
 }
 
-/// Like [`pieces`], but skips holes.
-pub(crate) fn sparse_pieces(file: File, length: u64) -> mpsc::Receiver<io::Result<SparsePiece>> {
+/// Like [`chunks`], but skips holes.
+pub(crate) fn sparse_chunks(file: File, length: u64) -> mpsc::Receiver<io::Result<SparseChunk>> {
     let (sender, receiver) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
         let mut offset = 0;
         loop {
-            match next_piece(&file, offset, length) {
+            match next_chunk(&file, offset, length) {
                 Ok(None) => return,
-                Ok(Some(piece)) => {
-                    offset = piece.offset + piece.content.len() as u64;
-                    if sender.blocking_send(Ok(piece)).is_err() {
+                Ok(Some(chunk)) => {
+                    offset = chunk.offset + chunk.content.len() as u64;
+                    if sender.blocking_send(Ok(chunk)).is_err() {
                         return;
                     }
                 }
@@ -156,14 +156,14 @@ pub(crate) fn sparse_pieces(file: File, length: u64) -> mpsc::Receiver<io::Resul
     receiver
 }
 
-/// Reads the first piece of data at or after `offset`. Returns `None` if only holes remain.
-fn next_piece(file: &File, offset: u64, length: u64) -> io::Result<Option<SparsePiece>> {
+/// Reads the first chunk of data at or after `offset`. Returns `None` if only holes remain.
+fn next_chunk(file: &File, offset: u64, length: u64) -> io::Result<Option<SparseChunk>> {
     let start = match seek(file, SeekFrom::Data(offset)) {
         Ok(start) if start < length => start,
         Ok(_) | Err(Errno::NXIO) => return Ok(None),
         Err(errno) => return Err(errno.into()),
     };
-    let limit = length.min(start + SPARSE_PIECE_BYTES);
+    let limit = length.min(start + SPARSE_CHUNK_BYTES);
     let mut end = seek(file, SeekFrom::Hole(start))?.min(limit);
     while end < limit {
         match seek(file, SeekFrom::Data(end)) {
@@ -176,7 +176,7 @@ fn next_piece(file: &File, offset: u64, length: u64) -> io::Result<Option<Sparse
     }
     let mut content = vec![0; (end - start) as usize];
     file.read_exact_at(&mut content, start)?;
-    Ok(Some(SparsePiece { offset: start, content: content.into() }))
+    Ok(Some(SparseChunk { offset: start, content: content.into() }))
 }
 
 #[cfg(test)]
@@ -184,12 +184,12 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn pieces_concatenate_to_content() {
-        let content: Vec<u8> = (0..3 * PIECE_BYTES + 5).map(|offset| (offset / 1000) as u8).collect();
-        let mut pieces = pieces(io::Cursor::new(content.clone()));
+    async fn chunks_concatenate_to_content() {
+        let content: Vec<u8> = (0..3 * CHUNK_BYTES + 5).map(|offset| (offset / 1000) as u8).collect();
+        let mut chunks = chunks(io::Cursor::new(content.clone()));
         let mut received = Vec::new();
-        while let Some(piece) = pieces.recv().await {
-            received.extend_from_slice(&piece.expect("reading from memory cannot fail"));
+        while let Some(chunk) = chunks.recv().await {
+            received.extend_from_slice(&chunk.expect("reading from memory cannot fail"));
         }
         assert!(received == content);
     }
@@ -202,9 +202,9 @@ mod tests {
                 Err(io::Error::other("broken"))
             }
         }
-        let mut pieces = pieces(FailingReader);
-        assert!(pieces.recv().await.expect("an error").is_err());
-        assert!(pieces.recv().await.is_none());
+        let mut chunks = chunks(FailingReader);
+        assert!(chunks.recv().await.expect("the error is delivered").is_err());
+        assert!(chunks.recv().await.is_none());
     }
 
     #[tokio::test]
@@ -215,10 +215,10 @@ mod tests {
         if !has_holes(&file, 40 << 20).expect("seek succeeds") {
             return;
         }
-        let mut pieces = sparse_pieces(file, 40 << 20);
-        let SparsePiece { offset, content } = pieces.recv().await.expect("a piece").expect("readable");
+        let mut chunks = sparse_chunks(file, 40 << 20);
+        let SparseChunk { offset, content } = chunks.recv().await.expect("the file has data").expect("readable");
         let last = content.iter().rposition(|byte| *byte == 7);
         assert!(offset <= 20 << 20 && last.is_some_and(|last| offset + last as u64 == (20 << 20) + 4095));
-        assert!(pieces.recv().await.is_none());
+        assert!(chunks.recv().await.is_none());
     }
 }

@@ -73,7 +73,7 @@ impl AclSpec {
 
 impl AclEntrySpec<String> {
     fn parse(text: &str, with_permissions: bool) -> Result<Self, String> {
-        let invalid =
+        let syntax_error =
             || format!("{text:?} is not an ACL entry; write it like u:NAME:rwx, g::rx, m::r, o::-, or d:u:NAME:rx");
         let mut fields: Vec<&str> = text.split(':').map(str::trim).collect();
         let default = matches!(fields.first(), Some(&("d" | "default")));
@@ -82,26 +82,26 @@ impl AclEntrySpec<String> {
         }
         let grant = match with_permissions {
             true if fields.len() > 1 => {
-                Some(PermissionSpec::parse(fields.pop().unwrap_or_default()).ok_or_else(invalid)?)
+                Some(PermissionSpec::parse(fields.pop().unwrap_or_default()).ok_or_else(syntax_error)?)
             }
-            true => return Err(invalid()),
+            true => return Err(syntax_error()),
             false => None,
         };
         let name = fields.get(1).copied().unwrap_or_default();
         if fields.is_empty() || fields.len() > 2 {
-            return Err(invalid());
+            return Err(syntax_error());
         }
         // `u:5` looks like a user without permissions: it must not grant them to the owner.
         let has_qualifier = fields.len() == 2;
         let tag = match (fields[0], name) {
-            ("u" | "user" | "g" | "group", "") if !has_qualifier => return Err(invalid()),
+            ("u" | "user" | "g" | "group", "") if !has_qualifier => return Err(syntax_error()),
             ("u" | "user", "") => AclSubject::Owner,
             ("u" | "user", name) => AclSubject::User(name.to_owned()),
             ("g" | "group", "") => AclSubject::OwningGroup,
             ("g" | "group", name) => AclSubject::Group(gid(name)?),
             ("m" | "mask", "") => AclSubject::Mask,
             ("o" | "other", "") => AclSubject::Others,
-            _ => return Err(invalid()),
+            _ => return Err(syntax_error()),
         };
         if !with_permissions && matches!(tag, AclSubject::Owner | AclSubject::OwningGroup | AclSubject::Others) {
             return Err(format!("{text:?} cannot be removed: every list has entries for owner, group and others"));
@@ -144,45 +144,45 @@ impl PermissionSpec {
 /// Applies removals and additions to an ACL. Unless they include the mask, it is recomputed as the union of the group
 /// and all named entries.
 pub(super) fn apply_edits(
-    mut list: AclEntries,
-    set: &[AclEntrySpec],
-    removed: &[AclEntrySpec],
-    directory: bool,
+    mut acl: AclEntries,
+    additions: &[AclEntrySpec],
+    removals: &[AclEntrySpec],
+    is_directory: bool,
 ) -> Result<Acl, AclError> {
     let execute = Permissions::of_bits(1);
-    let all = |list: &AclEntries| {
-        let named = list.users.iter().chain(&list.groups).map(|named| named.permissions);
-        [list.owner, list.group, list.others].into_iter().flatten().chain(named).collect::<Vec<_>>()
+    let all_permissions = |acl: &AclEntries| {
+        let named = acl.users.iter().chain(&acl.groups).map(|named| named.permissions);
+        [acl.owner, acl.group, acl.others].into_iter().flatten().chain(named).collect::<Vec<_>>()
     };
-    let is_executable = directory || all(&list).iter().any(|granted| granted.contain(execute));
-    for entry in removed {
+    let is_executable = is_directory || all_permissions(&acl).iter().any(|permissions| permissions.contain(execute));
+    for entry in removals {
         match entry.tag {
-            AclSubject::User(id) => list.users.retain(|named| named.id != id),
-            AclSubject::Group(id) => list.groups.retain(|named| named.id != id),
-            AclSubject::Mask => list.mask = None,
+            AclSubject::User(id) => acl.users.retain(|named| named.id != id),
+            AclSubject::Group(id) => acl.groups.retain(|named| named.id != id),
+            AclSubject::Mask => acl.mask = None,
             AclSubject::Owner | AclSubject::OwningGroup | AclSubject::Others => {
                 unreachable!("rejected by the parser")
             }
         }
     }
-    for AclEntrySpec { tag, grant, .. } in set {
+    for AclEntrySpec { tag, grant, .. } in additions {
         let permissions = grant.expect("entries to set have permissions").resolve(is_executable);
         match *tag {
-            AclSubject::Owner => list.owner = Some(permissions),
-            AclSubject::OwningGroup => list.group = Some(permissions),
-            AclSubject::Others => list.others = Some(permissions),
-            AclSubject::Mask => list.mask = Some(permissions),
-            AclSubject::User(id) => upsert(&mut list.users, Named { id, permissions }),
-            AclSubject::Group(id) => upsert(&mut list.groups, Named { id, permissions }),
+            AclSubject::Owner => acl.owner = Some(permissions),
+            AclSubject::OwningGroup => acl.group = Some(permissions),
+            AclSubject::Others => acl.others = Some(permissions),
+            AclSubject::Mask => acl.mask = Some(permissions),
+            AclSubject::User(id) => upsert(&mut acl.users, Named { id, permissions }),
+            AclSubject::Group(id) => upsert(&mut acl.groups, Named { id, permissions }),
         }
     }
-    let edits_mask = set.iter().chain(removed).any(|entry| entry.tag == AclSubject::Mask);
-    let has_named = !(list.users.is_empty() && list.groups.is_empty());
-    if !(edits_mask || set.is_empty() && removed.is_empty()) && (has_named || list.mask.is_some()) {
-        let named = list.users.iter().chain(&list.groups).map(|named| named.permissions);
-        list.mask = Some(named.fold(list.group.unwrap_or_default(), Permissions::or));
+    let edits_mask = additions.iter().chain(removals).any(|entry| entry.tag == AclSubject::Mask);
+    let has_named = !(acl.users.is_empty() && acl.groups.is_empty());
+    if !(edits_mask || additions.is_empty() && removals.is_empty()) && (has_named || acl.mask.is_some()) {
+        let named = acl.users.iter().chain(&acl.groups).map(|named| named.permissions);
+        acl.mask = Some(named.fold(acl.group.unwrap_or_default(), Permissions::or));
     }
-    list.build()
+    acl.build()
 }
 
 fn upsert(list: &mut Vec<Named>, named: Named) {
@@ -205,9 +205,9 @@ mod tests {
         apply_edits(acl.clone().into_entries(), &set, &[], directory).expect("valid ACL")
     }
 
-    fn resolve_numeric(parsed: Result<AclSpec<String>, String>) -> AclSpec {
-        let resolved = parsed.expect("valid entries").resolve(async |name| name.parse());
-        resolved.now_or_never().expect("the future is ready").expect("numeric uids")
+    fn resolve_numeric(spec: Result<AclSpec<String>, String>) -> AclSpec {
+        let resolution = spec.expect("valid entries").resolve(async |name| name.parse());
+        resolution.now_or_never().expect("the future is ready").expect("numeric uids")
     }
 
     fn remove_entries(acl: &Acl, remove: &str) -> Result<Acl, AclError> {
@@ -250,13 +250,13 @@ mod tests {
 
     #[test]
     fn invalid_entries_are_rejected() {
-        for invalid in
+        for input in
             ["", "u", "u:5", "x:5:r", "u:5:q", "u:5:8", "u:5:", "m:5:r", "o:5:r", "u:5:r:w", "g:no such:r", "d"]
         {
-            assert!(AclSpec::modify(invalid).is_err(), "{invalid}");
+            assert!(AclSpec::modify(input).is_err(), "{input}");
         }
-        for invalid in ["", "d", "u", "g", "o", "u:5:r", "d:o"] {
-            assert!(AclSpec::remove(invalid).is_err(), "{invalid}");
+        for input in ["", "d", "u", "g", "o", "u:5:r", "d:o"] {
+            assert!(AclSpec::remove(input).is_err(), "{input}");
         }
     }
 }

@@ -31,14 +31,14 @@ fn each_file_refers_to_its_own_key() {
         assert_eq!(credentials(&path), client::Credentials { cluster_key, key_pair: keys.cluster.clone() });
     }
     for (name, key_pair) in &keys.datanodes {
-        let loaded = credentials(&node_file(dir.path(), name));
-        assert_eq!(loaded, client::Credentials { cluster_key, key_pair: key_pair.clone() });
+        let node_credentials = credentials(&node_file(dir.path(), name));
+        assert_eq!(node_credentials, client::Credentials { cluster_key, key_pair: key_pair.clone() });
     }
     let file = config::load_as_written(&node_file(dir.path(), "nn1")).expect("valid configuration");
     let settings = file.namenode.expect("a namenode section");
     assert_eq!(settings.access.local_access, namenode::LocalAccess::Keys);
-    let public: Vec<_> = keys.datanodes.iter().map(|(name, pair)| (name.clone(), pair.public())).collect();
-    assert_eq!(settings.access.node_keys.into_iter().flatten().collect::<Vec<_>>(), public);
+    let public_keys: Vec<_> = keys.datanodes.iter().map(|(name, pair)| (name.clone(), pair.public())).collect();
+    assert_eq!(settings.access.node_keys.into_iter().flatten().collect::<Vec<_>>(), public_keys);
 
     // An interrupted creation is cleared, including its key files, and can be repeated.
     fs::write(dir.path().join(UNFINISHED_MARKER), b"").expect("written");
