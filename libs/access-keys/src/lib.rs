@@ -71,22 +71,22 @@ impl SealingKey {
         fill(&mut nonce)?;
         let associated_data = format!("{AAD_PREFIX}{id}");
         let payload = Payload { msg: secret.as_bytes(), aad: associated_data.as_bytes() };
-        let sealed = self
+        let ciphertext = self
             .cipher()
             .encrypt(XNonce::from_slice(&nonce), payload)
             .expect("the secret is within the cipher's length limit");
-        Ok([&[VERSION][..], &nonce, &sealed].concat())
+        Ok([&[VERSION][..], &nonce, &ciphertext].concat())
     }
 
     /// Decrypts the secret of an access key. Fails if it is damaged, or was sealed with another key or for another ID.
     pub fn open(&self, id: &str, sealed: &[u8]) -> Result<Zeroizing<String>, SecretError> {
-        let invalid = || SecretError::Sealed { id: id.to_owned() };
-        let Some((&VERSION, rest)) = sealed.split_first() else { return Err(invalid()) };
-        let (nonce, text) = rest.split_at_checked(NONCE_BYTES).ok_or_else(invalid)?;
+        let unseal_error = || SecretError::Sealed { id: id.to_owned() };
+        let Some((&VERSION, rest)) = sealed.split_first() else { return Err(unseal_error()) };
+        let (nonce, ciphertext) = rest.split_at_checked(NONCE_BYTES).ok_or_else(unseal_error)?;
         let associated_data = format!("{AAD_PREFIX}{id}");
-        let payload = Payload { msg: text, aad: associated_data.as_bytes() };
-        let secret = self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| invalid())?;
-        String::from_utf8(secret).map(Zeroizing::new).map_err(|_| invalid())
+        let payload = Payload { msg: ciphertext, aad: associated_data.as_bytes() };
+        let secret = self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| unseal_error())?;
+        String::from_utf8(secret).map(Zeroizing::new).map_err(|_| unseal_error())
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {
@@ -120,15 +120,15 @@ mod tests {
     fn secret_opens_only_with_its_key_and_id() {
         let dir = tempfile::tempdir().expect("a directory");
         let key = SealingKey::create(&dir.path().join("a")).expect("created");
-        let other = SealingKey::create(&dir.path().join("b")).expect("created");
+        let other_key = SealingKey::create(&dir.path().join("b")).expect("created");
         let sealed = key.seal("AKIA1", "secret").expect("sealed");
         assert_eq!(key.open("AKIA1", &sealed).expect("opens").as_str(), "secret");
         assert!(key.open("AKIA2", &sealed).is_err());
-        assert!(other.open("AKIA1", &sealed).is_err());
+        assert!(other_key.open("AKIA1", &sealed).is_err());
         for index in 0..sealed.len() {
-            let mut changed = sealed.clone();
-            changed[index] ^= 1;
-            assert!(key.open("AKIA1", &changed).is_err(), "byte {index}");
+            let mut corrupt_secret = sealed.clone();
+            corrupt_secret[index] ^= 1;
+            assert!(key.open("AKIA1", &corrupt_secret).is_err(), "byte {index}");
             assert!(key.open("AKIA1", &sealed[..index]).is_err(), "cut at {index}");
         }
         assert!(!sealed.windows(6).any(|window| window == b"secret"));
