@@ -76,7 +76,7 @@ impl ConfigNode {
         match DeTable::parse(text) {
             Ok(table) => {
                 let span = table.span();
-                Ok(Self { value: converter.table(table.into_inner())?, origin: converter.origin(span.start) })
+                Ok(Self { value: converter.convert_table(table.into_inner())?, origin: converter.origin(span.start) })
             }
             Err(error) => {
                 let offset = error.span().map_or(text.len(), |span| span.start);
@@ -159,14 +159,14 @@ struct TomlConverter<'t> {
 
 impl TomlConverter<'_> {
     fn origin(&self, offset: usize) -> ValueOrigin {
-        let before = self.text.get(..offset).unwrap_or(self.text);
-        let line = before.matches('\n').count() + 1;
-        let column = before.rsplit('\n').next().map_or(0, |last| last.chars().count()) + 1;
+        let prefix = self.text.get(..offset).unwrap_or(self.text);
+        let line = prefix.matches('\n').count() + 1;
+        let column = prefix.rsplit('\n').next().map_or(0, |last_line| last_line.chars().count()) + 1;
         ValueOrigin::File { path: Arc::clone(&self.path), line, column }
     }
 
-    fn table(&self, table: DeTable<'_>) -> Result<ConfigValue, ConfigProblem> {
-        let mut out = BTreeMap::new();
+    fn convert_table(&self, table: DeTable<'_>) -> Result<ConfigValue, ConfigProblem> {
+        let mut nodes = BTreeMap::new();
         for (key, value) in table {
             // Errors point to the name of a section, but to the value of any other key.
             let span = match value.get_ref() {
@@ -175,13 +175,13 @@ impl TomlConverter<'_> {
             };
             let origin = self.origin(span.start);
             let name = key.into_inner().into_owned();
-            let value = self.value(value.into_inner(), &origin)?;
-            out.insert(name, ConfigNode { value, origin });
+            let value = self.convert_value(value.into_inner(), &origin)?;
+            nodes.insert(name, ConfigNode { value, origin });
         }
-        Ok(ConfigValue::Table(out))
+        Ok(ConfigValue::Table(nodes))
     }
 
-    fn value(&self, value: DeValue<'_>, origin: &ValueOrigin) -> Result<ConfigValue, ConfigProblem> {
+    fn convert_value(&self, value: DeValue<'_>, origin: &ValueOrigin) -> Result<ConfigValue, ConfigProblem> {
         let out_of_range = |text: &str| ConfigProblem {
             origin: origin.clone(),
             key: Vec::new(),
@@ -200,11 +200,11 @@ impl TomlConverter<'_> {
             DeValue::Array(array) => {
                 let nodes = array.into_iter().map(|element| {
                     let origin = self.origin(element.span().start);
-                    Ok(ConfigNode { value: self.value(element.into_inner(), &origin)?, origin })
+                    Ok(ConfigNode { value: self.convert_value(element.into_inner(), &origin)?, origin })
                 });
                 ConfigValue::Array(nodes.collect::<Result<_, ConfigProblem>>()?)
             }
-            DeValue::Table(table) => self.table(table)?,
+            DeValue::Table(table) => self.convert_table(table)?,
         })
     }
 }

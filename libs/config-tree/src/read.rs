@@ -66,21 +66,23 @@ impl<'n> NodeDeserializer<'n> {
     }
 
     fn table(self, table: &'n BTreeMap<String, ConfigNode>) -> TableAccess<'n> {
-        TableAccess { rest: table.iter(), value: None }
+        TableAccess { entries: table.iter(), value: None }
     }
 
-    /// Fails if the table has a key that is not in `known`.
+    /// Fails if the table has a key that is not in `known_keys`.
     fn check_keys(
         &self,
         table: &BTreeMap<String, ConfigNode>,
-        known: &'static [&'static str],
+        known_keys: &'static [&'static str],
     ) -> Result<(), TreeDeserializeError> {
-        let Some((key, node)) = table.iter().find(|(key, _)| !known.contains(&key.as_str())) else { return Ok(()) };
+        let Some((key, node)) = table.iter().find(|(key, _)| !known_keys.contains(&key.as_str())) else {
+            return Ok(());
+        };
         let location = self.section.map(|name| format!(" in [{name}]")).unwrap_or_default();
-        let advice = match closest_key(key, known) {
+        let advice = match closest_key(key, known_keys) {
             Some(suggestion) => format!("did you mean {suggestion:?}?"),
-            None if known.is_empty() => "this section has no keys".to_owned(),
-            None => format!("known keys: {}", known.join(", ")),
+            None if known_keys.is_empty() => "this section has no keys".to_owned(),
+            None => format!("known keys: {}", known_keys.join(", ")),
         };
         let message = format!("unknown key {key:?}{location}; {advice}");
         Err(TreeDeserializeError { message, keys: Vec::new(), origin: Some(node.origin.clone()), names_key: true })
@@ -88,9 +90,9 @@ impl<'n> NodeDeserializer<'n> {
 }
 
 /// Returns the known key closest to `key`, if it is close enough to be a typo.
-fn closest_key(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
-    let scored = known.iter().map(|known| (strsim::damerau_levenshtein(&key.to_lowercase(), known), *known));
-    let (distance, name) = scored.min()?;
+fn closest_key(key: &str, known_keys: &'static [&'static str]) -> Option<&'static str> {
+    let distances = known_keys.iter().map(|name| (strsim::damerau_levenshtein(&key.to_lowercase(), name), *name));
+    let (distance, name) = distances.min()?;
     (distance <= 1 + key.chars().count() / 3).then_some(name)
 }
 
@@ -122,7 +124,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
             ConfigValue::Float(float) => visitor.visit_f64(*float),
             ConfigValue::String(text) => visitor.visit_str(text),
             ConfigValue::Text(text) => visitor.visit_str(text.trim()),
-            ConfigValue::Array(nodes) => visitor.visit_seq(ArrayAccess { rest: nodes.iter() }),
+            ConfigValue::Array(nodes) => visitor.visit_seq(ArrayAccess { entries: nodes.iter() }),
             ConfigValue::Table(table) => visitor.visit_map(self.table(table)),
         }
     }
@@ -164,7 +166,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
                         origin: self.node.origin.clone(),
                     })
                     .collect();
-                visitor.visit_seq(ArrayAccess { rest: nodes.iter() })
+                visitor.visit_seq(ArrayAccess { entries: nodes.iter() })
             }
             None => self.deserialize_any(visitor),
         }
@@ -204,7 +206,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
 }
 
 struct ArrayAccess<'n> {
-    rest: std::slice::Iter<'n, ConfigNode>,
+    entries: std::slice::Iter<'n, ConfigNode>,
 }
 
 impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
@@ -214,7 +216,7 @@ impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
         &mut self,
         seed: T,
     ) -> Result<Option<T::Value>, TreeDeserializeError> {
-        let Some(node) = self.rest.next() else { return Ok(None) };
+        let Some(node) = self.entries.next() else { return Ok(None) };
         seed.deserialize(NodeDeserializer { node, section: None })
             .map(Some)
             .map_err(|error| error.with_location(None, &node.origin))
@@ -222,7 +224,7 @@ impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
 }
 
 struct TableAccess<'n> {
-    rest: std::collections::btree_map::Iter<'n, String, ConfigNode>,
+    entries: std::collections::btree_map::Iter<'n, String, ConfigNode>,
     value: Option<(&'n str, &'n ConfigNode)>,
 }
 
@@ -230,7 +232,7 @@ impl<'de> de::MapAccess<'de> for TableAccess<'_> {
     type Error = TreeDeserializeError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, TreeDeserializeError> {
-        let Some((key, node)) = self.rest.next() else { return Ok(None) };
+        let Some((key, node)) = self.entries.next() else { return Ok(None) };
         self.value = Some((key, node));
         seed.deserialize(key.as_str().into_deserializer()).map(Some)
     }
