@@ -52,7 +52,7 @@ impl TlsSettings {
 
     /// Checks that the files are usable, and returns warnings about problems that do not prevent serving.
     pub fn check_files(&self) -> Result<Vec<String>, TlsError> {
-        self.load().map(|identity| self.warnings(&identity))
+        self.load().map(|certificate| self.warnings(&certificate))
     }
 
     /// Returns the configuration of a server for a protocol other than HTTP.
@@ -75,8 +75,8 @@ impl TlsSettings {
         Ok(builder.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(certificate)))
     }
 
-    pub(crate) fn warnings(&self, identity: &LoadedCertificate) -> Vec<String> {
-        let rejection_reason = identity.rejection_reason(SystemTime::now());
+    pub(crate) fn warnings(&self, certificate: &LoadedCertificate) -> Vec<String> {
+        let rejection_reason = certificate.rejection_reason(SystemTime::now());
         let mut warnings: Vec<_> = rejection_reason
             .into_iter()
             .map(|rejection_reason| format!("{}: {rejection_reason}", self.certificate.display()))
@@ -103,31 +103,32 @@ impl TlsSettings {
         if keys.is_empty() {
             return Err(file_error(&self.key, "holds no private key; is it the certificate?"));
         }
-        let parsed: Result<Vec<_>, _> = chain.iter().map(|certificate| Certificate::from_der(certificate)).collect();
-        let parsed =
-            parsed.map_err(|error| file_error(&self.certificate, format!("holds a damaged certificate: {error}")))?;
+        let certificates: Result<Vec<_>, _> =
+            chain.iter().map(|certificate| Certificate::from_der(certificate)).collect();
+        let certificates = certificates
+            .map_err(|error| file_error(&self.certificate, format!("holds a damaged certificate: {error}")))?;
         let provider = rustls::crypto::ring::default_provider();
         // Either file may contain extra entries, so search for a matching pair.
-        let mut unusable = None;
+        let mut key_error = None;
         for key in keys {
             let key = match provider.key_provider.load_private_key(key) {
                 Ok(key) => key,
                 Err(error) => {
-                    unusable = Some(error);
+                    key_error = Some(error);
                     continue;
                 }
             };
-            let Some(index) = find_leaf(&parsed, &*key) else { continue };
-            let leaf = parsed[index].tbs_certificate();
+            let Some(index) = find_leaf(&certificates, &*key) else { continue };
+            let leaf = certificates[index].tbs_certificate();
             let validity = leaf.validity();
             return Ok(LoadedCertificate {
-                valid_from: time(validity.not_before),
-                expires: time(validity.not_after),
+                valid_from: to_system_time(validity.not_before),
+                expires: to_system_time(validity.not_after),
                 has_alt_names: leaf.filter_extensions::<x509_cert::ext::pkix::SubjectAltName>().next().is_some(),
-                certified: Arc::new(CertifiedKey::new(sort_chain(chain, &parsed, index), key)),
+                certified: Arc::new(CertifiedKey::new(sort_chain(chain, &certificates, index), key)),
             });
         }
-        let cause = unusable.map_or_else(
+        let cause = key_error.map_or_else(
             || format!("is not the key of a certificate in {}", self.certificate.display()),
             |error| format!("has a key that cannot be used: {error}; {SUPPORTED_KEYS}"),
         );
@@ -138,16 +139,17 @@ impl TlsSettings {
 impl LoadedCertificate {
     /// Returns the reason why clients would reject the certificate, if any.
     pub(crate) fn rejection_reason(&self, now: SystemTime) -> Option<String> {
-        let date = |time| humantime::format_rfc3339_seconds(time).to_string().replace('T', " ").replace('Z', " UTC");
+        let format_date =
+            |time| humantime::format_rfc3339_seconds(time).to_string().replace('T', " ").replace('Z', " UTC");
         if self.expires <= now {
-            return Some(format!("the certificate expired at {}; clients refuse it", date(self.expires)));
+            return Some(format!("the certificate expired at {}; clients refuse it", format_date(self.expires)));
         }
         if self.valid_from > now {
-            let from = date(self.valid_from);
+            let from = format_date(self.valid_from);
             return Some(format!("the certificate is not valid before {from}; is the clock of this machine right?"));
         }
-        let unnamed = "the certificate has no subjectAltName, without which browsers and Prometheus refuse it";
-        (!self.has_alt_names).then(|| unnamed.to_owned())
+        let message = "the certificate has no subjectAltName, without which browsers and Prometheus refuse it";
+        (!self.has_alt_names).then(|| message.to_owned())
     }
 }
 
@@ -164,14 +166,14 @@ fn find_leaf(chain: &[Certificate], key: &dyn SigningKey) -> Option<usize> {
 /// Orders a chain as clients require: the certificate at `leaf` first, and each one followed by its issuer.
 fn sort_chain(
     chain: Vec<CertificateDer<'static>>,
-    parsed: &[Certificate],
+    certificates: &[Certificate],
     leaf: usize,
 ) -> Vec<CertificateDer<'static>> {
     let mut rest: Vec<usize> = (0..chain.len()).filter(|index| *index != leaf).collect();
     let mut order = vec![leaf];
     while let Some(issuer) = order.last().and_then(|last| {
-        let issuer = parsed[*last].tbs_certificate().issuer();
-        rest.iter().position(|index| parsed[*index].tbs_certificate().subject() == issuer)
+        let issuer = certificates[*last].tbs_certificate().issuer();
+        rest.iter().position(|index| certificates[*index].tbs_certificate().subject() == issuer)
     }) {
         order.push(rest.remove(issuer));
     }
@@ -179,7 +181,7 @@ fn sort_chain(
     order.into_iter().map(|index| chain[index].clone()).collect()
 }
 
-fn time(time: x509_cert::time::Time) -> SystemTime {
+fn to_system_time(time: x509_cert::time::Time) -> SystemTime {
     // 9999-12-31 stands for "never".
     SystemTime::UNIX_EPOCH + time.to_unix_duration().min(Duration::from_secs(253_402_300_799))
 }

@@ -24,9 +24,10 @@ impl InterimRequest {
     /// Requests the interim response if needed. Must be called after the headers are read and before the response is
     /// written.
     pub(crate) fn request_if_expected<B: Body>(&self, request: &Request<B>) {
-        let expects = request.headers().get(EXPECT);
-        let expects = expects.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
-        if expects && request.version() == Version::HTTP_11 && request.body().is_end_stream() {
+        let expects_continue = request.headers().get(EXPECT);
+        let expects_continue =
+            expects_continue.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
+        if expects_continue && request.version() == Version::HTTP_11 && request.body().is_end_stream() {
             self.0.store(true, Ordering::Relaxed);
         }
     }
@@ -35,29 +36,29 @@ impl InterimRequest {
 /// A stream that writes a requested interim response before the next response.
 pub(crate) struct InterimStream<S> {
     stream: S,
-    requested: InterimRequest,
+    interim_request: InterimRequest,
     /// The unwritten part of the interim response.
     remaining: &'static [u8],
     /// Whether all earlier writes were flushed. If not, the response to a pipelined request is in progress and must not
     /// be split.
-    flushed: bool,
+    is_flushed: bool,
 }
 
 impl<S: AsyncWrite + Unpin> InterimStream<S> {
-    pub(crate) fn new(stream: S, requested: InterimRequest) -> Self {
-        Self { stream, requested, remaining: &[], flushed: true }
+    pub(crate) fn new(stream: S, interim_request: InterimRequest) -> Self {
+        Self { stream, interim_request, remaining: &[], is_flushed: true }
     }
 
     fn poll_interim(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.requested.0.swap(false, Ordering::Relaxed) && self.flushed {
+        if self.interim_request.0.swap(false, Ordering::Relaxed) && self.is_flushed {
             self.remaining = CONTINUE;
         }
         while !self.remaining.is_empty() {
-            let written = ready!(Pin::new(&mut self.stream).poll_write(context, self.remaining))?;
-            if written == 0 {
+            let bytes_written = ready!(Pin::new(&mut self.stream).poll_write(context, self.remaining))?;
+            if bytes_written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.remaining = &self.remaining[written..];
+            self.remaining = &self.remaining[bytes_written..];
         }
         Poll::Ready(Ok(()))
     }
@@ -76,7 +77,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for InterimStream<S> {
 impl<S: AsyncWrite + Unpin> AsyncWrite for InterimStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(context))?;
-        self.flushed = false;
+        self.is_flushed = false;
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -86,7 +87,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for InterimStream<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(context))?;
-        self.flushed = false;
+        self.is_flushed = false;
         Pin::new(&mut self.stream).poll_write_vectored(context, slices)
     }
 
@@ -98,7 +99,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for InterimStream<S> {
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         ready!(self.poll_interim(context))?;
         ready!(Pin::new(&mut self.stream).poll_flush(context))?;
-        self.flushed = true;
+        self.is_flushed = true;
         Poll::Ready(Ok(()))
     }
 
@@ -116,7 +117,7 @@ mod tests {
 
     #[test]
     fn only_empty_http11_body_needs_interim_response() {
-        let requested = |expect: &str, version, body: &'static [u8]| {
+        let needs_interim = |expect: &str, version, body: &'static [u8]| {
             let request = Request::builder().version(version).header(EXPECT, expect);
             let flag = InterimRequest::default();
             flag.request_if_expected(
@@ -124,24 +125,24 @@ mod tests {
             );
             flag.0.load(Ordering::Relaxed)
         };
-        assert!(requested("100-Continue", Version::HTTP_11, b""));
-        assert!(!requested("100-continue", Version::HTTP_11, b"x"), "hyper handles requests with a body");
-        assert!(!requested("100-continue", Version::HTTP_10, b"") && !requested("", Version::HTTP_11, b""));
+        assert!(needs_interim("100-Continue", Version::HTTP_11, b""));
+        assert!(!needs_interim("100-continue", Version::HTTP_11, b"x"), "hyper handles requests with a body");
+        assert!(!needs_interim("100-continue", Version::HTTP_10, b"") && !needs_interim("", Version::HTTP_11, b""));
     }
 
     #[tokio::test]
     async fn interim_response_never_splits_a_response() {
         let (mut peer, server) = tokio::io::duplex(1024);
-        let requested = InterimRequest::default();
-        let mut server = InterimStream::new(server, requested.clone());
+        let interim_request = InterimRequest::default();
+        let mut server = InterimStream::new(server, interim_request.clone());
         let request = Request::builder().header(EXPECT, "100-continue").body(Empty::<bytes::Bytes>::new());
         let request = request.expect("a valid request");
-        requested.request_if_expected(&request);
+        interim_request.request_if_expected(&request);
         server.write_all(b"first half, ").await.expect("the write succeeds");
-        requested.request_if_expected(&request);
+        interim_request.request_if_expected(&request);
         server.write_all(b"second half").await.expect("the write succeeds");
         server.flush().await.expect("the write succeeds");
-        requested.request_if_expected(&request);
+        interim_request.request_if_expected(&request);
         server.flush().await.expect("the write succeeds");
         drop(server);
         let mut received = String::new();
@@ -152,11 +153,11 @@ mod tests {
 
     #[tokio::test]
     async fn interim_response_precedes_a_vectored_write() {
-        let requested = InterimRequest::default();
-        let mut server = InterimStream::new(Vec::new(), requested.clone());
+        let interim_request = InterimRequest::default();
+        let mut server = InterimStream::new(Vec::new(), interim_request.clone());
         assert!(server.is_write_vectored());
         for _ in 0..2 {
-            requested.0.store(true, Ordering::Relaxed);
+            interim_request.0.store(true, Ordering::Relaxed);
             assert_eq!(server.write_vectored(&[IoSlice::new(b"a"), IoSlice::new(b"b")]).await.expect("writes"), 2);
         }
         assert_eq!(server.stream, [CONTINUE, b"abab"].concat());

@@ -126,20 +126,20 @@ pub async fn accept<F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let permits = Arc::new(Semaphore::new(limits.connections));
-    let addresses = AddressLimiter::new(limits.connections_per_address);
+    let limiter = AddressLimiter::new(limits.connections_per_address);
     let tracker = TaskTracker::new();
     loop {
-        let accepted = async {
+        let incoming = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
             (permit, listener.accept().await)
         };
-        let (permit, accepted) = tokio::select! {
+        let (permit, incoming) = tokio::select! {
             () = stop.cancelled() => break,
-            accepted = accepted => accepted,
+            incoming = incoming => incoming,
         };
-        match accepted {
+        match incoming {
             Ok((stream, peer)) => {
-                let Some(slot) = addresses.try_acquire(peer.ip()) else {
+                let Some(slot) = limiter.try_acquire(peer.ip()) else {
                     metrics.refused.inc();
                     debug!(%peer, "connection limit of the address reached");
                     continue;
@@ -148,12 +148,12 @@ pub async fn accept<F>(
                     debug!(%peer, %error, "connection lost during setup");
                     continue;
                 }
-                let served = serve(stream, peer);
-                let open = metrics.open.clone();
+                let connection = serve(stream, peer);
+                let open_connections = metrics.open.clone();
                 tracker.spawn(async move {
-                    open.inc();
-                    served.await;
-                    open.dec();
+                    open_connections.inc();
+                    connection.await;
+                    open_connections.dec();
                     drop((permit, slot));
                 });
             }

@@ -24,13 +24,13 @@ impl Networks {
 impl TryFrom<Vec<String>> for Networks {
     type Error = String;
 
-    fn try_from(texts: Vec<String>) -> Result<Self, String> {
-        let network = |text: String| {
+    fn try_from(entries: Vec<String>) -> Result<Self, String> {
+        let parse_network = |text: String| {
             let address = text.trim().parse::<IpAddr>().map(IpNet::from);
-            let invalid = |_| format!("{text:?} is not a network; use the form 10.0.0.0/8, or an address");
-            address.or_else(|_| text.trim().parse().map_err(invalid))
+            let invalid_network = |_| format!("{text:?} is not a network; use the form 10.0.0.0/8, or an address");
+            address.or_else(|_| text.trim().parse().map_err(invalid_network))
         };
-        texts.into_iter().map(network).collect::<Result<_, _>>().map(Self)
+        entries.into_iter().map(parse_network).collect::<Result<_, _>>().map(Self)
     }
 }
 
@@ -46,9 +46,9 @@ mod tests {
 
     #[test]
     fn networks_parse_and_invalid_entries_are_reported() {
-        let texts = ["10.0.0.7/8", " 192.0.2.7 ", "fd00::/8"].map(str::to_owned).to_vec();
-        let networks = Networks::try_from(texts).expect("valid networks");
-        for (address, contained) in [
+        let entries = ["10.0.0.7/8", " 192.0.2.7 ", "fd00::/8"].map(str::to_owned).to_vec();
+        let networks = Networks::try_from(entries).expect("valid networks");
+        for (address, expected) in [
             ("10.255.0.1", true),
             ("::ffff:10.0.0.1", true),
             ("192.0.2.7", true),
@@ -56,11 +56,11 @@ mod tests {
             ("fd12::1", true),
             ("::1", false),
         ] {
-            assert_eq!(networks.contains(address.parse().expect("an address")), contained, "{address}");
+            assert_eq!(networks.contains(address.parse().expect("an address")), expected, "{address}");
         }
-        for invalid in ["10.0.0.0/33", "example.com", "", "10.0.0.0/255.0.0.0"] {
-            let error = Networks::try_from(vec![invalid.to_owned()]).expect_err("an invalid network must be rejected");
-            assert!(error.contains(&format!("{invalid:?}")), "{error}");
+        for input in ["10.0.0.0/33", "example.com", "", "10.0.0.0/255.0.0.0"] {
+            let error = Networks::try_from(vec![input.to_owned()]).expect_err("an invalid network must be rejected");
+            assert!(error.contains(&format!("{input:?}")), "{error}");
         }
         assert!(!Networks::default().contains(IpAddr::from([127, 0, 0, 1])));
     }

@@ -26,13 +26,13 @@ pub struct MinBodyRate {
 #[derive(Debug)]
 pub struct PacedBody<B> {
     body: B,
-    pace: MinBodyRate,
-    received: u64,
+    min_rate: MinBodyRate,
+    bytes_received: u64,
     /// The metric that counts the bytes of all bodies.
     counter: Counter,
-    waited: Duration,
+    wait_time: Duration,
     /// The start of the current wait for the client, if any.
-    since: Option<Instant>,
+    wait_start: Option<Instant>,
     deadline: Pin<Box<Sleep>>,
 }
 
@@ -62,9 +62,9 @@ impl<E: Error + 'static> Error for BodyError<E> {
 }
 
 impl<B> PacedBody<B> {
-    pub fn new(body: B, pace: MinBodyRate, counter: Counter) -> Self {
-        let deadline = Box::pin(tokio::time::sleep(pace.grace));
-        Self { body, pace, received: 0, counter, waited: Duration::ZERO, since: None, deadline }
+    pub fn new(body: B, min_rate: MinBodyRate, counter: Counter) -> Self {
+        let deadline = Box::pin(tokio::time::sleep(min_rate.grace));
+        Self { body, min_rate, bytes_received: 0, counter, wait_time: Duration::ZERO, wait_start: None, deadline }
     }
 }
 
@@ -79,20 +79,20 @@ impl<B: Body<Data = Bytes> + Unpin> Body for PacedBody<B> {
         let this = &mut *self;
         match Pin::new(&mut this.body).poll_frame(context) {
             Poll::Ready(frame) => {
-                if let Some(since) = this.since.take() {
-                    this.waited += since.elapsed();
+                if let Some(wait_start) = this.wait_start.take() {
+                    this.wait_time += wait_start.elapsed();
                 }
                 let data = frame.as_ref().and_then(|frame| frame.as_ref().ok()).and_then(Frame::data_ref);
                 let length = data.map_or(0, |data| data.len() as u64);
-                this.received += length;
+                this.bytes_received += length;
                 this.counter.inc_by(length);
                 Poll::Ready(frame.map(|frame| frame.map_err(BodyError::Broken)))
             }
             Poll::Pending => {
-                let since = *this.since.get_or_insert_with(Instant::now);
-                let allowance = Duration::from_secs_f64(this.received as f64 / this.pace.rate as f64);
-                let remaining = (this.pace.grace + allowance).saturating_sub(this.waited);
-                this.deadline.as_mut().reset(since + remaining);
+                let wait_start = *this.wait_start.get_or_insert_with(Instant::now);
+                let allowance = Duration::from_secs_f64(this.bytes_received as f64 / this.min_rate.rate as f64);
+                let remaining_time = (this.min_rate.grace + allowance).saturating_sub(this.wait_time);
+                this.deadline.as_mut().reset(wait_start + remaining_time);
                 match this.deadline.as_mut().poll(context) {
                     Poll::Ready(()) => Poll::Ready(Some(Err(BodyError::TooSlow))),
                     Poll::Pending => Poll::Pending,
@@ -119,42 +119,42 @@ mod tests {
 
     use super::*;
 
-    const PACE: MinBodyRate = MinBodyRate { rate: 100, grace: Duration::from_secs(10) };
+    const MIN_RATE: MinBodyRate = MinBodyRate { rate: 100, grace: Duration::from_secs(10) };
 
-    /// Sends `pieces` frames of ten bytes, one per `interval`, and returns the number of bytes received.
-    async fn received(pieces: usize, interval: Duration) -> Result<usize, BodyError<Infallible>> {
-        let pieces = stream::iter(0..pieces).then(move |_| async move {
+    /// Sends `frame_count` frames of ten bytes, one per `interval`, and returns the number of bytes received.
+    async fn send_body(frame_count: usize, interval: Duration) -> Result<usize, BodyError<Infallible>> {
+        let frames = stream::iter(0..frame_count).then(move |_| async move {
             tokio::time::sleep(interval).await;
             Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[0; 10])))
         });
-        let paced = PacedBody::new(StreamBody::new(Box::pin(pieces)), PACE, Counter::default());
-        paced.collect().await.map(|body| body.to_bytes().len())
+        let paced_body = PacedBody::new(StreamBody::new(Box::pin(frames)), MIN_RATE, Counter::default());
+        paced_body.collect().await.map(|body| body.to_bytes().len())
     }
 
     #[tokio::test(start_paused = true)]
     async fn client_at_minimum_rate_is_never_cut_off() {
         assert_eq!(
-            received(10_000, Duration::from_millis(100)).await.expect("the minimum rate is sufficient"),
+            send_body(10_000, Duration::from_millis(100)).await.expect("the minimum rate is sufficient"),
             100_000
         );
-        assert_eq!(received(1, Duration::from_secs(9)).await.expect("within the grace time"), 10);
+        assert_eq!(send_body(1, Duration::from_secs(9)).await.expect("within the grace time"), 10);
     }
 
     #[tokio::test(start_paused = true)]
     async fn slow_client_is_cut_off() {
         let started = Instant::now();
         // Each second of waiting brings ten bytes, which earn only a tenth of a second.
-        assert!(matches!(received(10_000, Duration::from_secs(1)).await, Err(BodyError::TooSlow)));
+        assert!(matches!(send_body(10_000, Duration::from_secs(1)).await, Err(BodyError::TooSlow)));
         assert_eq!(started.elapsed().as_secs(), 11);
     }
 
     #[tokio::test(start_paused = true)]
     async fn slow_handler_does_not_count_against_the_client() {
-        let pieces = stream::iter((0..10).map(|_| Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))));
+        let frames = stream::iter((0..10).map(|_| Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))));
         let counter = Counter::default();
-        let mut paced = PacedBody::new(StreamBody::new(pieces), PACE, counter.clone());
+        let mut paced_body = PacedBody::new(StreamBody::new(frames), MIN_RATE, counter.clone());
         let mut count = 0;
-        while let Some(frame) = paced.frame().await {
+        while let Some(frame) = paced_body.frame().await {
             frame.expect("the frame is ready");
             count += 1;
             tokio::time::sleep(Duration::from_secs(60)).await;
@@ -165,6 +165,6 @@ mod tests {
     #[tokio::test]
     async fn size_hint_is_preserved() {
         let body = http_body_util::Full::new(Bytes::from_static(b"abc"));
-        assert_eq!(PacedBody::new(body, PACE, Counter::default()).size_hint().exact(), Some(3));
+        assert_eq!(PacedBody::new(body, MIN_RATE, Counter::default()).size_hint().exact(), Some(3));
     }
 }

@@ -74,8 +74,8 @@ pub fn authority<B>(request: &Request<B>) -> Option<Authority> {
 fn host_is_literal<B>(request: &Request<B>) -> bool {
     let Some(authority) = authority(request) else { return request.version() < Version::HTTP_11 };
     let host = authority.host();
-    let bare = host.trim_start_matches('[').trim_end_matches(']');
-    host.eq_ignore_ascii_case("localhost") || bare.parse::<IpAddr>().is_ok()
+    let unbracketed_host = host.trim_start_matches('[').trim_end_matches(']');
+    host.eq_ignore_ascii_case("localhost") || unbracketed_host.parse::<IpAddr>().is_ok()
 }
 
 #[cfg(test)]
@@ -94,17 +94,17 @@ mod tests {
     fn proxied_or_rebound_requests_are_not_trusted() {
         let networks = Networks::try_from(vec!["10.1.0.0/16".to_owned()]).expect("a network");
         let peer = |address: &str| HttpPeer { address: address.parse().expect("an address"), tls: None };
-        let [local, listed, other] = ["127.0.0.1:9", "[::ffff:10.1.2.3]:9", "10.2.0.1:9"].map(peer);
+        let [local_peer, trusted_peer, untrusted_peer] = ["127.0.0.1:9", "[::ffff:10.1.2.3]:9", "10.2.0.1:9"].map(peer);
         let tls = Some(TlsSession { version: "TLSv1.3", cipher: "-" });
         let by_address = request(&[("host", "10.1.0.1:8030")]);
         let by_name = request(&[("host", "nn1.example:8030")]);
-        assert!(local.is_trusted(&by_address, &networks) && listed.is_trusted(&by_address, &networks));
-        assert!(!other.is_trusted(&by_address, &networks));
-        assert!(!local.is_trusted(&by_name, &networks), "a host name without TLS allows DNS rebinding");
-        assert!(HttpPeer { tls, ..listed }.is_trusted(&by_name, &networks), "TLS authenticates the host name");
+        assert!(local_peer.is_trusted(&by_address, &networks) && trusted_peer.is_trusted(&by_address, &networks));
+        assert!(!untrusted_peer.is_trusted(&by_address, &networks));
+        assert!(!local_peer.is_trusted(&by_name, &networks), "a host name without TLS allows DNS rebinding");
+        assert!(HttpPeer { tls, ..trusted_peer }.is_trusted(&by_name, &networks), "TLS authenticates the host name");
         for name in ["forwarded", "x-forwarded-for", "x-real-ip", "via"] {
             let forwarded = request(&[("host", "127.0.0.1"), (name, "127.0.0.1")]);
-            assert!(!local.is_trusted(&forwarded, &networks), "{name}");
+            assert!(!local_peer.is_trusted(&forwarded, &networks), "{name}");
         }
     }
 

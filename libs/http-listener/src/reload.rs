@@ -33,11 +33,11 @@ struct CertificateResolver {
 
 #[derive(Debug)]
 struct ReloadState {
-    identity: LoadedCertificate,
+    certificate: LoadedCertificate,
     /// The fingerprint of the files that were last loaded or rejected.
-    files: u64,
+    files_hash: u64,
     /// The fingerprint of changed files, which the next check must confirm.
-    changed: Option<u64>,
+    pending_hash: Option<u64>,
     problem: Option<String>,
 }
 
@@ -66,18 +66,18 @@ impl CertificateStatus {
 impl ServerCertificate {
     /// Loads the files. An expired certificate is served with a logged warning, because some clients still accept it.
     pub fn open(settings: &TlsSettings) -> Result<Self, TlsError> {
-        let files = fingerprint(settings);
-        let identity = settings.load()?;
-        for warning in settings.warnings(&identity) {
+        let files_hash = fingerprint(settings);
+        let certificate = settings.load()?;
+        for warning in settings.warnings(&certificate) {
             warn!("{warning}");
         }
-        let state = ReloadState { identity, files, changed: None, problem: None };
+        let state = ReloadState { certificate, files_hash, pending_hash: None, problem: None };
         Ok(Self(Arc::new(CertificateResolver { settings: settings.clone(), state: RwLock::new(state) })))
     }
 
     pub fn status(&self) -> CertificateStatus {
         let state = self.0.read();
-        let LoadedCertificate { valid_from, expires, .. } = state.identity;
+        let LoadedCertificate { valid_from, expires, .. } = state.certificate;
         CertificateStatus {
             file: self.0.settings.certificate.clone(),
             valid_from,
@@ -99,28 +99,29 @@ impl ServerCertificate {
 
     fn refresh(&self) {
         let CertificateResolver { settings, .. } = &*self.0;
-        let files = fingerprint(settings);
+        let files_hash = fingerprint(settings);
         let mut state = self.0.write();
-        if files == state.files {
-            state.changed = None;
+        if files_hash == state.files_hash {
+            state.pending_hash = None;
             return;
         }
-        if state.changed.replace(files) != Some(files) {
+        if state.pending_hash.replace(files_hash) != Some(files_hash) {
             return;
         }
-        (state.files, state.changed) = (files, None);
+        (state.files_hash, state.pending_hash) = (files_hash, None);
         let now = SystemTime::now();
-        let replacement =
-            settings.load().map_err(|error| error.to_string()).and_then(|new| match new.rejection_reason(now) {
-                Some(rejection_reason) if new.expires <= now && state.identity.expires > now => {
+        let replacement = settings.load().map_err(|error| error.to_string()).and_then(|candidate| {
+            match candidate.rejection_reason(now) {
+                Some(rejection_reason) if candidate.expires <= now && state.certificate.expires > now => {
                     Err(format!("{}: {rejection_reason}", settings.certificate.display()))
                 }
-                _ => Ok(new),
-            });
+                _ => Ok(candidate),
+            }
+        });
         match replacement {
-            Ok(identity) => {
+            Ok(certificate) => {
                 info!(file = %settings.certificate.display(), "certificate reloaded");
-                (state.identity, state.problem) = (identity, None);
+                (state.certificate, state.problem) = (certificate, None);
             }
             Err(problem) => {
                 warn!("{problem}; keeping the current certificate");
@@ -152,7 +153,7 @@ impl CertificateResolver {
 impl ResolvesServerCert for CertificateResolver {
     /// Returns the only certificate regardless of SNI. The client decides whether it matches.
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.read().identity.certified))
+        Some(Arc::clone(&self.read().certificate.certified))
     }
 }
 

@@ -46,11 +46,11 @@ impl HttpListener {
     {
         let Self { listener, certificate, limits, metrics } = self;
         let acceptor = certificate.as_ref().map(ServerCertificate::acceptor);
-        let stopped = stop.clone();
+        let connection_stop = stop.clone();
         let serve = |stream, address| {
             let acceptor = acceptor.clone();
             let handler = handler.clone();
-            let stop = stopped.clone();
+            let stop = connection_stop.clone();
             async move {
                 let Some((stream, tls)) = negotiate(stream, address, acceptor, limits.header_timeout).await else {
                     return;
@@ -59,10 +59,10 @@ impl HttpListener {
                 serve_connection(stream, address, limits, stop, move |request| handler(request, peer)).await;
             }
         };
-        let accepting = accept(listener, limits, metrics.clone(), stop, serve);
-        let Some(certificate) = certificate else { return accepting.await };
+        let accept_loop = accept(listener, limits, metrics.clone(), stop, serve);
+        let Some(certificate) = certificate else { return accept_loop.await };
         tokio::select! {
-            () = accepting => {}
+            () = accept_loop => {}
             never = certificate.watch(|status| metrics.observe(status)) => match never {},
         }
     }
@@ -76,17 +76,17 @@ async fn negotiate(
     timeout: Duration,
 ) -> Option<(Stream, Option<TlsSession>)> {
     let Some(acceptor) = acceptor else { return Some((Either::Left(stream), None)) };
-    let opened = async {
-        let mut first = [0];
-        if stream.peek(&mut first).await? == 1 && first[0] != HANDSHAKE {
+    let handshake = async {
+        let mut first_byte = [0];
+        if stream.peek(&mut first_byte).await? == 1 && first_byte[0] != HANDSHAKE {
             return Ok((Either::Left(stream), None));
         }
         let stream = acceptor.accept(stream).await?;
         let session = TlsSession::from_connection(stream.get_ref().1);
         Ok::<_, std::io::Error>((Either::Right(stream), Some(session)))
     };
-    match tokio::time::timeout(timeout, opened).await {
-        Ok(Ok(opened)) => Some(opened),
+    match tokio::time::timeout(timeout, handshake).await {
+        Ok(Ok(connection)) => Some(connection),
         Ok(Err(error)) => {
             debug!(%peer, %error, "TLS handshake failed");
             None

@@ -19,7 +19,7 @@ struct HelloServer {
     /// Notified when the handler receives a request.
     request_received: Arc<Notify>,
     stop: CancellationToken,
-    accepting: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
 }
 
 /// Starts a server that responds with "hello" once `gate` has a permit.
@@ -28,13 +28,13 @@ async fn serve(limits: HttpLimits, gate: Arc<Semaphore>) -> HelloServer {
     let address = listener.local_addr().expect("bound");
     let stop = CancellationToken::new();
     let metrics = HttpConnectionMetrics::default();
-    let stopped = stop.clone();
+    let connection_stop = stop.clone();
     let request_received = Arc::new(Notify::new());
     let notify = request_received.clone();
     let serve = move |stream, peer| {
         let gate = gate.clone();
         let notify = notify.clone();
-        serve_connection(stream, peer, limits, stopped.clone(), move |_: Request<Incoming>| {
+        serve_connection(stream, peer, limits, connection_stop.clone(), move |_: Request<Incoming>| {
             let gate = gate.clone();
             let notify = notify.clone();
             async move {
@@ -44,8 +44,8 @@ async fn serve(limits: HttpLimits, gate: Arc<Semaphore>) -> HelloServer {
             }
         })
     };
-    let accepting = tokio::spawn(accept(listener, limits, metrics.clone(), stop.clone(), serve));
-    HelloServer { address, metrics, request_received, stop, accepting }
+    let accept_task = tokio::spawn(accept(listener, limits, metrics.clone(), stop.clone(), serve));
+    HelloServer { address, metrics, request_received, stop, accept_task }
 }
 
 async fn get(stream: &mut TcpStream) -> String {
@@ -58,16 +58,20 @@ async fn get(stream: &mut TcpStream) -> String {
 #[tokio::test]
 async fn connection_over_address_limit_is_closed_and_counted() {
     let server = serve(LIMITS, Arc::new(Semaphore::new(9))).await;
-    let mut open = Vec::new();
+    let mut connections = Vec::new();
     for _ in 0..2 {
-        open.push(TcpStream::connect(server.address).await.expect("connects"));
+        connections.push(TcpStream::connect(server.address).await.expect("connects"));
     }
-    let mut third = TcpStream::connect(server.address).await.expect("the kernel connects");
-    assert_eq!(third.read(&mut [0; 1]).await.unwrap_or(0), 0, "the excess connection must be closed (invariant 1)");
+    let mut excess_connection = TcpStream::connect(server.address).await.expect("the kernel connects");
+    assert_eq!(
+        excess_connection.read(&mut [0; 1]).await.unwrap_or(0),
+        0,
+        "the excess connection must be closed (invariant 1)"
+    );
     assert_eq!(server.metrics.refused.get(), 1);
-    assert!(get(&mut open[0]).await.ends_with("hello"), "existing connections must still be served");
+    assert!(get(&mut connections[0]).await.ends_with("hello"), "existing connections must still be served");
     server.stop.cancel();
-    server.accepting.await.expect("the server task exits");
+    server.accept_task.await.expect("the server task exits");
     assert_eq!(server.metrics.open.get(), 0);
 }
 
@@ -79,7 +83,7 @@ async fn header_timeout_does_not_apply_between_requests() {
     let (mut client, server) = tokio::io::duplex(1 << 16);
     let peer = ([192, 0, 2, 1], 1).into();
     let handler = |_: Request<Incoming>| async { Response::new(Full::new(Bytes::from_static(b"hello"))) };
-    let serving = tokio::spawn(serve_connection(server, peer, limits, CancellationToken::new(), handler));
+    let server_task = tokio::spawn(serve_connection(server, peer, limits, CancellationToken::new(), handler));
     for _ in 0..3 {
         client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("the connection is open");
         let mut response = Vec::new();
@@ -101,20 +105,20 @@ async fn header_timeout_does_not_apply_between_requests() {
         "invariant 2: {:?}",
         started.elapsed()
     );
-    serving.await.expect("the server task exits");
+    server_task.await.expect("the server task exits");
 }
 
 #[tokio::test]
 async fn incomplete_headers_time_out() {
     let limits = HttpLimits { header_timeout: Duration::from_millis(50), ..LIMITS };
     let server = serve(limits, Arc::new(Semaphore::new(9))).await;
-    let mut slow = TcpStream::connect(server.address).await.expect("connects");
-    slow.write_all(b"GET / HTTP/1.1\r\nhost: ").await.expect("sent");
+    let mut slow_client = TcpStream::connect(server.address).await.expect("connects");
+    slow_client.write_all(b"GET / HTTP/1.1\r\nhost: ").await.expect("sent");
     let mut response = Vec::new();
-    slow.read_to_end(&mut response).await.expect("closed");
+    slow_client.read_to_end(&mut response).await.expect("closed");
     assert!(!response.ends_with(b"hello"), "incomplete headers must not be served (invariant 2)");
     server.stop.cancel();
-    server.accepting.await.expect("the server task exits");
+    server.accept_task.await.expect("the server task exits");
 }
 
 #[tokio::test(start_paused = true)]
@@ -136,7 +140,7 @@ async fn shutdown_waits_for_request_in_flight() {
     server.request_received.notified().await;
     server.stop.cancel();
     gate.add_permits(1);
-    server.accepting.await.expect("the server task exits");
+    server.accept_task.await.expect("the server task exits");
     let mut response = String::new();
     stream.read_to_string(&mut response).await.expect("read");
     assert!(response.ends_with("hello"), "invariant 3: {response}");
@@ -170,5 +174,5 @@ async fn empty_body_gets_100_continue() {
         assert!(response.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200"), "invariant 5: {response}");
     }
     server.stop.cancel();
-    server.accepting.await.expect("the server task exits");
+    server.accept_task.await.expect("the server task exits");
 }

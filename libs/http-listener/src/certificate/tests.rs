@@ -45,18 +45,18 @@ fn common_pem_variants_are_accepted() {
     let windows_text = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |text: &str| windows_text(text).encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
     let latin1 = [b"friendlyName: b\xfccher\n", certificate.as_bytes(), ENCRYPTED_KEYS[1].as_bytes()].concat();
-    let both = format!("{key}{certificate}");
+    let combined_pem = format!("{key}{certificate}");
     for (case, certificate, key) in [
         ("as written", certificate.clone().into_bytes(), key.clone().into_bytes()),
         ("by an editor on Windows", windows_text(&certificate).into(), windows_text(&key).into()),
         ("in UTF-16", utf16(&certificate), utf16(&key)),
-        ("one file for both", both.clone().into(), both.into()),
+        ("one file for both", combined_pem.clone().into(), combined_pem.into()),
         ("exported, with a friendlyName", latin1, key.into()),
         ("PKCS #1", PKCS1.into(), PKCS1.into()),
         ("SEC 1", SEC1.into(), SEC1.into()),
     ] {
-        let loaded = PemFiles::new(certificate, key).load();
-        assert_eq!(loaded.map(|identity| identity.rejection_reason(SystemTime::now())), Ok(None), "{case}");
+        let result = PemFiles::new(certificate, key).load();
+        assert_eq!(result.map(|identity| identity.rejection_reason(SystemTime::now())), Ok(None), "{case}");
     }
 }
 
@@ -87,13 +87,13 @@ fn unusable_files_are_reported_with_the_cause() {
     let (certificate, key) = self_signed(&parameters("a.example"));
     let (_, other_key) = self_signed(&parameters("a.example"));
     let passphrase = "key.pem: has a passphrase; remove it with: openssl pkey -in FILE -out NEW";
-    let damaged = certificate.replacen("MII", "M!I", 1);
+    let corrupt_pem = certificate.replacen("MII", "M!I", 1);
     for (certificate, key, expected) in [
         (key.as_str(), key.as_str(), "chain.pem: holds no certificate; is it the key?"),
         (&certificate, &certificate, "key.pem: holds no private key; is it the certificate?"),
         (&certificate, &other_key, "key.pem: is not the key of a certificate in chain.pem"),
         (&certificate[..300], &key, "chain.pem: is truncated: its last section has no END line"),
-        (&damaged, &key, "chain.pem: is damaged: "),
+        (&corrupt_pem, &key, "chain.pem: is damaged: "),
         (&certificate, ENCRYPTED_KEYS[0], passphrase),
         (&certificate, ENCRYPTED_KEYS[1], passphrase),
         ("\0\u{1}", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
@@ -116,15 +116,17 @@ fn certificate_that_clients_reject_causes_a_warning() {
             .expect("the test owns the file");
         files.settings.check_files().expect("usable").concat()
     };
-    let mut expired = parameters("a.example");
-    (expired.not_before, expired.not_after) = (rcgen::date_time_ymd(2001, 1, 1), rcgen::date_time_ymd(2002, 2, 3));
+    let mut expired_params = parameters("a.example");
+    (expired_params.not_before, expired_params.not_after) =
+        (rcgen::date_time_ymd(2001, 1, 1), rcgen::date_time_ymd(2002, 2, 3));
     assert!(
-        warnings(&expired)
+        warnings(&expired_params)
             .ends_with("chain.pem: the certificate expired at 2002-02-03 00:00:00 UTC; clients refuse it")
     );
-    let mut early = parameters("a.example");
-    (early.not_before, early.not_after) = (rcgen::date_time_ymd(2901, 1, 1), rcgen::date_time_ymd(2902, 2, 3));
-    assert!(warnings(&early).contains("not valid before 2901-01-01"));
+    let mut future_params = parameters("a.example");
+    (future_params.not_before, future_params.not_after) =
+        (rcgen::date_time_ymd(2901, 1, 1), rcgen::date_time_ymd(2902, 2, 3));
+    assert!(warnings(&future_params).contains("not valid before 2901-01-01"));
     assert!(warnings(&CertificateParams::default()).contains("no subjectAltName"));
     assert_eq!(warnings(&parameters("a.example")), "");
 }

@@ -8,8 +8,8 @@ fn write(settings: &TlsSettings, parameters: &CertificateParams) {
     std::fs::write(&settings.key, key.serialize_pem()).expect("written");
 }
 
-fn presented(certificate: &ServerCertificate) -> Vec<u8> {
-    certificate.0.read().identity.certified.cert[0].to_vec()
+fn served_der(certificate: &ServerCertificate) -> Vec<u8> {
+    certificate.0.read().certificate.certified.cert[0].to_vec()
 }
 
 #[test]
@@ -19,45 +19,48 @@ fn certificate_is_reloaded_once_its_files_are_stable() {
     let parameters = CertificateParams::new(vec!["a.example".to_owned()]).expect("a name");
     write(&settings, &parameters);
     let certificate = ServerCertificate::open(&settings).expect("usable");
-    let first = presented(&certificate);
+    let first = served_der(&certificate);
     certificate.refresh();
-    assert_eq!(presented(&certificate), first);
+    assert_eq!(served_der(&certificate), first);
 
     write(&settings, &parameters);
     certificate.refresh();
-    assert_eq!(presented(&certificate), first, "a change must not be loaded until it is stable");
+    assert_eq!(served_der(&certificate), first, "a change must not be loaded until it is stable");
     certificate.refresh();
-    let second = presented(&certificate);
+    let second = served_der(&certificate);
     assert!(
         second != first && certificate.status().problem.is_none(),
         "the new certificate must be served (invariant 6)"
     );
 
     // Unusable files are ignored, and reported until they are fixed.
-    let mut expired = parameters.clone();
-    expired.not_after = rcgen::date_time_ymd(2002, 2, 3);
+    let mut expired_params = parameters.clone();
+    expired_params.not_after = rcgen::date_time_ymd(2002, 2, 3);
     let truncate_key = |settings: &TlsSettings| std::fs::write(&settings.key, "").expect("written");
     for (corrupt, expected) in [
-        (&(|settings: &TlsSettings| write(settings, &expired)) as &dyn Fn(&TlsSettings), "expired at 2002-02-03"),
+        (
+            &(|settings: &TlsSettings| write(settings, &expired_params)) as &dyn Fn(&TlsSettings),
+            "expired at 2002-02-03",
+        ),
         (&truncate_key, "not a PEM file"),
         (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("removed"), "No such file"),
     ] {
         corrupt(&settings);
         certificate.refresh();
         certificate.refresh();
-        assert_eq!(presented(&certificate), second, "unusable files must be ignored (invariant 6)");
+        assert_eq!(served_der(&certificate), second, "unusable files must be ignored (invariant 6)");
         let problem = certificate.status().problem.expect(expected);
         assert!(problem.contains(expected), "{problem}");
     }
     write(&settings, &parameters);
     certificate.refresh();
     certificate.refresh();
-    assert!(presented(&certificate) != second && certificate.status().problem.is_none());
+    assert!(served_der(&certificate) != second && certificate.status().problem.is_none());
 }
 
 #[test]
 fn notice_is_three_weeks_or_a_quarter_of_the_lifetime() {
-    let day = |number: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(number * 24 * 3600);
+    let day = |days: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(days * 24 * 3600);
     let warns = |lifetime, today| {
         let status =
             CertificateStatus { file: PathBuf::new(), valid_from: day(0), expires: day(lifetime), problem: None };

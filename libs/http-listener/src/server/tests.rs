@@ -46,10 +46,10 @@ async fn handler_sees_whether_the_client_uses_tls() {
         let version = peer.tls.map_or("no TLS", |tls| tls.version);
         Response::new(Full::new(Bytes::from(format!("{version}."))))
     };
-    let running = tokio::spawn(server.run(stop.clone(), handler));
+    let server_task = tokio::spawn(server.run(stop.clone(), handler));
 
-    let mut plain = TcpStream::connect(address).await.expect("connects");
-    assert!(get(&mut plain).await.ends_with("no TLS."));
+    let mut tcp_stream = TcpStream::connect(address).await.expect("connects");
+    assert!(get(&mut tcp_stream).await.ends_with("no TLS."));
     let mut roots = RootCertStore::empty();
     roots.add(self_signed.der().clone()).expect("a certificate");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -58,14 +58,14 @@ async fn handler_sees_whether_the_client_uses_tls() {
     let connector = TlsConnector::from(Arc::new(config));
     let name = ServerName::try_from("a.example").expect("a name");
     let stream = TcpStream::connect(address).await.expect("connects");
-    let mut encrypted = connector.connect(name, stream).await.expect("the handshake succeeds");
-    assert!(get(&mut encrypted).await.ends_with("TLSv1.3."));
+    let mut tls_stream = connector.connect(name, stream).await.expect("the handshake succeeds");
+    assert!(get(&mut tls_stream).await.ends_with("TLSv1.3."));
 
     // Send garbage that starts like a TLS handshake.
-    let mut malformed = TcpStream::connect(address).await.expect("connects");
-    malformed.write_all(&[HANDSHAKE; 64]).await.expect("sent");
-    malformed.read_to_end(&mut Vec::new()).await.ok();
-    assert!(get(&mut encrypted).await.ends_with("TLSv1.3."), "other connections are unaffected");
+    let mut malformed_stream = TcpStream::connect(address).await.expect("connects");
+    malformed_stream.write_all(&[HANDSHAKE; 64]).await.expect("sent");
+    malformed_stream.read_to_end(&mut Vec::new()).await.ok();
+    assert!(get(&mut tls_stream).await.ends_with("TLSv1.3."), "other connections are unaffected");
     stop.cancel();
-    running.await.expect("the server task exits");
+    server_task.await.expect("the server task exits");
 }
