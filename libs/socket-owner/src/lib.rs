@@ -181,9 +181,9 @@ mod tests {
             assert_eq!(find(&server).expect("the owner is found"), CLIENT_UID);
             let local = server.local_addr().expect("bound");
             let peer = client.local_addr().expect("bound");
-            let queried = KernelSocket::query_netlink(peer, local).expect("the sock_diag query succeeds");
-            assert_eq!(queried.map(|entry| entry.uid), Some(CLIENT_UID));
-            assert_eq!(KernelSocket::scan_procfs(peer, local).expect("readable"), queried);
+            let socket = KernelSocket::query_netlink(peer, local).expect("the sock_diag query succeeds");
+            assert_eq!(socket.map(|entry| entry.uid), Some(CLIENT_UID));
+            assert_eq!(KernelSocket::scan_procfs(peer, local).expect("readable"), socket);
         }
     }
 
