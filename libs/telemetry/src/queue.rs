@@ -15,10 +15,10 @@ use crate::LabelText;
 /// Tracks the depth and age of a queue. It is cheap enough to update for every message.
 #[derive(Debug, Default)]
 pub struct QueueGauge {
-    waiting: AtomicU64,
+    depth: AtomicU64,
     /// The time from which the age is measured: when the queue last became non-empty, or the enqueue time of the newest
     /// dequeued item.
-    since: AtomicU64,
+    oldest_nanos: AtomicU64,
 }
 
 /// A guard that counts as one queued item until it is dropped.
@@ -43,14 +43,14 @@ impl QueueGauge {
     /// Records that an item has entered the queue.
     pub fn enter(self: &Arc<Self>) -> QueuedGuard {
         let entered = now();
-        if self.waiting.fetch_add(1, Ordering::AcqRel) == 0 {
-            self.since.fetch_max(entered, Ordering::AcqRel);
+        if self.depth.fetch_add(1, Ordering::AcqRel) == 0 {
+            self.oldest_nanos.fetch_max(entered, Ordering::AcqRel);
         }
         QueuedGuard { queue: Arc::clone(self), entered }
     }
 
     pub fn depth(&self) -> u64 {
-        self.waiting.load(Ordering::Acquire)
+        self.depth.load(Ordering::Acquire)
     }
 
     /// Returns an upper bound on the wait of the oldest item, or zero if the queue is empty. For a queue that is not
@@ -58,15 +58,15 @@ impl QueueGauge {
     pub fn age(&self) -> Duration {
         match self.depth() {
             0 => Duration::ZERO,
-            _ => Duration::from_nanos(now().saturating_sub(self.since.load(Ordering::Acquire))),
+            _ => Duration::from_nanos(now().saturating_sub(self.oldest_nanos.load(Ordering::Acquire))),
         }
     }
 }
 
 impl Drop for QueuedGuard {
     fn drop(&mut self) {
-        self.queue.since.fetch_max(self.entered, Ordering::AcqRel);
-        self.queue.waiting.fetch_sub(1, Ordering::AcqRel);
+        self.queue.oldest_nanos.fetch_max(self.entered, Ordering::AcqRel);
+        self.queue.depth.fetch_sub(1, Ordering::AcqRel);
     }
 }
 
@@ -123,9 +123,9 @@ mod tests {
         assert!(queue.age() > Duration::ZERO);
         drop(first);
         assert_eq!(queue.depth(), 1);
-        let waited = now() - second.entered;
+        let wait_nanos = now() - second.entered;
         let age = queue.age();
-        assert!(age >= Duration::from_nanos(waited), "an upper bound: {age:?}, {waited}");
+        assert!(age >= Duration::from_nanos(wait_nanos), "an upper bound: {age:?}, {wait_nanos}");
         drop(second);
         assert_eq!((queue.depth(), queue.age()), (0, Duration::ZERO));
         tick();
