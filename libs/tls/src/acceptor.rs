@@ -77,14 +77,14 @@ impl Acceptor {
 
     /// Creates an acceptor that requires no client key, for servers that authorize each request.
     pub fn for_anyone(key_pair: &KeyPair) -> Self {
-        let keys = Arc::new(ServerKeys { current: key_pair.clone(), old: None });
+        let keys = Arc::new(ServerKeys { current: key_pair.clone(), old_key: None });
         Self { keys, provider: provider(), admit: None, handshakes: Handshakes::default() }
     }
 
     /// Adds the previous key of a rotation, which is presented to clients that still expect it.
     #[must_use]
-    pub fn with_old_key(self, old: Option<KeyPair>) -> Self {
-        Self { keys: Arc::new(ServerKeys { current: self.keys.current.clone(), old }), ..self }
+    pub fn with_old_key(self, old_key: Option<KeyPair>) -> Self {
+        Self { keys: Arc::new(ServerKeys { current: self.keys.current.clone(), old_key }), ..self }
     }
 
     /// Waits for the first byte of a new connection, and for the handshake if that byte begins one.
@@ -93,17 +93,17 @@ impl Acceptor {
     pub async fn accept(&self, stream: TcpStream, peer: SocketAddr) -> Result<AcceptedStream, AcceptError> {
         let mut slot = self.handshakes.enter(peer.ip());
         tokio::select! {
-            accepted = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)) => accepted.unwrap_or(Err(AcceptError::TimedOut)),
+            result = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)) => result.unwrap_or(Err(AcceptError::TimedOut)),
             () = slot.evicted() => Err(AcceptError::Crowded),
         }
     }
 
     async fn handshake(&self, stream: TcpStream) -> Result<AcceptedStream, AcceptError> {
-        let mut first = [0];
-        if stream.peek(&mut first).await? == 0 {
+        let mut first_byte = [0];
+        if stream.peek(&mut first_byte).await? == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
-        if first != [TLS_HANDSHAKE] {
+        if first_byte != [TLS_HANDSHAKE] {
             return Ok(AcceptedStream::Plain(stream));
         }
         let client = Arc::new(ClientKey::default());
@@ -155,13 +155,19 @@ impl fmt::Debug for Acceptor {
 #[derive(Debug)]
 struct ServerKeys {
     current: KeyPair,
-    old: Option<KeyPair>,
+    old_key: Option<KeyPair>,
 }
 
 impl ResolvesServerCert for ServerKeys {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let expected = hello.server_name().and_then(|name| name.parse().ok());
-        Some(self.old.as_ref().filter(|old| Some(old.public()) == expected).unwrap_or(&self.current).certified())
+        let requested_key = hello.server_name().and_then(|name| name.parse().ok());
+        Some(
+            self.old_key
+                .as_ref()
+                .filter(|old_key| Some(old_key.public()) == requested_key)
+                .unwrap_or(&self.current)
+                .certified(),
+        )
     }
 
     fn only_raw_public_keys(&self) -> bool {
@@ -203,10 +209,10 @@ impl ClientCertVerifier for ClientKeyVerifier {
         _: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let key = PublicKey::from_certificate(key).ok_or(CertificateError::BadEncoding)?;
-        let admitted = (self.admit)(key);
-        *self.client.lock() = (Some(key), admitted.err());
+        let admission = (self.admit)(key);
+        *self.client.lock() = (Some(key), admission.err());
         // Each reason maps to a distinct alert, which the connector decodes (invariant 2).
-        admitted.map(|()| ClientCertVerified::assertion()).map_err(|refusal| {
+        admission.map(|()| ClientCertVerified::assertion()).map_err(|refusal| {
             let error = match refusal {
                 KeyRefusal::Unknown => CertificateError::ApplicationVerificationFailure,
                 KeyRefusal::Revoked => CertificateError::Revoked,

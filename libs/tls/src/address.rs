@@ -81,20 +81,24 @@ impl NodeAddress {
     /// Resolves a node's own address again. `current` is kept while it is among the results, because name servers rotate them.
     pub async fn resolve_own_again(&self, current: SocketAddr) -> io::Result<SocketAddr> {
         let Self::Name { host, port } = self else { return self.resolve_own().await };
-        let resolved: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), *port)).await?.collect();
-        if resolved.contains(&current) { Ok(current) } else { Ok(reachable_addresses(host, resolved.into_iter())?[0]) }
+        let addresses: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), *port)).await?.collect();
+        if addresses.contains(&current) {
+            Ok(current)
+        } else {
+            Ok(reachable_addresses(host, addresses.into_iter())?[0])
+        }
     }
 }
 
 /// Sorts resolved addresses and drops loopback ones, except for `localhost`. Fails if none is left.
 ///
 /// Debian and Ubuntu resolve a machine's own name to 127.0.1.1, which other machines cannot reach.
-fn reachable_addresses(host: &str, resolved: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-    let mut resolved: Vec<SocketAddr> =
-        resolved.filter(|address| !address.ip().is_loopback() || host == "localhost").collect();
-    resolved.sort_unstable();
-    resolved.dedup();
-    Some(resolved).filter(|resolved| !resolved.is_empty()).ok_or_else(|| {
+fn reachable_addresses(host: &str, addresses: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+    let mut addresses: Vec<SocketAddr> =
+        addresses.filter(|address| !address.ip().is_loopback() || host == "localhost").collect();
+    addresses.sort_unstable();
+    addresses.dedup();
+    Some(addresses).filter(|addresses| !addresses.is_empty()).ok_or_else(|| {
         io::Error::other(format!(
             "this machine resolves {host} to a loopback address, which others cannot reach; correct its line in /etc/hosts"
         ))
@@ -111,13 +115,13 @@ impl FromStr for NodeAddress {
     type Err = ParseAddressError;
 
     fn from_str(text: &str) -> Result<Self, ParseAddressError> {
-        let named = || {
+        let parse_host_name = || {
             let (host, port) = text.rsplit_once(':')?;
             DnsName::try_from(host).ok()?;
             Some(Self::Name { host: host.to_ascii_lowercase(), port: port.parse().ok()? })
         };
-        let parsed = text.parse().ok().map(Self::Ip).or_else(named);
-        parsed.ok_or_else(|| ParseAddressError { text: text.chars().take(80).collect() })
+        let address = text.parse().ok().map(Self::Ip).or_else(parse_host_name);
+        address.ok_or_else(|| ParseAddressError { text: text.chars().take(80).collect() })
     }
 }
 
@@ -150,7 +154,7 @@ mod tests {
 
     #[test]
     fn addresses_parse_with_or_without_a_port() {
-        let read = |text: &str| NodeAddress::parse_with_default_port(text, 7).map(String::from);
+        let parse = |text: &str| NodeAddress::parse_with_default_port(text, 7).map(String::from);
         for (text, address) in [
             ("10.0.0.1", "10.0.0.1:7"),
             ("10.0.0.1:8", "10.0.0.1:8"),
@@ -160,12 +164,12 @@ mod tests {
             ("NN1.example.com", "nn1.example.com:7"),
             ("nn1:8", "nn1:8"),
         ] {
-            assert_eq!(read(text).as_deref(), Ok(address));
+            assert_eq!(parse(text).as_deref(), Ok(address));
         }
-        for invalid in
+        for input in
             ["", ":8", "a:", "a:99999", "10.0.0.256", "10.0.1", "a b", "a\"b", "http://a", "u@a", &"a".repeat(300)]
         {
-            assert!(read(invalid).is_err(), "{invalid}");
+            assert!(parse(input).is_err(), "{input}");
         }
     }
 

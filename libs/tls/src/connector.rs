@@ -93,8 +93,8 @@ impl Connector {
             }
             Ok(stream)
         };
-        let connected = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| ConnectError::TimedOut)?;
-        connected.map_err(|error: io::Error| self.classify_error(error, server))
+        let result = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| ConnectError::TimedOut)?;
+        result.map_err(|error: io::Error| self.classify_error(error, server))
     }
 
     /// Returns the rustls configuration, for callers that drive a connection themselves. The server name must be the
@@ -153,12 +153,12 @@ impl ServerCertVerifier for ExpectedKey {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let found = PublicKey::from_certificate(key).ok_or(CertificateError::BadEncoding)?;
-        if name.to_str().parse() == Ok(found) {
+        let server_key = PublicKey::from_certificate(key).ok_or(CertificateError::BadEncoding)?;
+        if name.to_str().parse() == Ok(server_key) {
             return Ok(ServerCertVerified::assertion());
         }
         let expected = name.to_owned();
-        let presented = vec![found.to_string()];
+        let presented = vec![server_key.to_string()];
         Err(CertificateError::NotValidForNameContext { expected, presented }.into())
     }
 

@@ -19,7 +19,7 @@ pub type DataStream = Either<Box<TlsStream<TcpStream>>, TcpStream>;
 /// a tiny segment.
 pub const SEND_BUFFER: usize = 288 << 10;
 
-fn encrypted(mut stream: TlsStream<TcpStream>) -> DataStream {
+fn into_data_stream(mut stream: TlsStream<TcpStream>) -> DataStream {
     match &mut stream {
         TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(SEND_BUFFER)),
         TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(SEND_BUFFER)),
@@ -31,7 +31,7 @@ impl From<AcceptedStream> for DataStream {
     fn from(accepted: AcceptedStream) -> Self {
         match accepted {
             AcceptedStream::Plain(stream) => Either::Right(stream),
-            AcceptedStream::Tls { stream, .. } => encrypted((*stream).into()),
+            AcceptedStream::Tls { stream, .. } => into_data_stream((*stream).into()),
         }
     }
 }
@@ -49,7 +49,7 @@ impl Connector {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         Ok(match key {
-            Some(key) => encrypted(self.connect(stream, key).await?.into()),
+            Some(key) => into_data_stream(self.connect(stream, key).await?.into()),
             None => Either::Right(stream),
         })
     }

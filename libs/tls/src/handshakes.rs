@@ -21,13 +21,13 @@ pub(crate) struct Handshakes(Arc<Mutex<HandshakeQueue>>);
 
 #[derive(Debug, Default)]
 struct HandshakeQueue {
-    next: u64,
+    next_id: u64,
     peers: VecDeque<PendingHandshake>,
 }
 
 #[derive(Debug)]
 struct PendingHandshake {
-    number: u64,
+    id: u64,
     network: IpAddr,
     /// Dropping this sender aborts the handshake.
     _evict: oneshot::Sender<()>,
@@ -37,7 +37,7 @@ struct PendingHandshake {
 #[derive(Debug)]
 pub(crate) struct HandshakeSlot {
     handshakes: Handshakes,
-    number: u64,
+    id: u64,
     evicted: oneshot::Receiver<()>,
 }
 
@@ -52,10 +52,10 @@ impl Handshakes {
             queue.peers.remove(oldest.unwrap_or(0));
         }
         let (sender, evicted) = oneshot::channel();
-        let number = queue.next;
-        queue.next += 1;
-        queue.peers.push_back(PendingHandshake { number, network, _evict: sender });
-        HandshakeSlot { handshakes: self.clone(), number, evicted }
+        let id = queue.next_id;
+        queue.next_id += 1;
+        queue.peers.push_back(PendingHandshake { id, network, _evict: sender });
+        HandshakeSlot { handshakes: self.clone(), id, evicted }
     }
 
     fn lock(&self) -> MutexGuard<'_, HandshakeQueue> {
@@ -74,7 +74,7 @@ impl HandshakeSlot {
 impl Drop for HandshakeSlot {
     fn drop(&mut self) {
         let mut queue = self.handshakes.lock();
-        if let Ok(index) = queue.peers.binary_search_by_key(&self.number, |peer| peer.number) {
+        if let Ok(index) = queue.peers.binary_search_by_key(&self.id, |peer| peer.id) {
             queue.peers.remove(index);
         }
     }
@@ -98,30 +98,43 @@ mod tests {
         slot.evicted.try_recv() == Err(oneshot::error::TryRecvError::Closed)
     }
 
-    fn address(number: u32) -> IpAddr {
-        Ipv4Addr::from_bits(number).into()
+    fn address(bits: u32) -> IpAddr {
+        Ipv4Addr::from_bits(bits).into()
     }
 
     /// Checks invariant 4.
     #[test]
     fn eviction_prefers_crowded_network_then_oldest() {
         let handshakes = Handshakes::default();
-        let mut others: Vec<HandshakeSlot> =
+        let mut other_slots: Vec<HandshakeSlot> =
             (0..MAX_PENDING - NETWORK_SHARE).map(|index| handshakes.enter(address(index as u32))).collect();
         let busy_address = address(u32::MAX);
-        let mut crowded: Vec<HandshakeSlot> = (0..NETWORK_SHARE).map(|_| handshakes.enter(busy_address)).collect();
-        assert!(!others.iter_mut().chain(&mut crowded).any(is_evicted), "no handshake may be evicted below the limit");
+        let mut crowded_slots: Vec<HandshakeSlot> =
+            (0..NETWORK_SHARE).map(|_| handshakes.enter(busy_address)).collect();
+        assert!(
+            !other_slots.iter_mut().chain(&mut crowded_slots).any(is_evicted),
+            "no handshake may be evicted below the limit"
+        );
 
-        crowded.push(handshakes.enter(busy_address));
-        assert!(is_evicted(&mut crowded[0]) && !is_evicted(&mut crowded[1]) && !others.iter_mut().any(is_evicted));
+        crowded_slots.push(handshakes.enter(busy_address));
+        assert!(
+            is_evicted(&mut crowded_slots[0])
+                && !is_evicted(&mut crowded_slots[1])
+                && !other_slots.iter_mut().any(is_evicted)
+        );
         let mut last = handshakes.enter(address(u32::MAX - 1));
-        assert!(is_evicted(&mut others[0]) && !is_evicted(&mut others[1]) && !is_evicted(&mut crowded[1]));
+        assert!(
+            is_evicted(&mut other_slots[0]) && !is_evicted(&mut other_slots[1]) && !is_evicted(&mut crowded_slots[1])
+        );
 
-        drop(others.pop());
+        drop(other_slots.pop());
         drop(handshakes.enter(address(7)));
-        assert!(!others[1..].iter_mut().chain(&mut crowded[1..]).any(is_evicted), "a dropped slot is reused");
+        assert!(
+            !other_slots[1..].iter_mut().chain(&mut crowded_slots[1..]).any(is_evicted),
+            "a dropped slot is reused"
+        );
         assert!(!is_evicted(&mut last));
-        drop((others, crowded, last));
+        drop((other_slots, crowded_slots, last));
         assert!(handshakes.lock().peers.is_empty());
     }
 

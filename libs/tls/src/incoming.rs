@@ -24,34 +24,34 @@ pub fn incoming(
     listener: impl Into<Listener>,
     acceptor: impl Into<Option<Acceptor>>,
 ) -> impl Stream<Item = (SocketAddr, Result<AcceptedStream, AcceptError>)> + Send + Unpin {
-    let (ready, accepted) = mpsc::channel(QUEUE_CAPACITY);
-    tokio::spawn(accept(listener.into(), acceptor.into(), ready));
-    ReceiverStream::new(accepted)
+    let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
+    tokio::spawn(accept(listener.into(), acceptor.into(), sender));
+    ReceiverStream::new(receiver)
 }
 
 async fn accept(
     listener: Listener,
     acceptor: Option<Acceptor>,
-    ready: mpsc::Sender<(SocketAddr, Result<AcceptedStream, AcceptError>)>,
+    sender: mpsc::Sender<(SocketAddr, Result<AcceptedStream, AcceptError>)>,
 ) {
     let mut handshakes = JoinSet::new();
     loop {
         let connection = tokio::select! {
-            () = ready.closed() => return,
+            () = sender.closed() => return,
             Some(_) = handshakes.join_next() => continue,
             connection = listener.accept() => connection,
         };
         match connection.and_then(|(stream, peer)| stream.set_nodelay(true).map(|()| (stream, peer))) {
             Ok((stream, peer)) => {
                 let acceptor = acceptor.clone();
-                let ready = ready.clone();
+                let sender = sender.clone();
                 handshakes.spawn(async move {
-                    let accepted = match acceptor {
+                    let result = match acceptor {
                         Some(acceptor) => acceptor.accept(stream, peer).await,
                         None => Ok(AcceptedStream::Plain(stream)),
                     };
                     // The server may have stopped.
-                    let _ = ready.send((peer, accepted)).await;
+                    let _ = sender.send((peer, result)).await;
                 });
             }
             Err(error) => {

@@ -35,12 +35,12 @@ pub enum KeyFileError {
 
 /// Reads a secret. Refuses a file that others can read.
 pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
-    let unreadable = |reason| KeyFileError::Read { path: path.to_owned(), reason };
-    let file = File::open(path).map_err(unreadable)?;
-    check_private(path, &file.metadata().map_err(unreadable)?)?;
+    let read_error = |reason| KeyFileError::Read { path: path.to_owned(), reason };
+    let file = File::open(path).map_err(read_error)?;
+    check_private(path, &file.metadata().map_err(read_error)?)?;
     // A buffer that grew would leave copies of the secret in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(MAX_SIZE + 1));
-    file.take(MAX_SIZE as u64 + 1).read_to_end(&mut bytes).map_err(unreadable)?;
+    file.take(MAX_SIZE as u64 + 1).read_to_end(&mut bytes).map_err(read_error)?;
     if bytes.len() > MAX_SIZE { Err(KeyFileError::TooLarge { path: path.to_owned() }) } else { Ok(bytes) }
 }
 
@@ -62,16 +62,16 @@ pub fn write_new(path: &Path, pair: &KeyPair) -> Result<(), KeyFileError> {
 
 /// Writes a secret to a new file, which is complete and durable when this returns.
 pub fn write_new_text(path: &Path, secret: &str) -> Result<(), KeyFileError> {
-    let unwritable = |reason| KeyFileError::Write { path: path.to_owned(), reason };
+    let write_error = |reason| KeyFileError::Write { path: path.to_owned(), reason };
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // A temporary file is created with mode 0600, so the secret is never exposed.
-    let mut file = tempfile::NamedTempFile::new_in(directory).map_err(unwritable)?;
-    file.write_all(secret.as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(unwritable)?;
-    file.persist_noclobber(path).map_err(|failed| match failed.error.kind() {
+    let mut file = tempfile::NamedTempFile::new_in(directory).map_err(write_error)?;
+    file.write_all(secret.as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(write_error)?;
+    file.persist_noclobber(path).map_err(|failure| match failure.error.kind() {
         io::ErrorKind::AlreadyExists => KeyFileError::Exists { path: path.to_owned() },
-        _ => unwritable(failed.error),
+        _ => write_error(failure.error),
     })?;
-    File::open(directory).and_then(|directory| directory.sync_all()).map_err(unwritable)
+    File::open(directory).and_then(|directory| directory.sync_all()).map_err(write_error)
 }
 
 /// Fails if users other than the owner can access a secret file. A file owned by root may also be group-readable.
@@ -84,8 +84,8 @@ pub fn check_private(path: &Path, metadata: &Metadata) -> Result<(), KeyFileErro
 }
 
 fn is_private(mode: u32, owner: u32) -> bool {
-    let others = if owner == 0 { 0o037 } else { 0o077 };
-    mode & others == 0
+    let forbidden_bits = if owner == 0 { 0o037 } else { 0o077 };
+    mode & forbidden_bits == 0
 }
 
 #[cfg(test)]
@@ -120,7 +120,7 @@ mod tests {
         fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("changed");
         let error = read(&path).expect_err("exposed").to_string();
         assert!(error.ends_with(&format!("chmod 600 {}", path.display())), "{error}");
-        for (mode, owner, private) in [
+        for (mode, owner, expected) in [
             (0o100_600, 1000, true),
             (0o100_400, 1000, true),
             (0o100_640, 1000, false),
@@ -130,7 +130,7 @@ mod tests {
             (0o100_644, 0, false),
             (0o100_604, 0, false),
         ] {
-            assert_eq!(is_private(mode, owner), private, "{mode:o} of {owner}");
+            assert_eq!(is_private(mode, owner), expected, "{mode:o} of {owner}");
         }
     }
 

@@ -26,7 +26,7 @@ const PKCS8_PREFIX: [u8; 16] =
 #[derive(Clone)]
 pub struct KeyPair {
     pkcs8: Zeroizing<Vec<u8>>,
-    signing: Arc<dyn SigningKey>,
+    signing_key: Arc<dyn SigningKey>,
     public: PublicKey,
 }
 
@@ -73,9 +73,9 @@ impl KeyPair {
             _ => return Err(ParseKeyPairError::Missing),
         }
         let key = PrivatePkcs8KeyDer::from(pkcs8.as_slice());
-        let signing = any_eddsa_type(&key).map_err(|_| ParseKeyPairError::OtherKind)?;
-        let public = signing.public_key().and_then(|spki| PublicKey::from_spki(&spki));
-        Ok(Self { public: public.ok_or(ParseKeyPairError::OtherKind)?, pkcs8, signing })
+        let signing_key = any_eddsa_type(&key).map_err(|_| ParseKeyPairError::OtherKind)?;
+        let public = signing_key.public_key().and_then(|spki| PublicKey::from_spki(&spki));
+        Ok(Self { public: public.ok_or(ParseKeyPairError::OtherKind)?, pkcs8, signing_key })
     }
 
     pub fn public(&self) -> PublicKey {
@@ -99,7 +99,7 @@ impl KeyPair {
     /// Returns the key for rustls, with the raw public key in place of a certificate.
     pub(crate) fn certified(&self) -> Arc<CertifiedKey> {
         let certificate = self.public.to_spki().to_vec().into();
-        Arc::new(CertifiedKey::new(vec![certificate], Arc::clone(&self.signing)))
+        Arc::new(CertifiedKey::new(vec![certificate], Arc::clone(&self.signing_key)))
     }
 }
 

@@ -64,8 +64,8 @@ impl FromStr for PublicKey {
     type Err = ParsePublicKeyError;
 
     fn from_str(text: &str) -> Result<Self, ParsePublicKeyError> {
-        let decoded = BASE32_NOPAD.decode(text.trim().to_ascii_uppercase().as_bytes()).ok();
-        let key = decoded.and_then(|bytes| bytes.try_into().ok()).map(Self);
+        let key_bytes = BASE32_NOPAD.decode(text.trim().to_ascii_uppercase().as_bytes()).ok();
+        let key = key_bytes.and_then(|bytes| bytes.try_into().ok()).map(Self);
         key.ok_or_else(|| ParsePublicKeyError { text: text.chars().take(80).collect() })
     }
 }
@@ -98,12 +98,18 @@ mod tests {
 
     #[test]
     fn invalid_public_keys_are_rejected() {
-        let valid = PublicKey([0xa7; 32]).to_string();
+        let valid_key = PublicKey([0xa7; 32]).to_string();
         // The unused bits of the last character must be zero.
-        let trailing_bits = format!("{}b", &valid[..51]);
-        for text in
-            ["", "a", &valid[1..], &format!("{valid}a"), &valid.replace('t', "1"), &trailing_bits, &"é".repeat(26)]
-        {
+        let trailing_bits = format!("{}b", &valid_key[..51]);
+        for text in [
+            "",
+            "a",
+            &valid_key[1..],
+            &format!("{valid_key}a"),
+            &valid_key.replace('t', "1"),
+            &trailing_bits,
+            &"é".repeat(26),
+        ] {
             assert!(text.parse::<PublicKey>().is_err(), "{text}");
         }
         let error = "x".repeat(9999).parse::<PublicKey>().expect_err("too long");

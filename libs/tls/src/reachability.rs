@@ -15,19 +15,19 @@ use crate::{resolver, tcp};
 /// packet is retransmitted within this time.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
-async fn open(address: &str) -> io::Result<TcpStream> {
+async fn connect_probe(address: &str) -> io::Result<TcpStream> {
     // A slow name server does not mean that the host is down.
-    let unresolved = |_| io::Error::other(format!("{address} is not resolved yet"));
-    let addresses = timeout(PROBE_TIMEOUT, resolver::resolve(address)).await.map_err(unresolved)??;
-    let timed_out = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {PROBE_TIMEOUT:?}"));
-    timeout(PROBE_TIMEOUT, tcp::connect_to_any(addresses)).await.map_err(timed_out)?
+    let resolve_timeout = |_| io::Error::other(format!("{address} is not resolved yet"));
+    let addresses = timeout(PROBE_TIMEOUT, resolver::resolve(address)).await.map_err(resolve_timeout)??;
+    let connect_timeout = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {PROBE_TIMEOUT:?}"));
+    timeout(PROBE_TIMEOUT, tcp::connect_to_any(addresses)).await.map_err(connect_timeout)?
 }
 
 /// Probes a host with a TCP connection. Fails only if the attempt times out or there is no route, as with a dead or
 /// firewalled host.
 pub async fn check(address: impl ToString) -> io::Result<()> {
     use ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-    match open(&address.to_string()).await {
+    match connect_probe(&address.to_string()).await {
         Err(error) if matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable) => Err(error),
         // A refused connection proves that the host is up, and a local error proves nothing about it.
         Ok(_) | Err(_) => Ok(()),
@@ -108,8 +108,8 @@ mod tests {
         let (_listener, address) = listener(64);
         // Probe rarely enough that the backlog does not fill up.
         let mut watch = PeerWatch::new(address, PROBE_DELAY * 10);
-        let since = Instant::now();
-        let result = timeout(PROBE_TIMEOUT * 2, watch.gone(Some(since))).await;
+        let silent_since = Instant::now();
+        let result = timeout(PROBE_TIMEOUT * 2, watch.gone(Some(silent_since))).await;
         assert!(result.is_err() && watch.last_success.is_some(), "a probe succeeded");
     }
 
@@ -117,17 +117,17 @@ mod tests {
     #[tokio::test]
     async fn dead_host_is_detected_only_while_a_reply_is_due() {
         let (_listener, address) = listener(0);
-        let mut held = Vec::new();
-        while let Ok(stream) = open(&address.to_string()).await {
-            held.push(stream);
+        let mut backlog = Vec::new();
+        while let Ok(stream) = connect_probe(&address.to_string()).await {
+            backlog.push(stream);
         }
         let mut watch = PeerWatch::new(address, PROBE_DELAY);
         assert!(timeout(PROBE_TIMEOUT * 2, watch.gone(None)).await.is_err(), "no reply is outstanding");
         // The probe must complete even though the future is cancelled repeatedly.
-        let since = Instant::now();
-        while timeout(PROBE_DELAY, watch.gone(Some(since))).await.is_err() {
-            assert!(since.elapsed() < PROBE_TIMEOUT * 20, "the dead host was not detected");
+        let silent_since = Instant::now();
+        while timeout(PROBE_DELAY, watch.gone(Some(silent_since))).await.is_err() {
+            assert!(silent_since.elapsed() < PROBE_TIMEOUT * 20, "the dead host was not detected");
         }
-        assert!(since.elapsed() >= PROBE_TIMEOUT);
+        assert!(silent_since.elapsed() >= PROBE_TIMEOUT);
     }
 }

@@ -29,33 +29,33 @@ pub struct RpcConnector {
     connector: Connector,
     cluster_key: PublicKey,
     /// The previous cluster key pair, for namenodes that have not been given the new one.
-    old: Option<KeyPair>,
+    old_key: Option<KeyPair>,
 }
 
 impl RpcConnector {
     pub fn new(credentials: &Credentials) -> Self {
         let Credentials { cluster_key, key_pair } = credentials;
-        Self { connector: Connector::new(key_pair), cluster_key: *cluster_key, old: None }
+        Self { connector: Connector::new(key_pair), cluster_key: *cluster_key, old_key: None }
     }
 
     /// Falls back to the old key pair of the cluster with namenodes that do not have the new one yet.
     #[must_use]
-    pub fn with_old_key(self, old: Option<KeyPair>) -> Self {
-        Self { old, ..self }
+    pub fn with_old_key(self, old_key: Option<KeyPair>) -> Self {
+        Self { old_key, ..self }
     }
 
     async fn connect(self, uri: Uri) -> Result<TlsStream<TcpStream>, ConnectError> {
         let address = uri.authority().ok_or(io::ErrorKind::InvalidInput).map_err(io::Error::from)?;
-        match (self.connector.connect(open(address.as_str()).await?, self.cluster_key).await, &self.old) {
-            (Err(ConnectError::WrongKey { found, .. }), Some(old)) if found == old.public() => {
-                Connector::new(old).connect(open(address.as_str()).await?, found).await
+        match (self.connector.connect(connect_tcp(address.as_str()).await?, self.cluster_key).await, &self.old_key) {
+            (Err(ConnectError::WrongKey { found, .. }), Some(old_key)) if found == old_key.public() => {
+                Connector::new(old_key).connect(connect_tcp(address.as_str()).await?, found).await
             }
-            (connected, _) => connected,
+            (result, _) => result,
         }
     }
 }
 
-async fn open(address: &str) -> io::Result<TcpStream> {
+async fn connect_tcp(address: &str) -> io::Result<TcpStream> {
     let stream = crate::tcp::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
@@ -71,7 +71,7 @@ impl Service<Uri> for RpcConnector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = self.clone().connect(uri);
-        Box::pin(async move { connecting.await.map(TokioIo::new) })
+        let connection = self.clone().connect(uri);
+        Box::pin(async move { connection.await.map(TokioIo::new) })
     }
 }

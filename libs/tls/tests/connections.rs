@@ -23,15 +23,15 @@ async fn serve_one(acceptor: Acceptor) -> (SocketAddr, JoinHandle<Result<Accepte
     let (listener, address) = listen().await;
     let server_task = tokio::spawn(async move {
         let (stream, peer) = listener.accept().await?;
-        let mut accepted = acceptor.accept(stream, peer).await?;
-        match &mut accepted {
+        let mut connection = acceptor.accept(stream, peer).await?;
+        match &mut connection {
             AcceptedStream::Plain(stream) => stream.write_all(GREETING).await?,
             AcceptedStream::Tls { stream, .. } => {
                 stream.write_all(GREETING).await?;
                 stream.flush().await?;
             }
         }
-        Ok(accepted)
+        Ok(connection)
     });
     (address, server_task)
 }
@@ -48,8 +48,8 @@ async fn connect(
 async fn both_sides_prove_their_keys_and_exchange_bytes() {
     let server = KeyPair::generate();
     let client = KeyPair::generate();
-    let known = client.public();
-    let admit = move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Unknown) };
+    let client_key = client.public();
+    let admit = move |key| if key == client_key { Ok(()) } else { Err(KeyRefusal::Unknown) };
     let (address, server_task) = serve_one(Acceptor::new(&server, admit)).await;
     let mut stream = connect(&Connector::new(&client), address, server.public()).await.expect("connected");
     let mut greeting = [0; GREETING.len()];
@@ -58,7 +58,7 @@ async fn both_sides_prove_their_keys_and_exchange_bytes() {
     let connection = stream.get_ref().1;
     assert_eq!(connection.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_3));
     match server_task.await.expect("no panic").expect("accepted") {
-        AcceptedStream::Tls { key, .. } => assert_eq!(key, Some(known)),
+        AcceptedStream::Tls { key, .. } => assert_eq!(key, Some(client_key)),
         AcceptedStream::Plain(_) => panic!("expected a TLS connection"),
     }
 }
@@ -92,9 +92,9 @@ async fn server_with_wrong_key_gets_only_a_handshake() {
     let expected = KeyPair::generate();
     let client = KeyPair::generate();
     let admit_called = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let reached = Arc::clone(&admit_called);
+    let admit_flag = Arc::clone(&admit_called);
     let admit = move |_| {
-        reached.store(true, std::sync::atomic::Ordering::Relaxed);
+        admit_flag.store(true, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     };
     let (address, server_task) = serve_one(Acceptor::new(&server, admit)).await;
@@ -102,8 +102,8 @@ async fn server_with_wrong_key_gets_only_a_handshake() {
         .await
         .expect_err("the wrong server key must be rejected")
     {
-        ConnectError::WrongKey { expected: requested, found } => {
-            assert_eq!((requested, found), (expected.public(), server.public()));
+        ConnectError::WrongKey { expected: requested_key, found } => {
+            assert_eq!((requested_key, found), (expected.public(), server.public()));
         }
         other => panic!("{other}"),
     }
@@ -184,7 +184,7 @@ impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
         _: &rustls::pki_types::CertificateDer<'_>,
         _: &rustls::DigitallySignedStruct,
     ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
-        unreachable!("TLS 1.3")
+        unreachable!("only TLS 1.3 is enabled")
     }
 
     fn verify_tls13_signature(
@@ -232,11 +232,11 @@ async fn plain_connection_is_detected_without_losing_bytes() {
         let (address, server_task) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(greeting).await.expect("sent");
-        let Ok(Ok(AcceptedStream::Plain(mut accepted))) = server_task.await else {
+        let Ok(Ok(AcceptedStream::Plain(mut connection))) = server_task.await else {
             panic!("expected a connection without TLS")
         };
         let mut received = vec![0; greeting.len()];
-        accepted.read_exact(&mut received).await.expect("received");
+        connection.read_exact(&mut received).await.expect("received");
         assert_eq!(received, greeting);
     }
 }
@@ -278,10 +278,10 @@ async fn silent_peer_times_out_on_both_sides() {
     drop(listener);
 
     let (address, server_task) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
-    let silent = TcpStream::connect(address).await.expect("connected");
+    let silent_client = TcpStream::connect(address).await.expect("connected");
     let error = server_task.await.expect("no panic").expect_err("the handshake must time out");
     assert!(matches!(error, AcceptError::TimedOut), "{error}");
-    drop(silent);
+    drop(silent_client);
 }
 
 /// Checks invariant 4.
@@ -294,11 +294,11 @@ async fn idle_connections_do_not_lock_out_clients() {
     let client = KeyPair::generate();
     let (listener, address) = listen().await;
     let mut incoming = tls::incoming(listener, Acceptor::new(&server, |_| Ok(())));
-    let mut idle = Vec::new();
+    let mut idle_connections = Vec::new();
     for _ in 0..1100 {
-        idle.push(TcpStream::connect(address).await.expect("connected"));
+        idle_connections.push(TcpStream::connect(address).await.expect("connected"));
     }
-    let serving = tokio::spawn(async move {
+    let server_task = tokio::spawn(async move {
         loop {
             match futures::StreamExt::next(&mut incoming).await.expect("the listener stays open").1 {
                 Ok(AcceptedStream::Tls { mut stream, .. }) => {
@@ -312,10 +312,10 @@ async fn idle_connections_do_not_lock_out_clients() {
         }
     });
     let connector = Connector::new(&client);
-    let connected = connect(&connector, address, server.public());
-    let connected = tokio::time::timeout(Duration::from_secs(4), connected)
+    let result = connect(&connector, address, server.public());
+    let result = tokio::time::timeout(Duration::from_secs(4), result)
         .await
         .expect("the client connects before the idle connections time out");
-    connected.expect("served");
-    serving.await.expect("no panic");
+    result.expect("the handshake succeeds");
+    server_task.await.expect("no panic");
 }
