@@ -194,10 +194,10 @@ impl Metadata {
 
     /// Returns the relay information to send with an operation; `None` for a query or if this handle does not relay.
     /// The call id is omitted for updates that may be repeated, such as the steps of a truncation.
-    fn relay_of(&self, op: &v1::op::Kind, scope: Scope) -> Option<v1::Relay> {
+    fn relay_for_op(&self, op: &v1::op::Kind, scope: Scope) -> Option<v1::Relay> {
         use v1::op::Kind as Op;
         let relay = self.relay.as_deref().filter(|_| scope != Scope::Read)?;
-        let has_call = matches!(
+        let has_call_id = matches!(
             op,
             Op::Create(_)
                 | Op::Append(_)
@@ -211,7 +211,7 @@ impl Metadata {
                 | Op::RenameSnapshot(_)
                 | Op::DeleteSnapshot(_)
         );
-        Some(v1::Relay { call: relay.call.clone().filter(|_| has_call), ..relay.clone() })
+        Some(v1::Relay { call: relay.call.clone().filter(|_| has_call_id), ..relay.clone() })
     }
 
     /// Enables deferred changes for all handles. `principal` is that of the stream.
@@ -232,7 +232,7 @@ impl Metadata {
 
     /// Returns whether this handle may make changes under `session`.
     pub(crate) fn may_use(&self, session: SessionId) -> bool {
-        self.session.is_none_or(|own| own == session)
+        self.session.is_none_or(|bound_session| bound_session == session)
     }
 
     pub(crate) fn cluster(&self) -> ClusterId {
@@ -321,7 +321,7 @@ impl Metadata {
     /// Resolves when a session is known to have ended.
     pub(crate) async fn session_ended(&self, session: SessionId) {
         // An error means that the task has ended, and the session with it.
-        self.open_session.clone().wait_for(|open| *open != Some(session)).await.map(drop).ok();
+        self.open_session.clone().wait_for(|current_session| *current_session != Some(session)).await.map(drop).ok();
     }
 
     /// Fails with [`Fault::SessionLost`] if a session has ended, and otherwise restarts its timeout.
@@ -410,7 +410,7 @@ impl Metadata {
     ) -> Result<SessionReply, Fault> {
         let deadline = Instant::now() + self.op_timeout;
         let (reply_sender, reply_receiver) = oneshot::channel();
-        let relay = self.relay_of(&op, scope);
+        let relay = self.relay_for_op(&op, scope);
         let request = MetadataRequest { op, scope, principal: self.principal.clone(), relay, deadline, reply_sender };
         match tokio::time::timeout_at(deadline, requests.send(request)).await {
             // No timeout is needed here: the connection fails the request at its deadline.
@@ -497,10 +497,10 @@ impl Metadata {
     /// Ends the session and the task.
     #[boxed(Sync)]
     pub(crate) async fn close(&self) -> Result<(), Fault> {
-        let closing = self.call(v1::op::Kind::CloseSession(v1::CloseSession {}), Scope::CloseSession);
-        let after = self.op_timeout.min(CLOSE_TIMEOUT);
-        let closed = tokio::time::timeout(after, closing).await.unwrap_or_else(|_| {
-            Err(Fault::NoAnswer { after, reason: "the session was not closed and will expire".to_owned() })
+        let request = self.call(v1::op::Kind::CloseSession(v1::CloseSession {}), Scope::CloseSession);
+        let timeout = self.op_timeout.min(CLOSE_TIMEOUT);
+        let result = tokio::time::timeout(timeout, request).await.unwrap_or_else(|_| {
+            Err(Fault::NoAnswer { after: timeout, reason: "the session was not closed and will expire".to_owned() })
         });
         self.stop.cancel();
         let tasks = std::mem::take(&mut *self.tasks.lock());
@@ -508,7 +508,7 @@ impl Metadata {
             // Only a panic of the task is an error here; it has been reported by the runtime.
             task.await.ok();
         }
-        match closed {
+        match result {
             // An expired session counts as closed.
             Ok(_) | Err(Fault::SessionLost | Fault::Closed) => Ok(()),
             Err(fault) => Err(fault),

@@ -77,11 +77,11 @@ fn replica(directory: &TempDir, content: &Bytes, fault: LocalReadFault) -> (File
     }
     let checksums_offset = 100;
     let data_offset = 110 + checksums.len() as u64;
-    let opened = OpenedLocal { length: ByteSize::new(LENGTH as u64), data: data_offset, words: checksums_offset };
-    (File::open(path).expect("open succeeds"), opened)
+    let layout = OpenedLocal { length: ByteSize::new(LENGTH as u64), data: data_offset, words: checksums_offset };
+    (File::open(path).expect("open succeeds"), layout)
 }
 
-async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: OpenedLocal, fault: LocalReadFault) {
+async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, layout: OpenedLocal, fault: LocalReadFault) {
     let mut received = BytesMut::new();
     let mut frames = Vec::new();
     while frames.len() < 2 {
@@ -94,20 +94,20 @@ async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: Opened
         }
     }
     assert!(matches!(&frames[0], Control::Hello(hello) if hello.check(cluster::CLUSTER).is_ok()));
-    let Control::OpenLocal(OpenLocal { block: requested, storage: storage_id, token, .. }) = &frames[1] else {
+    let Control::OpenLocal(OpenLocal { block: block_id, storage: storage_id, token, .. }) = &frames[1] else {
         panic!("expected OpenLocal, got {:?}", frames[1])
     };
-    assert_eq!((*requested, *storage_id, token.as_bytes()), (block(), storage(1), TOKEN));
+    assert_eq!((*block_id, *storage_id, token.as_bytes()), (block(), storage(1), TOKEN));
     let ack = Control::HelloAck(HelloAck { version: transfer::message::VERSION }).to_frame();
     stream.write_all(&ack).await.expect("send succeeds");
     let reply = match fault {
         LocalReadFault::Refuses(code) => Control::Failed(Failed::new(storage(1), code, "no")).to_frame(),
         LocalReadFault::Silent => return std::future::pending().await,
         LocalReadFault::InvalidFrame => Bytes::from_static(b"GET / HTTP/1.1\r\n\r\n"),
-        _ => Control::OpenedLocal(opened).to_frame(),
+        _ => Control::OpenedLocal(layout).to_frame(),
     };
     let fds = [file.as_fd()];
-    let sent = stream.async_io(Interest::WRITABLE, || {
+    let send_task = stream.async_io(Interest::WRITABLE, || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut ancillary = SendAncillaryBuffer::new(&mut space);
         if !matches!(fault, LocalReadFault::NoDescriptor | LocalReadFault::Refuses(_) | LocalReadFault::InvalidFrame) {
@@ -115,20 +115,20 @@ async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: Opened
         }
         Ok(sendmsg(&stream, &[IoSlice::new(&reply)], &mut ancillary, SendFlags::NOSIGNAL)?)
     });
-    assert_eq!(sent.await.expect("send succeeds"), reply.len());
+    assert_eq!(send_task.await.expect("send succeeds"), reply.len());
 }
 
 /// Serves whole chunks of the block over the network, and counts the requests.
 async fn serve(mut peer: MockDataConnection, content: Bytes, network_reads: Arc<AtomicUsize>) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
         network_reads.fetch_add(1, Ordering::Relaxed);
-        let first = read.offset.get() as usize / CHUNK * CHUNK;
+        let start = read.offset.get() as usize / CHUNK * CHUNK;
         let end = ((read.offset.get() + read.length.get()) as usize).next_multiple_of(CHUNK).min(content.len());
-        let offset = BlockOffset::new(first as u64);
-        let length = ByteSize::new((end - first) as u64);
+        let offset = BlockOffset::new(start as u64);
+        let length = ByteSize::new((end - start) as u64);
         let total = ByteSize::new(content.len() as u64);
         peer.send_control(Control::ReadReply(ReadReply { offset, length, total, complete: true })).await;
-        for position in (first..end).step_by(PIECE) {
+        for position in (start..end).step_by(PIECE) {
             let data = &content[position..end.min(position + PIECE)];
             let mut checksums = Vec::new();
             append_words(read.block, (position / CHUNK) as u64, data, &mut checksums);
@@ -156,19 +156,19 @@ impl LocalReadFixture {
         std::fs::create_dir(&long_directory).expect("a directory");
         let local_opens = Arc::new(AtomicUsize::new(0));
         let network_reads = Arc::new(AtomicUsize::new(0));
-        let (replica_file, opened) = replica(&directory, content, fault);
+        let (replica_file, layout) = replica(&directory, content, fault);
         let socket: PathBuf = long_directory.join("local.sock");
         if fault != LocalReadFault::NoSocket {
             // Bind at a short path, and then move the socket.
             let short_path = directory.path().join("s");
-            let listener = UnixListener::bind(&short_path).expect("binds");
-            std::fs::rename(&short_path, &socket).expect("renames");
+            let listener = UnixListener::bind(&short_path).expect("bind succeeds");
+            std::fs::rename(&short_path, &socket).expect("rename succeeds");
             let replica_file = Arc::new(replica_file);
             let count = Arc::clone(&local_opens);
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     count.fetch_add(1, Ordering::Relaxed);
-                    tokio::spawn(pass_descriptor(stream, Arc::clone(&replica_file), opened, fault));
+                    tokio::spawn(pass_descriptor(stream, Arc::clone(&replica_file), layout, fault));
                 }
             });
         }
@@ -183,7 +183,7 @@ impl LocalReadFixture {
         }
         let local = Some(v1::LocalSocket { boot, path: socket.into_os_string().into_encoded_bytes() });
         let replica_location = v1::Location { local, ..location(1, datanode.address) };
-        let located = v1::LocatedBlock {
+        let located_block = v1::LocatedBlock {
             block: Some(block().into()),
             generation: 1,
             offset: 0,
@@ -197,7 +197,7 @@ impl LocalReadFixture {
             Op::Open(_) => MockAction::Reply(Reply::Opened(v1::Opened {
                 attributes: Some(file(LENGTH as u64)),
                 inline: None,
-                blocks: vec![located.clone()],
+                blocks: vec![located_block.clone()],
                 known_to: LENGTH as u64,
                 ..Default::default()
             })),

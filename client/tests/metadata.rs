@@ -12,7 +12,7 @@ use types::{Code, ErrorKind, InodeId};
 
 use cluster::{MockAction, MockNamenode, config, connect, done, file, path};
 
-fn first_time() -> impl Fn() -> bool {
+fn first_call_detector() -> impl Fn() -> bool {
     let calls = AtomicUsize::new(0);
     move || calls.fetch_add(1, Ordering::SeqCst) == 0
 }
@@ -32,11 +32,11 @@ async fn queries_go_to_any_member_and_locks_to_the_leader() {
     let any = Config { read_from: ReadFrom::Any, ..config(&[&namenode.address]) };
     let client = Client::connect(any).await.expect("the client connects");
     let lock = LockRequest { owner: 1, family: LockFamily::Whole, first: 0, last: 9, kind: None, pid: 2 };
-    client.stat(&path("/a")).await.expect_err("refused");
-    client.supergroup().await.expect_err("refused");
-    client.trash_page(None, None).await.expect_err("refused");
-    client.objects().uploads("bucket", ListUploads::default()).await.expect_err("refused");
-    client.test_lock(InodeId::new(9), lock).await.expect_err("refused");
+    client.stat(&path("/a")).await.expect_err("the request must be refused");
+    client.supergroup().await.expect_err("the request must be refused");
+    client.trash_page(None, None).await.expect_err("the request must be refused");
+    client.objects().uploads("bucket", ListUploads::default()).await.expect_err("the request must be refused");
+    client.test_lock(InodeId::new(9), lock).await.expect_err("the request must be refused");
     let leader = 0;
     let queries = 1;
     let streams: Vec<_> = namenode.received().iter().map(|op| op.stream).collect();
@@ -46,14 +46,14 @@ async fn queries_go_to_any_member_and_locks_to_the_leader() {
 /// Checks invariant 1.
 #[tokio::test]
 async fn lost_reply_is_retried_with_same_sequence() {
-    let first = first_time();
-    let namenode = MockNamenode::lead(move |_| if first() { MockAction::CloseStream } else { done() }).await;
+    let is_first_call = first_call_detector();
+    let namenode = MockNamenode::lead(move |_| if is_first_call() { MockAction::CloseStream } else { done() }).await;
     let client = connect(&namenode).await;
     client.rename(&path("/a"), &path("/b"), false).await.expect("the retry succeeds");
-    client.delete(&path("/b"), false).await.expect("applied");
+    client.delete(&path("/b"), false).await.expect("delete succeeds");
     let received = namenode.received();
-    let seen: Vec<_> = received.iter().map(|op| (op.stream, op.hello_session, op.sequence)).collect();
-    assert_eq!(seen, [(0, 0, 1), (1, cluster::SESSION, 1), (1, cluster::SESSION, 2)]);
+    let identities: Vec<_> = received.iter().map(|op| (op.stream, op.hello_session, op.sequence)).collect();
+    assert_eq!(identities, [(0, 0, 1), (1, cluster::SESSION, 1), (1, cluster::SESSION, 2)]);
     assert_eq!(received[0].op, received[1].op);
 }
 
@@ -76,7 +76,7 @@ async fn transient_errors_are_retried_with_same_sequence() {
 async fn refusal_reaches_caller_with_code_and_reason() {
     let namenode = MockNamenode::lead(|_| MockAction::Refuse(Code::NotEmpty)).await;
     let client = connect(&namenode).await;
-    let error = client.delete(&path("/full"), false).await.expect_err("refused");
+    let error = client.delete(&path("/full"), false).await.expect_err("the request must be refused");
     assert_eq!((error.code(), error.kind()), (Code::NotEmpty, ErrorKind::Exists));
     assert_eq!(error.to_string(), "cannot delete /full: refused with NotEmpty");
 }
@@ -84,24 +84,24 @@ async fn refusal_reaches_caller_with_code_and_reason() {
 /// Checks invariant 3: the client fails over from a deposed or unresponsive leader.
 #[tokio::test]
 async fn client_fails_over_from_silent_leader() {
-    let silent = MockNamenode::lead(|_| MockAction::Silent).await;
-    let healthy = MockNamenode::lead(|_| done()).await;
-    let client = Client::connect(config(&[&silent.address, &healthy.address])).await.expect("connected");
+    let silent_leader = MockNamenode::lead(|_| MockAction::Silent).await;
+    let healthy_leader = MockNamenode::lead(|_| done()).await;
+    let client = Client::connect(config(&[&silent_leader.address, &healthy_leader.address])).await.expect("connected");
     client.delete(&path("/a"), false).await.expect("the second namenode applies the delete");
-    let original = silent.received();
-    let retried = healthy.received();
-    assert_eq!((original.len(), retried.len()), (1, 1));
-    assert_eq!((&original[0].op, original[0].sequence), (&retried[0].op, retried[0].sequence));
+    let original_ops = silent_leader.received();
+    let retried_ops = healthy_leader.received();
+    assert_eq!((original_ops.len(), retried_ops.len()), (1, 1));
+    assert_eq!((&original_ops[0].op, original_ops[0].sequence), (&retried_ops[0].op, retried_ops[0].sequence));
 }
 
 #[tokio::test]
 async fn deposed_leader_redirects_to_successor() {
-    let next = MockNamenode::lead(|_| done()).await;
-    let address = next.address.clone();
-    let old = MockNamenode::lead(move |_| MockAction::Redirect(address.clone())).await;
-    let client = connect(&old).await;
+    let new_leader = MockNamenode::lead(|_| done()).await;
+    let address = new_leader.address.clone();
+    let old_leader = MockNamenode::lead(move |_| MockAction::Redirect(address.clone())).await;
+    let client = connect(&old_leader).await;
     client.delete(&path("/a"), false).await.expect("the new leader applies the delete");
-    assert_eq!(next.received().len(), 1);
+    assert_eq!(new_leader.received().len(), 1);
 }
 
 /// Checks invariant 2.
@@ -129,9 +129,10 @@ async fn connect_times_out_without_namenode() {
 
 #[tokio::test]
 async fn update_refused_by_expiry_is_retried_in_new_session() {
-    let first = first_time();
+    let is_first_call = first_call_detector();
     let namenode =
-        MockNamenode::lead(move |_| if first() { MockAction::Refuse(Code::SessionExpired) } else { done() }).await;
+        MockNamenode::lead(move |_| if is_first_call() { MockAction::Refuse(Code::SessionExpired) } else { done() })
+            .await;
     let client = connect(&namenode).await;
     client.delete(&path("/a"), false).await.expect("applied in the new session");
     assert_eq!(namenode.received().iter().map(|op| op.sequence).collect::<Vec<_>>(), [1, 1]);
@@ -143,9 +144,9 @@ async fn concurrent_updates_get_consecutive_sequences() {
     let namenode = MockNamenode::lead(|_| done()).await;
     let client = connect(&namenode).await;
     let tasks: Vec<_> = (0..5000)
-        .map(|number| {
+        .map(|index| {
             let client = client.clone();
-            tokio::spawn(async move { client.delete(&path(&format!("/{number}")), false).await })
+            tokio::spawn(async move { client.delete(&path(&format!("/{index}")), false).await })
         })
         .collect();
     for task in tasks {

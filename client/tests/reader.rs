@@ -71,9 +71,10 @@ async fn replica(
     content: Bytes,
     fault: RemoteReadFault,
     log: Arc<DatanodeReadLog>,
-    active: Arc<ActiveOffsets>,
+    active_offsets: Arc<ActiveOffsets>,
 ) -> MockDatanode {
-    MockDatanode::start(move |peer| serve(peer, content.clone(), fault, Arc::clone(&log), Arc::clone(&active))).await
+    MockDatanode::start(move |peer| serve(peer, content.clone(), fault, Arc::clone(&log), Arc::clone(&active_offsets)))
+        .await
 }
 
 async fn serve(
@@ -81,7 +82,7 @@ async fn serve(
     content: Bytes,
     fault: RemoteReadFault,
     log: Arc<DatanodeReadLog>,
-    active: Arc<ActiveOffsets>,
+    active_offsets: Arc<ActiveOffsets>,
 ) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
         assert_eq!(read.token.as_bytes(), b"to read", "wrong read token");
@@ -99,12 +100,13 @@ async fn serve(
             RemoteReadFault::AwaitConcurrentRead if read.block.number() == 0 && read.offset.get() == 0 => {}
             RemoteReadFault::AwaitConcurrentRead => {
                 let key = (read.block.number(), read.offset.get());
-                active.send_modify(|active| {
-                    active.insert(key);
+                active_offsets.send_modify(|active_offsets| {
+                    active_offsets.insert(key);
                 });
-                let mut offsets = active.subscribe();
-                let concurrent = tokio::time::timeout(TIMEOUT, offsets.wait_for(|active| active.len() >= 2)).await;
-                drop(concurrent.expect("another part is read at the same time").expect("the test holds the sender"));
+                let mut offsets = active_offsets.subscribe();
+                let result =
+                    tokio::time::timeout(TIMEOUT, offsets.wait_for(|active_offsets| active_offsets.len() >= 2)).await;
+                drop(result.expect("another part is read at the same time").expect("the test holds the sender"));
             }
             RemoteReadFault::Refuses(code) => {
                 peer.send_control(Control::Failed(Failed::new(read.storage, code, "no"))).await;
@@ -169,10 +171,10 @@ impl ReaderFixture {
         let mut datanodes = Vec::new();
         let mut replicas = Vec::new();
         let mut logs = Vec::new();
-        let active = Arc::new(ActiveOffsets::new(BTreeSet::new()));
+        let active_offsets = Arc::new(ActiveOffsets::new(BTreeSet::new()));
         for (number, fault) in (1..).zip(faults) {
             let log = DatanodeReadLog::new();
-            let datanode = replica(content.clone(), *fault, Arc::clone(&log), Arc::clone(&active)).await;
+            let datanode = replica(content.clone(), *fault, Arc::clone(&log), Arc::clone(&active_offsets)).await;
             replicas.push(location(number, datanode.address));
             datanodes.push(datanode);
             logs.push(log);
@@ -217,7 +219,7 @@ impl ReaderFixture {
         reports.collect()
     }
 
-    fn opens(&self) -> usize {
+    fn open_count(&self) -> usize {
         self.namenode.received().iter().filter(|received| matches!(received.op, Op::Open(_))).count()
     }
 }
@@ -258,7 +260,7 @@ async fn sequential_read_requests_each_byte_once() {
         position += length;
     }
     assert_eq!(position, content.len() as u64);
-    assert_eq!(cluster.opens(), 1);
+    assert_eq!(cluster.open_count(), 1);
 }
 
 #[tokio::test]
@@ -337,7 +339,7 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
             "{offset}+{length}"
         );
     }
-    assert_eq!(cluster.opens(), 1, "a cached hole needs no request");
+    assert_eq!(cluster.open_count(), 1, "a cached hole needs no request");
 }
 
 /// Checks invariants 3 and 4.
@@ -346,11 +348,11 @@ async fn damaged_replica_is_skipped_and_reported() {
     let content = content(2 * BLOCK);
     let cluster = ReaderFixture::start(&content, &[RemoteReadFault::BitFlip(3_000_000), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
-    let bad = storage(1).as_bytes().to_vec();
-    assert_eq!(cluster.reported_storages(), [bad.clone(), bad]);
+    let damaged_storage = storage(1).as_bytes().to_vec();
+    assert_eq!(cluster.reported_storages(), [damaged_storage.clone(), damaged_storage]);
     // The intact prefix from the first replica is not read again.
-    let second = cluster.logs[1].reads();
-    assert!(second.iter().all(|read| read.offset.get() >= 2 << 20), "{second:?}");
+    let fallback_reads = cluster.logs[1].reads();
+    assert!(fallback_reads.iter().all(|read| read.offset.get() >= 2 << 20), "{fallback_reads:?}");
 }
 
 #[tokio::test]
@@ -360,8 +362,8 @@ async fn broken_connection_fails_over_without_report() {
         ReaderFixture::start(&content, &[RemoteReadFault::DisconnectAt(2 << 20), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
     assert_eq!(cluster.reported_storages(), Vec::<Vec<u8>>::new());
-    let second = cluster.logs[1].reads();
-    assert_eq!(second.iter().map(|read| read.offset.get()).min(), Some(2 << 20));
+    let fallback_reads = cluster.logs[1].reads();
+    assert_eq!(fallback_reads.iter().map(|read| read.offset.get()).min(), Some(2 << 20));
 }
 
 #[tokio::test]
@@ -410,8 +412,8 @@ async fn read_error_lists_all_silent_replicas() {
     let cluster =
         ReaderFixture::start_with(&content, &[RemoteReadFault::Silent; 2], |blocks| blocks, short_timeout).await;
     let error = cluster.open().await.next_chunk().await.expect_err("no datanode replies");
-    let text = error.to_string();
-    assert!(text.contains("/file") && text.matches("silent for 50ms").count() == 2, "{text}");
+    let message = error.to_string();
+    assert!(message.contains("/file") && message.matches("silent for 50ms").count() == 2, "{message}");
 }
 
 /// Both replicas are remote. The first is slow, but not slow enough to trigger a hedged read.
@@ -453,9 +455,9 @@ async fn read_fails_with_reasons_after_map_refresh() {
             .await;
     let error = cluster.open().await.next_chunk().await.expect_err("all replicas fail");
     assert_eq!(error.code(), Code::Corrupt);
-    let text = error.to_string();
-    assert!(text.contains("/file") && text.contains("blk_9.0") && text.contains("checksum"), "{text}");
-    assert!(cluster.opens() > 1);
+    let message = error.to_string();
+    assert!(message.contains("/file") && message.contains("blk_9.0") && message.contains("checksum"), "{message}");
+    assert!(cluster.open_count() > 1);
 }
 
 #[tokio::test]

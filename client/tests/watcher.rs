@@ -38,19 +38,19 @@ async fn reconnect_restores_watches_and_reports_everything() {
     let client = connect(&namenode).await;
     let watcher = client.watcher();
     for inode in [DIRECTORY, DELETED] {
-        watcher.watch(inode).await.expect("watched");
+        watcher.watch(inode).await.expect("watch succeeds");
     }
-    client.delete(&path("/a"), false).await.expect("done");
+    client.delete(&path("/a"), false).await.expect("delete succeeds");
     assert_eq!(watcher.next().await, changed("on stream 0"));
     client.rename(&path("/a"), &path("/b"), false).await.expect("the retry succeeds");
     assert_eq!(watcher.next().await, Some(Event::Everything));
-    client.delete(&path("/a"), false).await.expect("done");
+    client.delete(&path("/a"), false).await.expect("delete succeeds");
     assert_eq!(watcher.next().await, changed("on stream 1"));
     client.mkdir(&path("/a"), client::MkdirOptions::default()).await.expect_err("the reply has the wrong kind");
     assert_eq!(watcher.next().await, Some(Event::Everything));
 
     watcher.unwatch(DELETED).await.expect("unwatching a dropped watch is a no-op");
-    watcher.unwatch(DIRECTORY).await.expect("unwatched");
+    watcher.unwatch(DIRECTORY).await.expect("unwatch succeeds");
     let requests: Vec<_> = namenode
         .received()
         .into_iter()

@@ -59,11 +59,11 @@ enum PipelineScenario {
 struct HopState {
     blocks: BTreeMap<BlockId, Vec<u8>>,
     setups: Vec<Setup>,
-    synced: u64,
+    sync_count: u64,
 }
 
 /// Acts as the first hop, and acknowledges for the whole pipeline.
-async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored: Arc<Mutex<HopState>>) {
+async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, hop_state: Arc<Mutex<HopState>>) {
     let Some(Frame::Control(Control::Setup(setup))) = peer.receive().await else { return };
     let generation = setup.generation.get();
     let block = setup.block;
@@ -77,9 +77,9 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
         );
     }
     {
-        let mut stored = stored.lock();
-        stored.setups.push(setup.clone());
-        let bytes = stored.blocks.entry(block).or_default();
+        let mut hop_state = hop_state.lock();
+        hop_state.setups.push(setup.clone());
+        let bytes = hop_state.blocks.entry(block).or_default();
         bytes.truncate(setup.resume.map_or(0, |resume| resume.offset.get() as usize));
     }
     if scenario == PipelineScenario::SetupFails && block.number() == 0 {
@@ -96,12 +96,12 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
                 return peer.send_control(Control::Failed(Failed::new(storage(3), Code::TimedOut, "gone"))).await;
             }
             PipelineScenario::LoseTwo(limit) if generation < 3 && block.number() == 0 && packet.end() > limit => {
-                let lost = storage(if generation == 1 { 3 } else { 2 });
-                return peer.send_control(Control::Failed(Failed::new(lost, Code::TimedOut, "gone"))).await;
+                let lost_storage = storage(if generation == 1 { 3 } else { 2 });
+                return peer.send_control(Control::Failed(Failed::new(lost_storage, Code::TimedOut, "gone"))).await;
             }
             PipelineScenario::LoseAll(limit) if packet.end() > limit => {
-                let lost = setup.downstream.last().map_or(setup.storage, |hop| hop.storage);
-                return peer.send_control(Control::Failed(Failed::new(lost, Code::TimedOut, "gone"))).await;
+                let lost_storage = setup.downstream.last().map_or(setup.storage, |hop| hop.storage);
+                return peer.send_control(Control::Failed(Failed::new(lost_storage, Code::TimedOut, "gone"))).await;
             }
             PipelineScenario::LoseFirst(limit) if generation == 1 && packet.end() > limit => return,
             PipelineScenario::SlowSecond if generation == 1 && block.number() == 0 => {
@@ -125,13 +125,13 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
             | PipelineScenario::Healthy => {}
         }
         {
-            let mut stored = stored.lock();
-            let bytes = stored.blocks.entry(block).or_default();
+            let mut hop_state = hop_state.lock();
+            let bytes = hop_state.blocks.entry(block).or_default();
             let start = packet.offset.get() as usize;
             assert!(start <= bytes.len(), "packets must be contiguous");
             bytes.truncate(start);
             bytes.extend_from_slice(&packet.data);
-            stored.synced += u64::from(packet.flags.has(Flags::SYNC));
+            hop_state.sync_count += u64::from(packet.flags.has(Flags::SYNC));
         }
         let length = ByteSize::new(packet.end());
         peer.send_control(Control::Ack(Ack { sequence: packet.sequence, length })).await;
@@ -149,7 +149,7 @@ fn write_token(generation: u64) -> v1::Token {
 struct WriterFixture {
     namenode: MockNamenode,
     client: Client,
-    stored: Arc<Mutex<HopState>>,
+    hop_state: Arc<Mutex<HopState>>,
     _datanodes: Vec<MockDatanode>,
 }
 
@@ -160,11 +160,11 @@ impl WriterFixture {
 
     /// Starts the mocks, and a client with the given operation timeout.
     async fn with_timeout(scenario: PipelineScenario, op_timeout: Duration) -> Self {
-        let stored = Arc::new(Mutex::new(HopState::default()));
+        let hop_state = Arc::new(Mutex::new(HopState::default()));
         let mut datanodes = Vec::new();
         let mut targets = Vec::new();
         for number in 1..=3 {
-            let log = Arc::clone(&stored);
+            let log = Arc::clone(&hop_state);
             let key_pair = matches!(
                 scenario,
                 PipelineScenario::Encrypted | PipelineScenario::Damaged | PipelineScenario::LoseThird(_)
@@ -181,24 +181,31 @@ impl WriterFixture {
             datanodes.push(datanode);
         }
         let mut refusals = if matches!(scenario, PipelineScenario::LoseTwo(_)) { 2 } else { 0 };
-        let is_copied = move || {
+        let is_repaired = move || {
             refusals = i32::max(refusals - 1, -1);
             refusals < 0
         };
-        let copied = Mutex::new(is_copied);
+        let repair_check = Mutex::new(is_repaired);
         let next_block = Mutex::new(0);
         let hops = targets.clone();
         let new_block = move |exclude: &[u64]| {
             let mut next = next_block.lock();
             *next += 1;
-            let mut chosen: Vec<_> = targets.iter().filter(|target| !exclude.contains(&target.node)).cloned().collect();
-            if chosen.len() < 2 {
-                chosen.clone_from(&targets);
+            let mut chosen_targets: Vec<_> =
+                targets.iter().filter(|target| !exclude.contains(&target.node)).cloned().collect();
+            if chosen_targets.len() < 2 {
+                chosen_targets.clone_from(&targets);
             }
             let block = Some(v1::BlockId { inode: 9, number: *next - 1 });
-            v1::NewBlock { block, generation: 1, targets: chosen, token: Some(write_token(1)), read_token: None }
+            v1::NewBlock {
+                block,
+                generation: 1,
+                targets: chosen_targets,
+                token: Some(write_token(1)),
+                read_token: None,
+            }
         };
-        let slow = AtomicU32::new(0);
+        let append_attempts = AtomicU32::new(0);
         let namenode = MockNamenode::lead(move |received| match &received.op {
             Op::Create(create) => MockAction::Reply(Reply::Created(v1::Created {
                 attributes: Some(file(0)),
@@ -217,10 +224,10 @@ impl WriterFixture {
             Op::AllocateBlocks(request) => MockAction::Reply(Reply::Blocks(v1::NewBlocks {
                 blocks: (0..request.count).map(|_| new_block(&request.exclude)).collect(),
             })),
-            Op::Complete(_) | Op::Extend(_) if !(copied.lock())() => MockAction::Refuse(Code::NoDatanodes),
+            Op::Complete(_) | Op::Extend(_) if !(repair_check.lock())() => MockAction::Refuse(Code::NoDatanodes),
             Op::Append(append) if append.place.as_ref().is_some_and(|place| place.path == b"/slow") => {
-                slow.fetch_add(1, Ordering::Relaxed);
-                match slow.load(Ordering::Relaxed) {
+                append_attempts.fetch_add(1, Ordering::Relaxed);
+                match append_attempts.load(Ordering::Relaxed) {
                     1 | 2 => MockAction::Reply(Reply::Lease(v1::Lease { recovering: true })),
                     _ => MockAction::Reply(Reply::Created(v1::Created { attributes: Some(file(0)), block: None })),
                 }
@@ -245,8 +252,8 @@ impl WriterFixture {
         .await;
         let slow_hop_after = Duration::from_millis(500);
         let config = Config { op_timeout, slow_hop_after, ..config(&[&namenode.address]) };
-        let client = Client::connect(config).await.expect("connects");
-        Self { namenode, client, stored, _datanodes: datanodes }
+        let client = Client::connect(config).await.expect("the client connects");
+        Self { namenode, client, hop_state, _datanodes: datanodes }
     }
 
     async fn put(&self, content: &Bytes) -> Result<client::Attributes, client::Error> {
@@ -268,7 +275,7 @@ impl WriterFixture {
 
     /// Returns the concatenated content of all stored blocks.
     fn bytes(&self) -> Vec<u8> {
-        self.stored.lock().blocks.values().flatten().copied().collect()
+        self.hop_state.lock().blocks.values().flatten().copied().collect()
     }
 }
 
@@ -286,7 +293,7 @@ fn last_block(ops: &[Op]) -> v1::BlockDone {
 #[tokio::test]
 async fn inline_put_takes_one_operation() {
     let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
-    cluster.put(&content(1000)).await.expect("stored");
+    cluster.put(&content(1000)).await.expect("the file is stored");
     let [Op::PutInline(put)] = &cluster.ops()[..] else { panic!("{:?}", cluster.ops()) };
     assert_eq!(put.content, content(1000));
 }
@@ -295,15 +302,15 @@ async fn inline_put_takes_one_operation() {
 async fn large_put_is_published_after_its_blocks() {
     let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
     let content = content(2 * BLOCK as usize + 5000);
-    cluster.put(&content).await.expect("stored");
+    cluster.put(&content).await.expect("the file is stored");
     assert_eq!(cluster.bytes(), content);
     let ops = cluster.ops();
     let [Op::Create(create), Op::AddBlock(second), Op::AddBlock(third), Op::Complete(complete)] = &ops[..] else {
         panic!("{ops:?}")
     };
     assert!(create.destination.is_none() && complete.publish.is_some());
-    assert_eq!(second.previous.as_ref().map(|done| done.length), Some(BLOCK));
-    assert_eq!(third.previous.as_ref().map(|done| done.replicas.clone()), Some(replicas(&[1, 2, 3])));
+    assert_eq!(second.previous.as_ref().map(|block| block.length), Some(BLOCK));
+    assert_eq!(third.previous.as_ref().map(|block| block.replicas.clone()), Some(replicas(&[1, 2, 3])));
     assert_eq!(last_block(&ops).length, 5000);
 }
 
@@ -315,16 +322,17 @@ async fn write_survives_loss_of_a_hop() {
     {
         let cluster = WriterFixture::start(scenario).await;
         let content = content(BLOCK as usize - 5);
-        cluster.stream(&content).await.expect("stored");
+        cluster.stream(&content).await.expect("the file is stored");
         assert_eq!(cluster.bytes(), content, "{scenario:?}");
         let ops = cluster.ops();
         let next = ops.iter().find_map(|op| if let Op::NextGeneration(next) = op { Some(next) } else { None });
         assert_eq!(next.expect("a new generation was requested").survivors, replicas(&remaining));
         // The block is ended early if there is still something to write when the loss is known.
-        let early = ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
-        let done = early.unwrap_or_else(|| last_block(&ops));
-        assert_eq!((done.generation, done.replicas), (2, replicas(&remaining)));
-        let setups = cluster.stored.lock().setups.clone();
+        let early_block =
+            ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
+        let block = early_block.unwrap_or_else(|| last_block(&ops));
+        assert_eq!((block.generation, block.replicas), (2, replicas(&remaining)));
+        let setups = cluster.hop_state.lock().setups.clone();
         assert!(setups[1].resume.is_some_and(|resume| resume.offset.get() <= 2 << 20));
     }
 }
@@ -347,10 +355,10 @@ async fn flush_works_on_encrypted_pipeline() {
 async fn corruption_in_transit_keeps_all_hops() {
     let cluster = WriterFixture::start(PipelineScenario::Damaged).await;
     let content = content(BLOCK as usize - 5);
-    cluster.stream(&content).await.expect("stored");
+    cluster.stream(&content).await.expect("the file is stored");
     assert_eq!(cluster.bytes(), content);
-    let done = last_block(&cluster.ops());
-    assert_eq!((done.generation, done.replicas), (2, replicas(&[1, 2, 3])));
+    let block = last_block(&cluster.ops());
+    assert_eq!((block.generation, block.replicas), (2, replicas(&[1, 2, 3])));
 }
 
 #[tokio::test]
@@ -371,8 +379,8 @@ async fn degraded_block_ends_early() {
         }
         _ => None,
     });
-    let (short, exclude) = next.expect("a second block");
-    assert_eq!((short.length, short.replicas, exclude), (3 << 20, replicas(&[1, 2]), vec![3]));
+    let (short_block, exclude) = next.expect("a second block");
+    assert_eq!((short_block.length, short_block.replicas, exclude), (3 << 20, replicas(&[1, 2]), vec![3]));
     assert_eq!(last_block(&ops).length, 1 << 20);
 }
 
@@ -381,7 +389,7 @@ async fn degraded_block_ends_early() {
 async fn write_survives_many_undetected_datanode_losses() {
     let cluster = WriterFixture::start(PipelineScenario::LateStart).await;
     let content = content(100_000);
-    cluster.stream(&content).await.expect("stored");
+    cluster.stream(&content).await.expect("the file is stored");
     assert_eq!(cluster.bytes(), content);
     cluster.put(&content).await.expect("put succeeds after the failed setups");
 }
@@ -400,14 +408,14 @@ async fn slow_hop_is_dropped_and_excluded() {
         Op::AddBlock(v1::AddBlock { previous: Some(previous), exclude, .. }) => Some((previous.replicas, exclude)),
         _ => None,
     });
-    assert_eq!(next.expect("another block"), (replicas(&[1, 3]), vec![2]));
+    assert_eq!(next.expect("a second block is added"), (replicas(&[1, 3]), vec![2]));
 }
 
 #[tokio::test]
 async fn failed_setup_is_retried_with_new_block() {
     let cluster = WriterFixture::start(PipelineScenario::SetupFails).await;
     let content = content(100_000);
-    cluster.stream(&content).await.expect("stored");
+    cluster.stream(&content).await.expect("the file is stored");
     assert_eq!(cluster.bytes(), content);
     let ops = cluster.ops();
     let [Op::Create(_), Op::AbandonBlock(_), Op::AddBlock(add), Op::Complete(_)] = &ops[..] else { panic!("{ops:?}") };
@@ -420,7 +428,7 @@ async fn failed_setup_is_retried_with_new_block() {
 async fn close_waits_for_repair_of_single_replica() {
     let cluster = WriterFixture::start(PipelineScenario::LoseTwo(1 << 20)).await;
     let content = content(BLOCK as usize - 5);
-    cluster.stream(&content).await.expect("stored");
+    cluster.stream(&content).await.expect("the file is stored");
     assert_eq!(cluster.bytes(), content);
     let ops = cluster.ops();
     let survivors: Vec<_> = ops
@@ -441,12 +449,12 @@ async fn flush_waits_for_repair_of_single_replica() {
     writer.write_all(b"precious").await.expect("written");
     writer.sync().await.expect("synced");
     let ops = cluster.ops();
-    let extended: Vec<_> = ops
+    let extensions: Vec<_> = ops
         .iter()
         .filter_map(|op| if let Op::Extend(extend) = op { extend.written.clone() } else { None })
         .map(|written| (written.length, written.replicas.len()))
         .collect();
-    assert_eq!(extended, [(0, 3), (0, 3), (0, 3)], "the flush must extend the next block");
+    assert_eq!(extensions, [(0, 3), (0, 3), (0, 3)], "the flush must extend the next block");
     writer.write_all(b" bytes").await.expect("written");
     writer.close().await.expect("closed");
     assert_eq!(cluster.bytes(), b"precious bytes");
@@ -502,14 +510,14 @@ async fn flush_commits_length_and_sync_reaches_disks() {
     writer.write_all(b"two").await.expect("written");
     writer.sync().await.expect("synced");
     assert_eq!(cluster.bytes(), b"onetwo");
-    assert_eq!(cluster.stored.lock().synced, 1);
+    assert_eq!(cluster.hop_state.lock().sync_count, 1);
     assert_eq!(writer.position(), 6);
     writer.close().await.expect("closed");
     let lengths: Vec<_> = cluster
         .ops()
         .iter()
         .filter_map(
-            |op| if let Op::Extend(extend) = op { extend.written.as_ref().map(|done| done.length) } else { None },
+            |op| if let Op::Extend(extend) = op { extend.written.as_ref().map(|block| block.length) } else { None },
         )
         .collect();
     assert_eq!(lengths, [3, 6]);
@@ -519,18 +527,18 @@ async fn flush_commits_length_and_sync_reaches_disks() {
 async fn dropped_writer_releases_its_lease() {
     let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
     let atomic = CreateOptions { atomic: true, ..CreateOptions::default() };
-    let mut unnamed = cluster.client.create(&path("/a"), atomic).await.expect("created");
-    unnamed.write(content(100_000)).await.expect("written");
-    drop(unnamed);
-    let mut visible = cluster.client.create(&path("/b"), CreateOptions::default()).await.expect("created");
-    visible.write(content(2 << 20)).await.expect("written");
-    drop(visible);
+    let mut unnamed_writer = cluster.client.create(&path("/a"), atomic).await.expect("created");
+    unnamed_writer.write(content(100_000)).await.expect("written");
+    drop(unnamed_writer);
+    let mut named_writer = cluster.client.create(&path("/b"), CreateOptions::default()).await.expect("created");
+    named_writer.write(content(2 << 20)).await.expect("written");
+    drop(named_writer);
     cluster.client.close().await.expect("close succeeds");
     let ops = cluster.ops();
     assert_eq!(ops.iter().filter(|op| matches!(op, Op::Abandon(_))).count(), 1, "{ops:?}");
-    let completed =
+    let final_block =
         ops.iter().find_map(|op| if let Op::Complete(complete) = op { complete.last.clone() } else { None });
-    assert_eq!(completed.map(|done| done.length), Some(2 << 20));
+    assert_eq!(final_block.map(|block| block.length), Some(2 << 20));
 }
 
 #[tokio::test]
@@ -549,7 +557,7 @@ async fn put_with_preallocated_block_takes_one_operation() {
     let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
     let content = content(100_000);
     for _ in 0..4 {
-        cluster.put(&content).await.expect("stored");
+        cluster.put(&content).await.expect("the file is stored");
     }
     let ops = cluster.ops();
     let [Op::AllocateBlocks(first), Op::PutBlocks(_), Op::AllocateBlocks(second), rest @ ..] = &ops[..] else {
@@ -568,7 +576,7 @@ async fn put_with_preallocated_block_takes_one_operation() {
 async fn directory_policy_is_cached_from_first_file() {
     let cluster = WriterFixture::start(PipelineScenario::DirectoryPolicy).await;
     for _ in 0..3 {
-        cluster.put(&content(100_000)).await.expect("stored");
+        cluster.put(&content(100_000)).await.expect("the file is stored");
     }
     let requested_copies = |ops: Vec<Op>| -> Vec<(u32, i32)> {
         let copies_of = |op: &Op| match op {
@@ -579,11 +587,15 @@ async fn directory_policy_is_cached_from_first_file() {
     };
     let default = (3, v1::Spread::Unspecified.into());
     let policy = (2, v1::Spread::Wide.into());
-    let all = requested_copies(cluster.ops());
-    assert_eq!((all[0], &all[1..]), (default, &[policy][..]), "the second allocation must cover both remaining files");
+    let allocations = requested_copies(cluster.ops());
+    assert_eq!(
+        (allocations[0], &allocations[1..]),
+        (default, &[policy][..]),
+        "the second allocation must cover both remaining files"
+    );
     // Another directory uses the default, and an explicit replication takes precedence.
     let options = CreateOptions { replication: Some(4), ..CreateOptions::default() };
-    cluster.client.put(&path("/d/file"), content(100_000), options).await.expect("stored");
+    cluster.client.put(&path("/d/file"), content(100_000), options).await.expect("the file is stored");
     assert_eq!(requested_copies(cluster.ops()).last(), Some(&(4, v1::Spread::Unspecified.into())));
 }
 
@@ -591,7 +603,7 @@ async fn directory_policy_is_cached_from_first_file() {
 #[tokio::test]
 async fn atomic_create_sends_intended_path() {
     let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
-    cluster.stream(&content(300_000)).await.expect("stored");
+    cluster.stream(&content(300_000)).await.expect("the file is stored");
     let ops = cluster.ops();
     let Some(Op::Create(v1::Create { destination: None, meant_for: Some(intended), .. })) = ops.first() else {
         panic!("{ops:?}")
@@ -606,23 +618,23 @@ async fn failed_put_releases_block_and_retries_with_another() {
     for scenario in [PipelineScenario::SetupFails, PipelineScenario::LoseFirst(50_000)] {
         let cluster = WriterFixture::with_timeout(scenario, Duration::from_secs(2)).await;
         let content = content(100_000);
-        let stored = cluster.put(&content).await;
+        let result = cluster.put(&content).await;
         cluster.client.close().await.expect("close succeeds");
         let ops = cluster.ops();
         assert!(!ops.iter().any(|op| matches!(op, Op::NextGeneration(_))), "{ops:?}");
         assert!(ops.iter().any(|op| matches!(op, Op::ReleaseBlocks(_))), "{ops:?}");
         if scenario == PipelineScenario::SetupFails {
-            stored.expect("stored");
+            result.expect("the file is stored");
             let excluded = ops.iter().find_map(|op| match op {
                 Op::AllocateBlocks(request) if !request.exclude.is_empty() => Some(request.exclude.clone()),
                 _ => None,
             });
             assert_eq!(excluded, Some(vec![2]));
             let put = ops.iter().find_map(|op| if let Op::PutBlocks(put) = op { Some(put) } else { None });
-            assert_eq!(put.expect("stored").blocks[0].replicas, replicas(&[1, 3]));
+            assert_eq!(put.expect("the file is stored").blocks[0].replicas, replicas(&[1, 3]));
         } else {
             // Every pipeline fails in this scenario, so the put fails and commits nothing.
-            assert_eq!(stored.expect_err("every pipeline fails").code(), Code::NoDatanodes);
+            assert_eq!(result.expect_err("every pipeline fails").code(), Code::NoDatanodes);
             assert!(!ops.iter().any(|op| matches!(op, Op::PutBlocks(_))), "{ops:?}");
         }
     }

@@ -59,7 +59,7 @@ impl LinkError {
         match self {
             Self::Frame(error) => error.code(),
             Self::Silent(_) => Code::TimedOut,
-            Self::Refused(failed) => failed.code,
+            Self::Refused(failure) => failure.code,
             Self::Handshake => Code::Incompatible,
             Self::Connect(_) | Self::Lost(_) => Code::Io,
         }
@@ -87,14 +87,14 @@ impl DataConnection {
         large_buffers: Buffers,
     ) -> Result<Self, LinkError> {
         let address = hop.address;
-        let key = key_of(hop);
-        let connected = connector.connect_to_datanode(address, key).await;
-        let stream = connected.map_err(|error| LinkError::Connect(error.to_string()))?;
+        let key = public_key(hop);
+        let result = connector.connect_to_datanode(address, key).await;
+        let stream = result.map_err(|error| LinkError::Connect(error.to_string()))?;
         let mut connection = Self { address, key, stream, undecoded: BytesMut::new(), large_buffers, reused: false };
         connection.send(&Control::Hello(Hello::new(cluster)).to_frame()).await?;
         match connection.frame().await? {
             Frame::Control(Control::HelloAck(_)) => Ok(connection),
-            Frame::Control(Control::Failed(failed)) => Err(LinkError::Refused(failed)),
+            Frame::Control(Control::Failed(failure)) => Err(LinkError::Refused(failure)),
             Frame::Control(_) | Frame::Packet(_) | Frame::Piece(_) => Err(LinkError::Handshake),
         }
     }
@@ -108,39 +108,39 @@ impl DataConnection {
     pub(crate) async fn frame(&mut self) -> Result<Frame, LinkError> {
         while self.undecoded.len() < HEADER {
             self.undecoded.reserve(HEADER_READ_BYTES);
-            let read = self
+            let bytes_read = self
                 .stream
                 .read_buf(&mut (&mut self.undecoded).limit(HEADER_READ_BYTES))
                 .await
                 .map_err(connection_lost)?;
-            if read == 0 {
+            if bytes_read == 0 {
                 return Err(LinkError::Lost("closed by the datanode".to_owned()));
             }
         }
         let header = Header::decode(self.undecoded[..HEADER].try_into().expect("the slice has the header length"))?;
-        let body = self.body(header.length).await?;
+        let body = self.read_body(header.length).await?;
         Ok(decode_body(header, body)?)
     }
 
     /// Reads exactly `length` bytes of body. Decoding the header has checked `length` against the protocol's limit.
-    async fn body(&mut self, length: usize) -> Result<Bytes, LinkError> {
+    async fn read_body(&mut self, length: usize) -> Result<Bytes, LinkError> {
         let mut undecoded = self.undecoded.split_to(self.undecoded.len().min(HEADER + length)).split_off(HEADER);
         if undecoded.len() == length {
             return Ok(undecoded.freeze());
         }
         if length < LARGE_BODY_BYTES {
             undecoded.reserve(length - undecoded.len());
-            fill(&mut self.stream, &mut undecoded, length).await?;
+            read_to_length(&mut self.stream, &mut undecoded, length).await?;
             return Ok(undecoded.freeze());
         }
         let mut buffer = self.large_buffers.take_for(length);
         buffer.bytes_mut().extend_from_slice(&undecoded);
-        fill(&mut self.stream, buffer.bytes_mut(), length).await?;
+        read_to_length(&mut self.stream, buffer.bytes_mut(), length).await?;
         Ok(buffer.freeze())
     }
 
     /// Returns whether neither data nor an end of stream has arrived since the last operation.
-    fn is_quiet(&mut self) -> bool {
+    fn has_no_pending_input(&mut self) -> bool {
         self.undecoded.is_empty() && self.stream.read(&mut [0]).now_or_never().is_none()
     }
 
@@ -150,7 +150,7 @@ impl DataConnection {
     }
 }
 
-fn key_of(hop: &Hop) -> Option<PublicKey> {
+fn public_key(hop: &Hop) -> Option<PublicKey> {
     hop.key.map(|key| PublicKey::from_bytes(key.into()))
 }
 
@@ -159,14 +159,14 @@ fn connection_lost(error: std::io::Error) -> LinkError {
 }
 
 /// Reads until `target` holds `length` bytes.
-async fn fill<B: BufMut + AsRef<[u8]>>(
+async fn read_to_length<B: BufMut + AsRef<[u8]>>(
     stream: &mut DataStream,
     target: &mut B,
     length: usize,
 ) -> Result<(), LinkError> {
     while target.as_ref().len() < length {
-        let missing = length - target.as_ref().len();
-        if stream.read_buf(&mut (&mut *target).limit(missing)).await.map_err(connection_lost)? == 0 {
+        let remaining_bytes = length - target.as_ref().len();
+        if stream.read_buf(&mut (&mut *target).limit(remaining_bytes)).await.map_err(connection_lost)? == 0 {
             return Err(LinkError::Lost("closed by the datanode within a frame".to_owned()));
         }
     }
@@ -182,7 +182,7 @@ pub(crate) struct DatanodePool {
     connect_timeout: Duration,
     large_buffers: Buffers,
     local_buffers: Buffers,
-    created: Instant,
+    created_at: Instant,
     idle: Mutex<HashMap<SocketAddr, Vec<(Instant, DataConnection)>>>,
     stats: Mutex<DatanodeStatsTracker>,
 }
@@ -193,14 +193,14 @@ pub(crate) struct ReadLoadGuard {
     pool: Arc<DatanodePool>,
     address: SocketAddr,
     class: ReadSizeClass,
-    since: Instant,
+    started_at: Instant,
 }
 
 impl ReadLoadGuard {
     /// Records the latency of the first bytes.
     pub(crate) fn record_reply(&self) {
         let now = self.pool.now();
-        self.pool.stats().record_reply(self.address, self.class, self.since.elapsed(), now);
+        self.pool.stats().record_reply(self.address, self.class, self.started_at.elapsed(), now);
     }
 }
 
@@ -226,7 +226,7 @@ impl DatanodePool {
             connect_timeout,
             large_buffers,
             local_buffers,
-            created: Instant::now(),
+            created_at: Instant::now(),
             idle,
             stats,
         }
@@ -252,7 +252,7 @@ impl DatanodePool {
         let now = Instant::now();
         let mut idle = self.idle();
         idle.retain(|_, connections| {
-            connections.retain(|(since, _)| now.duration_since(*since) < IDLE_TIMEOUT);
+            connections.retain(|(idle_since, _)| now.duration_since(*idle_since) < IDLE_TIMEOUT);
             !connections.is_empty()
         });
         let total = idle.values().map(Vec::len).sum::<usize>();
@@ -266,9 +266,12 @@ impl DatanodePool {
         let now = Instant::now();
         let mut idle = self.idle();
         let connections = idle.get_mut(&hop.address)?;
-        while let Some((since, mut connection)) = connections.pop() {
+        while let Some((idle_since, mut connection)) = connections.pop() {
             // The key is compared because another node may have taken over the address.
-            if now.duration_since(since) < IDLE_TIMEOUT && connection.key == key_of(hop) && connection.is_quiet() {
+            if now.duration_since(idle_since) < IDLE_TIMEOUT
+                && connection.key == public_key(hop)
+                && connection.has_no_pending_input()
+            {
                 return Some(connection);
             }
         }
@@ -291,13 +294,13 @@ impl DatanodePool {
     pub(crate) fn begin_read(self: &Arc<Self>, address: SocketAddr, class: ReadSizeClass) -> ReadLoadGuard {
         let now = self.now();
         self.stats().record_start(address, now);
-        ReadLoadGuard { pool: Arc::clone(self), address, class, since: Instant::now() }
+        ReadLoadGuard { pool: Arc::clone(self), address, class, started_at: Instant::now() }
     }
 
-    /// Records that a read was abandoned after the time `after`, because a hedged read was faster.
-    pub(crate) fn record_overtaken(&self, address: SocketAddr, class: ReadSizeClass, after: Duration) {
+    /// Records that a read was abandoned after waiting for `elapsed`, because a hedged read was faster.
+    pub(crate) fn record_overtaken(&self, address: SocketAddr, class: ReadSizeClass, elapsed: Duration) {
         let now = self.now();
-        self.stats().record_overtaken(address, class, after, now);
+        self.stats().record_overtaken(address, class, elapsed, now);
     }
 
     /// Returns an estimate for each datanode, and the delay before a hedged read is sent.
@@ -319,7 +322,7 @@ impl DatanodePool {
     }
 
     fn now(&self) -> Duration {
-        self.created.elapsed()
+        self.created_at.elapsed()
     }
 
     fn idle(&self) -> MutexGuard<'_, HashMap<SocketAddr, Vec<(Instant, DataConnection)>>> {

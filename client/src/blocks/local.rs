@@ -88,12 +88,12 @@ async fn connect(socket: &Path) -> io::Result<UnixStream> {
 
 /// Receives the datanode's reply and the file descriptor attached to it.
 async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, LocalError> {
-    let mut received = BytesMut::new();
+    let mut buffer = BytesMut::new();
     let mut descriptor = None;
     loop {
-        match transfer::frame::decode(&mut received) {
+        match transfer::frame::decode(&mut buffer) {
             Ok(Some(Frame::Control(Control::HelloAck(_)))) => continue,
-            Ok(Some(Frame::Control(Control::Failed(failed)))) => return Err(LocalError::Refused(failed)),
+            Ok(Some(Frame::Control(Control::Failed(failure)))) => return Err(LocalError::Refused(failure)),
             Ok(Some(Frame::Control(Control::OpenedLocal(layout)))) => {
                 let descriptor: OwnedFd = descriptor.ok_or(LocalError::Protocol("the reply has no file descriptor"))?;
                 let end = layout.data.checked_add(layout.length.get());
@@ -106,33 +106,33 @@ async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalRepli
                 return Ok(LocalReplica { file: descriptor.into(), block, layout, flags });
             }
             Ok(Some(_)) => return Err(LocalError::Protocol("unexpected reply")),
-            Ok(None) if received.len() > MAX_REPLY_BYTES => return Err(LocalError::Protocol("the reply is too long")),
+            Ok(None) if buffer.len() > MAX_REPLY_BYTES => return Err(LocalError::Protocol("the reply is too long")),
             Ok(None) => {}
             Err(_) => return Err(LocalError::Protocol("the reply is not a valid frame")),
         }
-        if receive(stream, &mut received, &mut descriptor).await.map_err(LocalError::Socket)? == 0 {
+        if receive(stream, &mut buffer, &mut descriptor).await.map_err(LocalError::Socket)? == 0 {
             return Err(LocalError::Socket(io::ErrorKind::UnexpectedEof.into()));
         }
     }
 }
 
-async fn receive(stream: &UnixStream, into: &mut BytesMut, descriptor: &mut Option<OwnedFd>) -> io::Result<usize> {
+async fn receive(stream: &UnixStream, buffer: &mut BytesMut, descriptor: &mut Option<OwnedFd>) -> io::Result<usize> {
     let mut bytes = [0; 1 << 10];
-    let (count, passed) = stream
+    let (count, received_fd) = stream
         .async_io(Interest::READABLE, || {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
             let mut ancillary = RecvAncillaryBuffer::new(&mut space);
             let flags = RecvFlags::CMSG_CLOEXEC | RecvFlags::DONTWAIT;
             let message = recvmsg(stream, &mut [io::IoSliceMut::new(&mut bytes)], &mut ancillary, flags)?;
-            let passed = ancillary.drain().find_map(|message| match message {
+            let received_fd = ancillary.drain().find_map(|message| match message {
                 RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
                 _ => None,
             });
-            Ok((message.bytes, passed))
+            Ok((message.bytes, received_fd))
         })
         .await?;
-    into.extend_from_slice(&bytes[..count]);
-    *descriptor = passed.or(descriptor.take());
+    buffer.extend_from_slice(&bytes[..count]);
+    *descriptor = received_fd.or(descriptor.take());
     Ok(count)
 }
 
@@ -145,36 +145,36 @@ impl LocalReplica {
         buffers: &Buffers,
     ) -> Result<Bytes, LocalError> {
         let read_end = offset.saturating_add(length);
-        let available = self.layout.length.get();
-        if read_end > available {
-            return Err(LocalError::Short { wanted: read_end, length: available });
+        let replica_length = self.layout.length.get();
+        if read_end > replica_length {
+            return Err(LocalError::Short { wanted: read_end, length: replica_length });
         }
         if length <= MAX_SHORT_READ
             && let Some(bytes) = self.read_cached(offset, length)?
         {
             return Ok(bytes);
         }
-        let (first, end) = self.chunk_bounds(offset, length);
-        let mut buffer = buffers.take_filled((end - first) as usize);
-        let mut checksums = vec![0; 4 * chunks_in(end - first) as usize];
+        let (start, end) = self.chunk_bounds(offset, length);
+        let mut buffer = buffers.take_filled((end - start) as usize);
+        let mut checksums = vec![0; 4 * chunks_in(end - start) as usize];
         // Reading from the page cache is faster than waking another thread.
-        let is_cached = self.fill_from_cache(&mut checksums, self.checksum_offset(first))?
-            && self.fill_from_cache(buffer.as_mut(), self.layout.data + first)?;
+        let is_cached = self.fill_from_cache(&mut checksums, self.checksum_offset(start))?
+            && self.fill_from_cache(buffer.as_mut(), self.layout.data + start)?;
         let replica = Arc::clone(self);
         let finish = move || {
             if !is_cached {
-                replica.file.read_exact_at(&mut checksums, replica.checksum_offset(first)).map_err(LocalError::Read)?;
-                replica.file.read_exact_at(buffer.as_mut(), replica.layout.data + first).map_err(LocalError::Read)?;
+                replica.file.read_exact_at(&mut checksums, replica.checksum_offset(start)).map_err(LocalError::Read)?;
+                replica.file.read_exact_at(buffer.as_mut(), replica.layout.data + start).map_err(LocalError::Read)?;
             }
-            checksum::verify(replica.block, first / CHUNK as u64, buffer.as_ref(), &checksums)
+            checksum::verify(replica.block, start / CHUNK as u64, buffer.as_ref(), &checksums)
                 .map_err(LocalError::Corrupt)?;
-            Ok(buffer.freeze().slice((offset - first) as usize..(offset - first + length) as usize))
+            Ok(buffer.freeze().slice((offset - start) as usize..(offset - start + length) as usize))
         };
         if is_cached {
             return finish();
         }
         match tokio::task::spawn_blocking(finish).await {
-            Ok(read) => read,
+            Ok(result) => result,
             // The runtime is shutting down, and will drop this future too.
             Err(error) if error.is_cancelled() => std::future::pending().await,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
@@ -183,24 +183,24 @@ impl LocalReplica {
 
     /// Reads and verifies a short range from the page cache. Returns `None` if it would have to wait for the disk.
     fn read_cached(&self, offset: u64, length: u64) -> Result<Option<Bytes>, LocalError> {
-        let (first, end) = self.chunk_bounds(offset, length);
+        let (start, end) = self.chunk_bounds(offset, length);
         let mut checksums = [0; 4 * (MAX_SHORT_READ as usize / CHUNK + 2)];
-        let checksums = &mut checksums[..4 * chunks_in(end - first) as usize];
-        let mut data = vec![0; (end - first) as usize];
-        if !self.fill_from_cache(checksums, self.checksum_offset(first))?
-            || !self.fill_from_cache(&mut data, self.layout.data + first)?
+        let checksums = &mut checksums[..4 * chunks_in(end - start) as usize];
+        let mut data = vec![0; (end - start) as usize];
+        if !self.fill_from_cache(checksums, self.checksum_offset(start))?
+            || !self.fill_from_cache(&mut data, self.layout.data + start)?
         {
             return Ok(None);
         }
-        checksum::verify(self.block, first / CHUNK as u64, &data, checksums).map_err(LocalError::Corrupt)?;
-        Ok(Some(Bytes::from(data).slice((offset - first) as usize..(offset - first + length) as usize)))
+        checksum::verify(self.block, start / CHUNK as u64, &data, checksums).map_err(LocalError::Corrupt)?;
+        Ok(Some(Bytes::from(data).slice((offset - start) as usize..(offset - start + length) as usize)))
     }
 
     /// Fills a buffer from the page cache. Returns `false` if some of the bytes are not cached.
     fn fill_from_cache(&self, buffer: &mut [u8], offset: u64) -> Result<bool, LocalError> {
         let length = buffer.len();
-        let read = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, self.flags);
-        match read {
+        let result = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, self.flags);
+        match result {
             Ok(count) => Ok(count == length),
             // Some file systems do not support non-blocking reads.
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::INTR) => Ok(false),

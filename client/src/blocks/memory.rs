@@ -81,9 +81,9 @@ mod tests {
 
     #[test]
     fn piece_size_is_chunk_aligned_and_clamped() {
-        let piece = |bytes| SharedMemoryLimit::new(ByteSize::new(bytes)).join().piece();
-        assert_eq!(piece(64 << 20), MAX_DATA);
-        assert_eq!(piece((1 << 20) + 5), 256 << 10);
-        assert_eq!(piece(0), MIN_PIECE);
+        let piece_size = |bytes| SharedMemoryLimit::new(ByteSize::new(bytes)).join().piece();
+        assert_eq!(piece_size(64 << 20), MAX_DATA);
+        assert_eq!(piece_size((1 << 20) + 5), 256 << 10);
+        assert_eq!(piece_size(0), MIN_PIECE);
     }
 }

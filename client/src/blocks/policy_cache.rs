@@ -30,8 +30,8 @@ impl DirectoryPolicyCache {
     }
 
     /// Records the copies that the file at `place` got.
-    pub(crate) fn record_copies(&self, place: &Place, actual: Copies, default: Copies) {
-        self.copies.set(place, (actual != default).then_some(actual));
+    pub(crate) fn record_copies(&self, place: &Place, copies: Copies, default: Copies) {
+        self.copies.set(place, (copies != default).then_some(copies));
     }
 
     /// Returns the storage class that a file at `place` is expected to get, unless it is the default.
@@ -40,8 +40,8 @@ impl DirectoryPolicyCache {
     }
 
     /// Records the storage class that the file at `place` got.
-    pub(crate) fn record_class(&self, place: &Place, actual: Option<Arc<str>>) {
-        self.classes.set(place, actual);
+    pub(crate) fn record_class(&self, place: &Place, class: Option<Arc<str>>) {
+        self.classes.set(place, class);
     }
 }
 
@@ -103,8 +103,8 @@ mod tests {
         assert_eq!(cache.copies_at(&Place::from(InodeId::ROOT)), None);
         cache.record_copies(&place("/d/g"), default, default);
         assert_eq!(cache.copies_at(&place("/d/f")), None);
-        for number in 0..3 * MAX_DIRECTORIES {
-            cache.record_copies(&place(&format!("/{number}/f")), custom, default);
+        for index in 0..3 * MAX_DIRECTORIES {
+            cache.record_copies(&place(&format!("/{index}/f")), custom, default);
             assert!(cache.copies.map().len() <= MAX_DIRECTORIES);
         }
     }

@@ -34,21 +34,21 @@ impl Client {
             DirectorySetting::Spread(spread) => Setting::Spread(to_wire(spread).into()),
         };
         let op = v1::SetDirectoryPolicy { place: Some(wire::place(place)), setting: Some(setting) };
-        let changed = self.send_update(Op::SetDirectoryPolicy(op), place).await;
-        changed.map_err(|fault| Error::new("set the policy of", place, fault))
+        let result = self.send_update(Op::SetDirectoryPolicy(op), place).await;
+        result.map_err(|fault| Error::new("set the policy of", place, fault))
     }
 
     /// Returns the effective policy for new files in a directory.
     pub async fn directory_policy(&self, place: impl Into<Place>) -> Result<InForce, Error> {
         let place = &place.into();
-        let found = self.fetch_effective_policy(place).await.and_then(|found| in_force(&found));
-        found.map_err(|fault| Error::new("show the policy of", place, fault))
+        let policy = self.fetch_effective_policy(place).await.and_then(|policy| in_force(&policy));
+        policy.map_err(|fault| Error::new("show the policy of", place, fault))
     }
 
     pub(super) async fn fetch_effective_policy(&self, place: &Place) -> Result<v1::InForce, Fault> {
         let op = Op::FindDirectoryPolicy(v1::FindDirectoryPolicy { place: Some(wire::place(place)) });
         match self.0.metadata.call(op, Scope::Read).await?.0 {
-            v1::reply::Result::InForce(found) => Ok(found),
+            v1::reply::Result::InForce(policy) => Ok(policy),
             other => Err(Metadata::unexpected(&other)),
         }
     }

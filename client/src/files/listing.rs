@@ -21,15 +21,15 @@ pub struct Listing {
     client: Client,
     place: Place,
     /// A page that was fetched but not returned yet.
-    ready: Option<Vec<Entry>>,
+    prefetched_page: Option<Vec<Entry>>,
     after: Vec<u8>,
     more: bool,
 }
 
 impl Listing {
     pub(crate) async fn start(client: Client, place: Place) -> Result<Self, Error> {
-        let mut listing = Self { client, place, ready: None, after: Vec::new(), more: true };
-        listing.ready = Some(listing.fetch().await?);
+        let mut listing = Self { client, place, prefetched_page: None, after: Vec::new(), more: true };
+        listing.prefetched_page = Some(listing.fetch_page().await?);
         Ok(listing)
     }
 
@@ -40,9 +40,9 @@ impl Listing {
     /// Returns the same errors as [`Client::list`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Entry>>, Error> {
         loop {
-            let page = match self.ready.take() {
+            let page = match self.prefetched_page.take() {
                 Some(page) => page,
-                None if self.more => self.fetch().await?,
+                None if self.more => self.fetch_page().await?,
                 None => return Ok(None),
             };
             if !page.is_empty() {
@@ -51,7 +51,7 @@ impl Listing {
         }
     }
 
-    async fn fetch(&mut self) -> Result<Vec<Entry>, Error> {
+    async fn fetch_page(&mut self) -> Result<Vec<Entry>, Error> {
         let page = self.request_page().await.map_err(|fault| Error::new("list", &self.place, fault))?;
         if let Some(last) = page.last() {
             self.after = last.name.as_bytes().to_vec();

@@ -37,18 +37,18 @@ impl UnnamedFile {
         intended_path: IntendedPath,
         options: &CreateOptions,
     ) -> Result<Self, Fault> {
-        let writable = CreateOptions { mode: options.mode | OWNER_READ_WRITE, ..options.clone() };
+        let writable_options = CreateOptions { mode: options.mode | OWNER_READ_WRITE, ..options.clone() };
         let create = v1::Create {
-            ownership: Some(wire::file_ownership(&client.0.config.user, &writable)),
+            ownership: Some(wire::file_ownership(&client.0.config.user, &writable_options)),
             layout: Some(wire::layout(options, client.wire_class())),
             meant_for: Some(v1::IntendedPath { kind: Some(intended_path) }),
             ..Default::default()
         };
-        let (created, session) = match client.0.metadata.call(Op::Create(create), Scope::Update).await? {
-            (v1::reply::Result::Created(created), session) => (created, session),
+        let (reply, session) = match client.0.metadata.call(Op::Create(create), Scope::Update).await? {
+            (v1::reply::Result::Created(reply), session) => (reply, session),
             (other, _) => return Err(Metadata::unexpected(&other)),
         };
-        let attributes = created.attributes.ok_or_else(|| {
+        let attributes = reply.attributes.ok_or_else(|| {
             let problem = "a new file has no attributes".to_owned();
             Fault::Protocol { peer: "the namenode".to_owned(), problem }
         })?;
@@ -62,17 +62,17 @@ impl UnnamedFile {
 
     /// Writes `data` at an offset, as blocks of its own.
     pub(crate) async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Fault> {
-        let terms = ContentOptions { durability: self.options.durability, ..ContentOptions::default() };
-        self.client.put_at(&self.place(), offset, data, terms).await.map(drop)
+        let options = ContentOptions { durability: self.options.durability, ..ContentOptions::default() };
+        self.client.put_at(&self.place(), offset, data, options).await.map(drop)
     }
 
     /// Sets the length of the file, and abandons the file on failure.
     pub(crate) async fn set_length(&self, length: u64) -> Result<(), Fault> {
-        let truncated = self.client.truncate_to(&self.place(), length, ContentOptions::default()).await;
-        if truncated.is_err() {
+        let result = self.client.truncate_to(&self.place(), length, ContentOptions::default()).await;
+        if result.is_err() {
             self.abandon().await;
         }
-        truncated.map(drop)
+        result.map(drop)
     }
 
     /// Links the file at `to`, and abandons the file on failure.
@@ -85,17 +85,17 @@ impl UnnamedFile {
             mtime: self.options.mtime.map(Timestamp::signed_nanos),
         };
         let metadata = &self.client.0.metadata;
-        let published = match metadata.attributes(Op::Complete(complete), Scope::Lease(self.session)).await {
-            Ok(published) => published,
+        let attributes = match metadata.attributes(Op::Complete(complete), Scope::Lease(self.session)).await {
+            Ok(attributes) => attributes,
             Err(fault) => {
                 self.abandon().await;
                 return Err(fault);
             }
         };
         // The directory's default ACL applies only on publication, so the temporary bits are cleared afterwards.
-        let mode = published.mode & !(OWNER_READ_WRITE & !self.options.mode);
-        if mode == published.mode {
-            return Ok(published);
+        let mode = attributes.mode & !(OWNER_READ_WRITE & !self.options.mode);
+        if mode == attributes.mode {
+            return Ok(attributes);
         }
         let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
         self.client.send_update(Op::SetAttr(wire::set_attr(&self.place(), &change)), &self.place()).await
@@ -107,7 +107,7 @@ impl UnnamedFile {
         let complete = v1::Complete { inode: self.file.inode.get(), last: None, publish: None, mtime: None };
         publish.content = Some(v1::publish::Content::Written(complete));
         match self.client.0.metadata.call(Op::Publish(publish), Scope::Lease(self.session)).await {
-            Ok((published, _)) => Ok(published),
+            Ok((reply, _)) => Ok(reply),
             Err(fault) => {
                 self.abandon().await;
                 Err(fault)
@@ -159,11 +159,11 @@ impl SparseWriter {
     /// Sets the length of the file, makes it visible under its name and returns its attributes.
     pub async fn close(self, length: u64) -> Result<Attributes, Error> {
         let Self { file, to } = self;
-        let closed = match file.set_length(length).await {
+        let result = match file.set_length(length).await {
             Ok(()) => file.publish(&to).await,
             Err(fault) => Err(fault),
         };
-        closed.map_err(|fault| Error::new("close", to, fault))
+        result.map_err(|fault| Error::new("close", to, fault))
     }
 
     /// Discards the file.

@@ -39,9 +39,9 @@ impl Assessment {
         let (stripes, protection) = summaries.remove(&leader.node).unwrap_or_default();
         let members: Vec<String> = leader.members.iter().map(|member| member.address.clone()).collect();
         let is_member = |namenode: &Answer| namenode.status.is_ok() || members.contains(&namenode.address);
-        let (namenodes, strangers) = std::mem::take(&mut facts.namenodes).into_iter().partition(is_member);
+        let (namenodes, non_members) = std::mem::take(&mut facts.namenodes).into_iter().partition(is_member);
         facts.namenodes = namenodes;
-        Self { strangers, stripes, protection, ..facts.into() }
+        Self { strangers: non_members, stripes, protection, ..facts.into() }
     }
 }
 

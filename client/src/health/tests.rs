@@ -6,7 +6,7 @@ use super::*;
 use crate::admin::status::{Liveness, Service};
 use crate::admin::volumes::VolumeDetails;
 
-fn verdict(facts: &Facts) -> (Health, Vec<String>) {
+fn health_of(facts: &Facts) -> (Health, Vec<String>) {
     facts.health()
 }
 
@@ -16,7 +16,7 @@ fn with_reason(health: Health, reason: &str) -> (Health, Vec<String>) {
 
 #[test]
 fn healthy_cluster_has_no_reasons() {
-    assert_eq!(verdict(&healthy()), (Health::Healthy, Vec::new()));
+    assert_eq!(health_of(&healthy()), (Health::Healthy, Vec::new()));
     assert_eq!(healthy().leader().map(|leader| leader.node), Some(NodeId::new(2)));
 }
 
@@ -24,9 +24,12 @@ fn healthy_cluster_has_no_reasons() {
 fn leader_needs_an_agreeing_majority() {
     let mut facts = healthy();
     facts.namenodes[0].status = Err("it is silent".into());
-    assert_eq!(verdict(&facts), with_reason(Health::Degraded, "namenode 127.0.0.1:8020 does not answer: it is silent"));
+    assert_eq!(
+        health_of(&facts),
+        with_reason(Health::Degraded, "namenode 127.0.0.1:8020 does not answer: it is silent")
+    );
     facts.namenodes[2].status = Ok(member(3, 5, None));
-    let (health, reasons) = verdict(&facts);
+    let (health, reasons) = health_of(&facts);
     assert_eq!((health, reasons[0].as_str()), (Health::Unavailable, "no leader: 2 of 3 namenodes answer"));
 }
 
@@ -36,7 +39,7 @@ fn unconfirmed_leader_is_reported() {
     for position in [0, 2] {
         facts.namenodes[position].status = Err("its name does not resolve".into());
     }
-    let (health, reasons) = verdict(&facts);
+    let (health, reasons) = health_of(&facts);
     let claim = "namenode 2 reports that it leads, but no majority confirms it: 1 of 3 namenodes answer";
     assert_eq!((health, reasons[0].as_str()), (Health::Unavailable, claim));
     let overview = Overview::of(&facts);
@@ -48,7 +51,7 @@ fn total_outage_has_one_reason_with_all_members() {
     let mut facts = healthy();
     facts.namenodes.iter_mut().for_each(|namenode| namenode.status = Err("refused".into()));
     facts.datanodes = Err("unavailable".into());
-    let (health, reasons) = verdict(&facts);
+    let (health, reasons) = health_of(&facts);
     assert_eq!((health, reasons.len()), (Health::Unavailable, 1));
     assert!(reasons[0].starts_with("no namenode answers: 127.0.0.1:8020: refused, 127.0.0.1:8021"), "{reasons:?}");
 }
@@ -73,7 +76,7 @@ fn missing_redundancy_is_reported() {
         "2 damaged replicas, kept until good ones replace them",
         "1,200 blocks with too few replicas",
     ];
-    assert_eq!(verdict(&facts), (Health::Degraded, reasons.map(str::to_owned).to_vec()));
+    assert_eq!(health_of(&facts), (Health::Degraded, reasons.map(str::to_owned).to_vec()));
 }
 
 #[test]
@@ -92,10 +95,10 @@ fn dead_and_full_datanodes_are_reported() {
         ),
         "2 datanodes are alive, but files need 3 replicas".to_owned(),
     ];
-    assert_eq!(verdict(&facts), (Health::Degraded, reasons.to_vec()));
+    assert_eq!(health_of(&facts), (Health::Degraded, reasons.to_vec()));
 
     facts.datanodes = Ok(Vec::new());
-    assert_eq!(verdict(&facts), with_reason(Health::Unavailable, "no datanode is alive and in service"));
+    assert_eq!(health_of(&facts), with_reason(Health::Unavailable, "no datanode is alive and in service"));
 }
 
 #[test]
@@ -104,7 +107,10 @@ fn lagging_member_is_reported() {
     facts.namenodes[1].status.as_mut().expect("the namenode has a status").commit = 20_000;
     facts.namenodes[1].status.as_mut().expect("the namenode has a status").applied = 20_000;
     facts.namenodes[2].status.as_mut().expect("the namenode has a status").applied = 19_999;
-    assert_eq!(verdict(&facts), with_reason(Health::Degraded, "namenode 1 (127.0.0.1:8020) is 19,901 entries behind"));
+    assert_eq!(
+        health_of(&facts),
+        with_reason(Health::Degraded, "namenode 1 (127.0.0.1:8020) is 19,901 entries behind")
+    );
 }
 
 #[test]
@@ -114,13 +120,13 @@ fn planned_absence_of_datanode_is_healthy() {
     let datanodes = facts.datanodes.as_mut().expect("the sample has datanodes");
     datanodes[0].liveness = Liveness::Dead;
     datanodes[0].service = Service::Decommissioned;
-    assert_eq!(verdict(&facts), (Health::Healthy, vec![]));
+    assert_eq!(health_of(&facts), (Health::Healthy, vec![]));
     let until = types::Timestamp::from_nanos(1);
     facts.datanodes.as_mut().expect("the sample has datanodes")[0].service = Service::Maintenance { until };
-    assert_eq!(verdict(&facts), (Health::Healthy, vec![]));
+    assert_eq!(health_of(&facts), (Health::Healthy, vec![]));
     facts.replication = Some(3);
-    let too_few = "2 datanodes are alive, but files need 3 replicas; out of service: datanode 1 (dn1)".to_owned();
-    assert_eq!(verdict(&facts), (Health::Degraded, vec![too_few]));
+    let reason = "2 datanodes are alive, but files need 3 replicas; out of service: datanode 1 (dn1)".to_owned();
+    assert_eq!(health_of(&facts), (Health::Degraded, vec![reason]));
 }
 
 #[test]
@@ -128,14 +134,14 @@ fn safe_mode_reason_has_operator_and_remedy() {
     let mut facts = healthy();
     let safe_mode = SafeMode { since: Some(Timestamp::from_nanos(1_000_000_000)), by: Some("ann".to_owned()) };
     facts.namenodes[0].status.as_mut().expect("the namenode has a status").safe_mode = Some(safe_mode.clone());
-    assert_eq!(verdict(&facts), (Health::Healthy, vec![]), "a follower may lag behind");
+    assert_eq!(health_of(&facts), (Health::Healthy, vec![]), "a follower may lag behind");
     facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(safe_mode);
     let remedy = "nothing is changed or repaired; ashlar admin safemode leave ends it";
     let reason = format!("safe mode is on since 1970-01-01 00:00:01 UTC, by ann: {remedy}");
-    assert_eq!(verdict(&facts), with_reason(Health::Degraded, &reason));
-    let unknown = SafeMode { since: None, by: None };
-    facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(unknown);
-    assert_eq!(verdict(&facts), with_reason(Health::Degraded, &format!("safe mode is on: {remedy}")));
+    assert_eq!(health_of(&facts), with_reason(Health::Degraded, &reason));
+    let anonymous_safe_mode = SafeMode { since: None, by: None };
+    facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(anonymous_safe_mode);
+    assert_eq!(health_of(&facts), with_reason(Health::Degraded, &format!("safe mode is on: {remedy}")));
 }
 
 #[test]

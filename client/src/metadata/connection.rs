@@ -74,7 +74,7 @@ pub(super) struct NamenodeConnection {
     /// The channels of a connection to the leader; `None` for one that sends only queries, to any member.
     leader_channels: Option<LeaderChannels>,
     stop: CancellationToken,
-    started: Instant,
+    started_at: Instant,
     operations: OperationTracker,
 
     link: NamenodeLink,
@@ -83,9 +83,9 @@ pub(super) struct NamenodeConnection {
     reply_timeout: Duration,
     /// The time since which a reply has been outstanding.
     awaiting_since: Option<Instant>,
-    sweep_due: Instant,
+    next_sweep_at: Instant,
     session_timeout: Duration,
-    keep_alive_due: Option<Instant>,
+    next_keep_alive_at: Option<Instant>,
 }
 
 impl NamenodeConnection {
@@ -110,15 +110,15 @@ impl NamenodeConnection {
             requests,
             leader_channels,
             stop,
-            started: now,
+            started_at: now,
             operations: OperationTracker::new(latest_index),
             link: NamenodeLink::Pause { until: now },
             cluster: Vec::new(),
             reply_timeout: REPLY_TIMEOUT.0,
             awaiting_since: None,
-            sweep_due: now,
+            next_sweep_at: now,
             session_timeout: Duration::from_secs(60),
-            keep_alive_due: None,
+            next_keep_alive_at: None,
         }
     }
 
@@ -164,11 +164,11 @@ impl NamenodeConnection {
     async fn next_event(&mut self) -> ConnectionEvent {
         let needs_sweep = self.operations.len() > 0 || self.awaiting_since.is_some() || self.is_connecting();
         let has_capacity = self.operations.len() < MAX_OPERATIONS;
-        let sendable = self.operations.has_sendable();
-        let sweep_due = self.sweep_due;
-        let keep_alive_due = self.keep_alive_due;
+        let has_sendable = self.operations.has_sendable();
+        let next_sweep_at = self.next_sweep_at;
+        let next_keep_alive_at = self.next_keep_alive_at;
         let sender = match &self.link {
-            NamenodeLink::Live(stream) if sendable => Some(stream.to.clone()),
+            NamenodeLink::Live(stream) if has_sendable => Some(stream.to.clone()),
             NamenodeLink::Live(_) | NamenodeLink::Pause { .. } | NamenodeLink::Dialing { .. } => None,
         };
         let link = async {
@@ -191,9 +191,9 @@ impl NamenodeConnection {
             // After `send`, something sendable is left only if the channel to the socket was full.
             _ = async { sender.as_ref().expect("checked by the guard").reserve().await.map(drop) },
                 if sender.is_some() => ConnectionEvent::Writable,
-            () = async { tokio::time::sleep_until(keep_alive_due.expect("checked by the guard")).await },
-                if keep_alive_due.is_some() => ConnectionEvent::KeepAlive,
-            () = tokio::time::sleep_until(sweep_due), if needs_sweep => ConnectionEvent::Sweep,
+            () = async { tokio::time::sleep_until(next_keep_alive_at.expect("checked by the guard")).await },
+                if next_keep_alive_at.is_some() => ConnectionEvent::KeepAlive,
+            () = tokio::time::sleep_until(next_sweep_at), if needs_sweep => ConnectionEvent::Sweep,
         }
     }
 
@@ -264,7 +264,7 @@ impl NamenodeConnection {
 
     fn handle_connected(&mut self, address: String, stream: Box<NamenodeStream>) {
         let welcome = match decode_welcome(&address, &stream.welcome) {
-            Ok(decoded) => decoded,
+            Ok(handshake) => handshake,
             Err(fault) => return self.handle_dial_error(&address, DialError::Failed(fault.to_string())),
         };
         if !self.cluster.is_empty() && stream.welcome.cluster != self.cluster {
@@ -285,7 +285,7 @@ impl NamenodeConnection {
         self.link = NamenodeLink::Live(stream);
         self.awaiting_since = None;
         // Renew the session at the new leader immediately.
-        self.keep_alive_due = self.operations.session().map(|_| Instant::now());
+        self.next_keep_alive_at = self.operations.session().map(|_| Instant::now());
     }
 
     /// Drops a failed stream and schedules the next connection attempt.
@@ -340,12 +340,12 @@ impl NamenodeConnection {
     }
 
     fn keep_alive(&mut self) {
-        self.keep_alive_due = Some(Instant::now() + self.session_timeout / 4);
+        self.next_keep_alive_at = Some(Instant::now() + self.session_timeout / 4);
         let NamenodeLink::Live(stream) = &self.link else { return };
         // If the channel is full, the queued operations keep the session alive.
         let Ok(permit) = stream.to.try_reserve() else { return };
         let Some(op) = self.operations.keep_alive() else {
-            self.keep_alive_due = None;
+            self.next_keep_alive_at = None;
             return;
         };
         self.awaiting_since.get_or_insert_with(Instant::now);
@@ -354,7 +354,7 @@ impl NamenodeConnection {
 
     fn handle_replies(&mut self, batch: v1::ReplyBatch) {
         let now = Instant::now();
-        let mut behind = false;
+        let mut is_behind = false;
         if let Some((leader_channels, changes)) = self.leader_channels.as_ref().zip(batch.changes) {
             leader_channels.watching.handle_changes(changes);
         }
@@ -364,29 +364,29 @@ impl NamenodeConnection {
                     self.search.succeeded();
                     self.reply_timeout = REPLY_TIMEOUT.0;
                 }
-                MemberFreshness::Behind => behind = true,
+                MemberFreshness::Behind => is_behind = true,
             }
         }
         if self.operations.session().is_some() {
-            self.keep_alive_due.get_or_insert(now + self.session_timeout / 4);
+            self.next_keep_alive_at.get_or_insert(now + self.session_timeout / 4);
         }
         match batch.not_leader {
             Some(_) if self.leader_channels.is_none() => self.handle_stream_failure("stops".to_owned()),
-            None if behind && self.leader_channels.is_none() => {
+            None if is_behind && self.leader_channels.is_none() => {
                 self.handle_stream_failure("cannot answer reads now".to_owned())
             }
             Some(not_leader) => self.redirect(&not_leader.leader),
-            None if behind => self.redirect(""),
+            None if is_behind => self.redirect(""),
             None => self.awaiting_since = self.operations.awaits_reply().then_some(now),
         }
     }
 
     fn sweep(&mut self) {
         let now = Instant::now();
-        self.sweep_due = now + SWEEP_INTERVAL;
+        self.next_sweep_at = now + SWEEP_INTERVAL;
         let search = &self.search;
         self.operations.sweep(now, || search.summary());
-        if now.duration_since(self.started) >= self.config.op_timeout
+        if now.duration_since(self.started_at) >= self.config.op_timeout
             && let Some(handshake_sender) =
                 self.leader_channels.as_mut().and_then(|leader_channels| leader_channels.handshake_sender.take())
         {

@@ -110,9 +110,9 @@ impl Deferral {
     /// Changes the state, and wakes the committer if the queue is due earlier afterwards.
     fn update<T>(&self, change: impl FnOnce(&mut DeferralState) -> T) -> T {
         let mut state = self.state();
-        let before = state.queue.due();
+        let previous_deadline = state.queue.due();
         let result = change(&mut state);
-        if state.queue.due() != before {
+        if state.queue.due() != previous_deadline {
             self.wake.notify_one();
         }
         result
@@ -165,10 +165,10 @@ impl Deferral {
                 }
                 reply
             }
-            Footprint::Changes(touched) => {
-                let (barrier, ticket) = self.update(|state| state.begin_command(touched));
+            Footprint::Changes(touches) => {
+                let (barrier, ticket) = self.update(|state| state.begin_command(touches));
                 let mut command = DirectCommand { deferral: self, ticket, is_decided: false };
-                let reads = if let Op::NoteReads(noted) = &op { noted.reads.clone() } else { Vec::new() };
+                let reads = if let Op::NoteReads(request) = &op { request.reads.clone() } else { Vec::new() };
                 self.flush(metadata, barrier).await?;
                 let clock_floor = self.state().reservation.clock_floor();
                 let reply = metadata.send(op, scope).await;
@@ -223,7 +223,7 @@ impl Deferral {
         let principal = self.principal_of(metadata);
         let Some((barrier, ticket)) = self.state().begin_acquire(directory, clock::now()) else { return Ok(()) };
         self.flush(metadata, barrier).await?;
-        let sent = clock::now();
+        let sent_at = clock::now();
         let delegate = Op::Delegate(v1::Delegate { directory: directory.get() });
         let (grant, session) = match metadata.send(delegate, Scope::Update).await {
             Ok((Reply::Grant(grant), session)) => (*grant, session),
@@ -236,7 +236,7 @@ impl Deferral {
         };
         let entries =
             grant.attributes.as_ref().and_then(|attributes| attributes.usage).map_or(0, |usage| usage.entries);
-        self.state().record_grant(ticket, directory, grant, (session, principal.clone()), sent..clock::now());
+        self.state().record_grant(ticket, directory, grant, (session, principal.clone()), sent_at..clock::now());
         self.wake.notify_one();
         if (1..=PAGE_ENTRIES.into()).contains(&entries) {
             self.fetch(metadata, list_page_op(directory, Vec::new())).await?;
@@ -245,18 +245,18 @@ impl Deferral {
     }
 
     /// Waits until all queued items up to `number` are complete.
-    async fn flush(&self, metadata: &Metadata, number: u64) -> Result<(), Fault> {
-        if *self.completed.borrow() >= number {
+    async fn flush(&self, metadata: &Metadata, sequence: u64) -> Result<(), Fault> {
+        if *self.completed.borrow() >= sequence {
             return Ok(());
         }
-        self.update(|state| state.queue.expedite(number));
+        self.update(|state| state.queue.expedite(sequence));
         let mut completed = self.completed.subscribe();
-        let after = metadata.op_timeout;
+        let timeout = metadata.op_timeout;
         tokio::select! {
-            _ = completed.wait_for(|completed| *completed >= number) => Ok(()),
+            _ = completed.wait_for(|completed| *completed >= sequence) => Ok(()),
             () = metadata.closed() => Err(Fault::Closed),
-            () = tokio::time::sleep(after) => {
-                Err(Fault::NoAnswer { after, reason: "earlier changes are not committed yet".to_owned() })
+            () = tokio::time::sleep(timeout) => {
+                Err(Fault::NoAnswer { after: timeout, reason: "earlier changes are not committed yet".to_owned() })
             }
         }
     }
@@ -265,8 +265,8 @@ impl Deferral {
     /// yet. The error is returned only once.
     #[boxed(Sync)]
     pub(crate) async fn sync(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
-        let last = self.state().queue.last_change();
-        self.flush(metadata, last).await?;
+        let last_change = self.state().queue.last_change();
+        self.flush(metadata, last_change).await?;
         self.state().queue.take_loss(inode).map_or(Ok(()), Err)
     }
 

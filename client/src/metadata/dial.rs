@@ -62,9 +62,9 @@ pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
-        let more = error.to_string();
-        if !text.ends_with(&more) {
-            text = format!("{text}: {more}");
+        let message = error.to_string();
+        if !text.ends_with(&message) {
+            text = format!("{text}: {message}");
         }
         cause = error.source();
     }
@@ -78,7 +78,7 @@ pub(super) async fn dial(
     hello: v1::Hello,
     timeout: Duration,
 ) -> (String, Result<Box<NamenodeStream>, DialError>) {
-    let attempt = attempt(connector, address.clone(), hello);
+    let attempt = open_stream(connector, address.clone(), hello);
     let outcome = match tokio::time::timeout(timeout, attempt).await {
         Ok(outcome) => outcome,
         Err(_) => Err(DialError::Failed("no answer".to_owned())),
@@ -93,7 +93,7 @@ pub(super) async fn call_once(
     hello: v1::Hello,
     op: v1::op::Kind,
 ) -> Option<v1::reply::Result> {
-    let mut stream = attempt(connector, address, hello).await.ok()?;
+    let mut stream = open_stream(connector, address, hello).await.ok()?;
     let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op), relay: None }];
     stream.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
     loop {
@@ -103,27 +103,27 @@ pub(super) async fn call_once(
     }
 }
 
-async fn attempt(
+async fn open_stream(
     connector: NamenodeConnector,
     address: String,
     hello: v1::Hello,
 ) -> Result<Box<NamenodeStream>, DialError> {
-    let failed = |text: String| DialError::Failed(text);
+    let dial_error = |text: String| DialError::Failed(text);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| failed(error_chain(&error)))?
+        .map_err(|error| dial_error(error_chain(&error)))?
         .tcp_nodelay(true)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(2 << 20);
     // A client that has connected before has the right addresses and a valid key.
     let is_first = hello.cluster.is_empty();
-    let connected = connector.connect(&endpoint).await.map_err(|error| match credentials::refusal(&error) {
+    let connect_result = connector.connect(&endpoint).await.map_err(|error| match credentials::refusal(&error) {
         Some(refusal) if credentials::is_key_invalid(refusal) => {
             DialError::Revoked(format!("refuses this client: {refusal}"))
         }
         Some(refusal) if is_first => DialError::KeyMismatch(format!("refuses this client: {refusal}")),
-        _ => failed(error_chain(&error)),
+        _ => dial_error(error_chain(&error)),
     });
-    let stream = match connected {
+    let stream = match connect_result {
         Ok(channel) => handshake(address.clone(), channel, hello).await,
         Err(error) => Err(error),
     };
@@ -137,12 +137,12 @@ async fn attempt(
 }
 
 async fn handshake(address: String, channel: Channel, hello: v1::Hello) -> Result<Box<NamenodeStream>, DialError> {
-    let failed = |text: String| DialError::Failed(text);
+    let dial_error = |text: String| DialError::Failed(text);
     let (to, batches) = mpsc::channel(OUTGOING_CAPACITY);
     to.try_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).expect("a new channel has capacity");
     let mut client = MetadataClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
     let stream =
-        client.stream(ReceiverStream::new(batches)).await.map_err(|status| failed(status.message().to_owned()))?;
+        client.stream(ReceiverStream::new(batches)).await.map_err(|status| dial_error(status.message().to_owned()))?;
     let mut from = stream.into_inner();
     match from.message().await {
         Ok(Some(v1::ReplyBatch { not_leader: Some(not_leader), .. })) => {
@@ -151,9 +151,9 @@ async fn handshake(address: String, channel: Channel, hello: v1::Hello) -> Resul
         Ok(Some(v1::ReplyBatch { welcome: Some(welcome), .. })) => {
             Ok(Box::new(NamenodeStream { address, to, from, welcome, _client: client }))
         }
-        Ok(Some(_)) => Err(failed("it did not reply to the handshake".to_owned())),
-        Ok(None) => Err(failed("it closed the stream".to_owned())),
-        Err(status) => Err(failed(status.message().to_owned())),
+        Ok(Some(_)) => Err(dial_error("it did not reply to the handshake".to_owned())),
+        Ok(None) => Err(dial_error("it closed the stream".to_owned())),
+        Err(status) => Err(dial_error(status.message().to_owned())),
     }
 }
 
@@ -162,7 +162,7 @@ async fn handshake(address: String, channel: Channel, hello: v1::Hello) -> Resul
 pub(super) struct NamenodeSearch {
     addresses: Vec<String>,
     next: usize,
-    hint: Option<String>,
+    redirect_target: Option<String>,
     failed: HashMap<String, AddressFailures>,
     /// The number of attempts since the last successful reply or pause.
     attempts: usize,
@@ -172,9 +172,9 @@ pub(super) struct NamenodeSearch {
     /// Each address with the reason for its last failure.
     reasons: Vec<(String, String)>,
     /// The addresses of servers that will never serve this client.
-    rejecting: HashSet<String>,
+    rejecting_addresses: HashSet<String>,
     /// A member whose last reply reported no leader.
-    electing: Option<String>,
+    leaderless_member: Option<String>,
 }
 
 #[derive(Debug)]
@@ -189,14 +189,14 @@ impl NamenodeSearch {
         Self {
             addresses,
             next: 0,
-            hint: None,
+            redirect_target: None,
             failed: HashMap::new(),
             attempts: 0,
             pause: BACKOFF.0,
             rounds: 0,
             reasons: Vec::new(),
-            rejecting: HashSet::new(),
-            electing: None,
+            rejecting_addresses: HashSet::new(),
+            leaderless_member: None,
         }
     }
 
@@ -209,12 +209,12 @@ impl NamenodeSearch {
     /// Returns the next address to try, and counts the attempt.
     pub(super) fn address(&mut self, now: Instant) -> String {
         self.attempts += 1;
-        if let Some(hint) = self.hint.take() {
-            return hint;
+        if let Some(redirect_target) = self.redirect_target.take() {
+            return redirect_target;
         }
         let count = self.addresses.len();
         // During an election, skip hosts that have just failed: waiting for them would delay finding the new leader.
-        if self.electing.is_some() {
+        if self.leaderless_member.is_some() {
             let is_usable = |index: &usize| !self.has_just_failed(&self.addresses[index % count], now);
             self.next = (self.next..self.next + count).find(is_usable).unwrap_or(self.next);
         }
@@ -224,13 +224,13 @@ impl NamenodeSearch {
     }
 
     fn has_just_failed(&self, address: &str, now: Instant) -> bool {
-        self.failed.get(address).is_some_and(|failed| now.duration_since(failed.last) < FAILURE_PENALTY)
+        self.failed.get(address).is_some_and(|failures| now.duration_since(failures.last) < FAILURE_PENALTY)
     }
 
-    /// Returns the timeout of the next attempt at `address`, at most `configured`.
-    pub(super) fn dial_timeout(&self, address: &str, configured: Duration) -> Duration {
-        let attempts = self.failed.get(address).map_or(0, |failed| failed.attempts);
-        (INITIAL_DIAL_TIMEOUT * (1 << attempts.min(10))).min(configured)
+    /// Returns the timeout of the next attempt at `address`, at most `max_timeout`.
+    pub(super) fn dial_timeout(&self, address: &str, max_timeout: Duration) -> Duration {
+        let attempts = self.failed.get(address).map_or(0, |failures| failures.attempts);
+        (INITIAL_DIAL_TIMEOUT * (1 << attempts.min(10))).min(max_timeout)
     }
 
     /// Records that `address` redirects to `leader`, which is empty if the member knows no leader.
@@ -239,11 +239,11 @@ impl NamenodeSearch {
             address,
             if leader.is_empty() { "reports no leader".to_owned() } else { format!("points to {leader}") },
         );
-        self.electing.take_if(|member| member == address);
+        self.leaderless_member.take_if(|member| member == address);
         if leader.is_empty() {
-            self.electing = Some(address.to_owned());
+            self.leaderless_member = Some(address.to_owned());
         } else if leader != address && !self.has_just_failed(leader, now) {
-            self.hint = Some(leader.to_owned());
+            self.redirect_target = Some(leader.to_owned());
         }
     }
 
@@ -258,33 +258,33 @@ impl NamenodeSearch {
         let is_attempt = self.attempts > 0 || self.rounds > 0;
         let failures = self.failed.entry(address.to_owned()).or_insert(AddressFailures { last: now, attempts: 0 });
         *failures = AddressFailures { last: now, attempts: failures.attempts.saturating_add(is_attempt.into()) };
-        self.electing.take_if(|member| member == address);
+        self.leaderless_member.take_if(|member| member == address);
     }
 
     /// Records a permanent failure of `address`.
     pub(super) fn record_rejection(&mut self, address: &str, reason: String, now: Instant) {
         self.failed(address, reason, now);
-        self.rejecting.insert(address.to_owned());
+        self.rejecting_addresses.insert(address.to_owned());
     }
 
     /// Records a key mismatch at `address`. Once a majority has reported one for several rounds, members that are down
     /// count as rejecting too.
     pub(super) fn key_mismatch(&mut self, address: &str, reason: String, now: Instant) {
         self.record_rejection(address, reason, now);
-        if self.rounds >= KEY_ROUNDS && 2 * self.rejecting.len() > self.addresses.len() {
-            self.rejecting.extend(self.failed.keys().cloned());
+        if self.rounds >= KEY_ROUNDS && 2 * self.rejecting_addresses.len() > self.addresses.len() {
+            self.rejecting_addresses.extend(self.failed.keys().cloned());
         }
     }
 
     /// Records that `address` reported the key as invalid, so that no member will serve this client.
     pub(super) fn revoked(&mut self, address: &str, reason: String, now: Instant) {
         self.record_rejection(address, reason, now);
-        self.rejecting.extend(self.addresses.iter().cloned());
+        self.rejecting_addresses.extend(self.addresses.iter().cloned());
     }
 
     /// Returns whether every configured address has failed permanently.
     pub(super) fn is_rejected_by_all(&self) -> bool {
-        self.addresses.iter().all(|address| self.rejecting.contains(address))
+        self.addresses.iter().all(|address| self.rejecting_addresses.contains(address))
     }
 
     /// Resets the failures and the backoff after a successful reply. The position in the address list is kept.
@@ -294,13 +294,15 @@ impl NamenodeSearch {
         self.rounds = 0;
         self.reasons.clear();
         self.failed.clear();
-        self.rejecting.clear();
-        self.electing = None;
+        self.rejecting_addresses.clear();
+        self.leaderless_member = None;
     }
 
     /// Returns the pause before the next attempt, which is zero until all addresses and one redirect have been tried.
     pub(super) fn pause(&mut self) -> Duration {
-        if self.attempts <= self.addresses.len() && (self.hint.is_some() || self.attempts < self.addresses.len()) {
+        if self.attempts <= self.addresses.len()
+            && (self.redirect_target.is_some() || self.attempts < self.addresses.len())
+        {
             return Duration::ZERO;
         }
         self.attempts = 0;
@@ -308,8 +310,8 @@ impl NamenodeSearch {
         let pause = self.pause;
         self.pause = (pause * 2).min(BACKOFF.1);
         // Half of the pause is jitter, so that the clients of a lost leader do not reconnect simultaneously.
-        let share = (RandomState::new().build_hasher().finish() >> 32) as u32;
-        pause / 2 + (pause / 2).mul_f64(f64::from(share) / f64::from(u32::MAX))
+        let jitter = (RandomState::new().build_hasher().finish() >> 32) as u32;
+        pause / 2 + (pause / 2).mul_f64(f64::from(jitter) / f64::from(u32::MAX))
     }
 
     /// Describes the last failure of each address, for an error message.
@@ -325,7 +327,7 @@ impl NamenodeSearch {
     }
 
     fn record_reason(&mut self, address: &str, reason: String) {
-        self.reasons.retain(|(known, _)| known != address);
+        self.reasons.retain(|(recorded_address, _)| recorded_address != address);
         if self.reasons.len() < 16 {
             self.reasons.push((address.to_owned(), reason));
         }

@@ -12,7 +12,7 @@ const MAX_LINKS: u32 = 40;
 
 /// Sends `op`, and resends it with the resolved path whenever the namenode reports a symbolic link.
 pub(super) async fn call(metadata: &Metadata, op: Op, scope: Scope) -> Result<SessionReply, Fault> {
-    let mut resolver = LinkResolver { metadata, remaining: MAX_LINKS };
+    let mut resolver = LinkResolver { metadata, remaining_links: MAX_LINKS };
     let mut op = op;
     loop {
         // The copy is needed only for a retry. It is cheap, because the content is shared.
@@ -21,7 +21,7 @@ pub(super) async fn call(metadata: &Metadata, op: Op, scope: Scope) -> Result<Se
             Err(Fault::Symlink { link, rejection }) => {
                 let resolved = resolver.follow(&link, &rejection).await?;
                 op = retry;
-                if !replace(&mut op, &link, &resolved) {
+                if !replace_link(&mut op, &link, &resolved) {
                     return Err(Fault::Symlink { link, rejection });
                 }
             }
@@ -32,14 +32,14 @@ pub(super) async fn call(metadata: &Metadata, op: Op, scope: Scope) -> Result<Se
 
 /// Returns the attributes at a place, following a final symbolic link.
 pub(super) async fn stat(metadata: &Metadata, place: v1::Where) -> Result<v1::Attributes, Fault> {
-    let mut resolver = LinkResolver { metadata, remaining: MAX_LINKS };
+    let mut resolver = LinkResolver { metadata, remaining_links: MAX_LINKS };
     let mut place = place;
     loop {
-        let (found, attributes) = resolver.lstat(place).await?;
+        let (resolved_place, attributes) = resolver.lstat(place).await?;
         if attributes.kind() != v1::Kind::Symlink {
             return Ok(attributes);
         }
-        place = resolver.follow(&final_link(&found, attributes.target), &dangling_link()).await?;
+        place = resolver.follow(&final_link(&resolved_place, attributes.target), &dangling_link()).await?;
     }
 }
 
@@ -56,7 +56,7 @@ fn final_link(place: &v1::Where, target: Vec<u8>) -> v1::Symlink {
 struct LinkResolver<'m> {
     metadata: &'m Metadata,
     /// The number of links that may still be followed.
-    remaining: u32,
+    remaining_links: u32,
 }
 
 impl LinkResolver<'_> {
@@ -79,48 +79,49 @@ impl LinkResolver<'_> {
 
     /// Returns the place that results from replacing a link in its path with the link's target.
     async fn follow(&mut self, link: &v1::Symlink, rejection: &Rejection) -> Result<v1::Where, Fault> {
-        let refused = |reason: &str| {
+        let refusal = |reason: &str| {
             Fault::from(Rejection { problem: format!("{} ({reason})", rejection.problem), ..rejection.clone() })
         };
-        self.remaining =
-            self.remaining.checked_sub(1).ok_or_else(|| refused("the limit of 40 symbolic links was reached"))?;
-        let before = (link.names as usize)
+        self.remaining_links =
+            self.remaining_links.checked_sub(1).ok_or_else(|| refusal("the limit of 40 symbolic links was reached"))?;
+        let link_index = (link.names as usize)
             .checked_sub(1)
-            .ok_or_else(|| refused("the link was addressed by its inode number"))?;
-        let absolute = link.target.starts_with(b"/");
-        let mut resolved = v1::Where { base: if absolute { 0 } else { link.base }, path: Vec::new() };
+            .ok_or_else(|| refusal("the link was addressed by its inode number"))?;
+        let is_absolute = link.target.starts_with(b"/");
+        let mut resolved = v1::Where { base: if is_absolute { 0 } else { link.base }, path: Vec::new() };
         // The namenode has traversed the components before the link, so they are directories.
-        let mut known: Vec<Vec<u8>> = if absolute { Vec::new() } else { owned(names(&link.path).take(before)) };
-        let mut unknown: Vec<Vec<u8>> = Vec::new();
+        let mut resolved_names: Vec<Vec<u8>> =
+            if is_absolute { Vec::new() } else { to_owned_names(names(&link.path).take(link_index)) };
+        let mut pending_names: Vec<Vec<u8>> = Vec::new();
         for name in names(&link.target).filter(|name| *name != b".") {
             if name != b".." {
-                unknown.push(name.to_vec());
+                pending_names.push(name.to_vec());
                 continue;
             }
-            if !unknown.is_empty() {
-                known.append(&mut unknown);
-                resolved.path = joined(&known);
-                resolved = Box::pin(self.directory(resolved)).await?;
-                known = owned(names(&resolved.path));
+            if !pending_names.is_empty() {
+                resolved_names.append(&mut pending_names);
+                resolved.path = joined(&resolved_names);
+                resolved = Box::pin(self.resolve_directory(resolved)).await?;
+                resolved_names = to_owned_names(names(&resolved.path));
             }
-            if known.pop().is_none() && resolved.base > 1 {
-                return Err(refused("cannot resolve a path above a directory that is addressed by its inode number"));
+            if resolved_names.pop().is_none() && resolved.base > 1 {
+                return Err(refusal("cannot resolve a path above a directory that is addressed by its inode number"));
             }
         }
-        known.append(&mut unknown);
-        known.extend(owned(names(&link.path).skip(before + 1)));
-        resolved.path = joined(&known);
+        resolved_names.append(&mut pending_names);
+        resolved_names.extend(to_owned_names(names(&link.path).skip(link_index + 1)));
+        resolved.path = joined(&resolved_names);
         Ok(resolved)
     }
 
     /// Resolves all links in a place, including the last component. Fails if it is not a directory.
-    async fn directory(&mut self, place: v1::Where) -> Result<v1::Where, Fault> {
-        let (mut place, mut found) = self.lstat(place).await?;
-        while found.kind() == v1::Kind::Symlink {
-            let next = Box::pin(self.follow(&final_link(&place, found.target), &dangling_link())).await?;
-            (place, found) = self.lstat(next).await?;
+    async fn resolve_directory(&mut self, place: v1::Where) -> Result<v1::Where, Fault> {
+        let (mut place, mut attributes) = self.lstat(place).await?;
+        while attributes.kind() == v1::Kind::Symlink {
+            let next = Box::pin(self.follow(&final_link(&place, attributes.target), &dangling_link())).await?;
+            (place, attributes) = self.lstat(next).await?;
         }
-        if found.kind() == v1::Kind::Directory {
+        if attributes.kind() == v1::Kind::Directory {
             return Ok(place);
         }
         Err(Rejection::new(Code::NotDirectory, "is not a directory").of(String::from_utf8_lossy(&place.path)).into())
@@ -131,7 +132,7 @@ pub(super) fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
     path.split(|byte| *byte == b'/').filter(|name| !name.is_empty())
 }
 
-fn owned<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<Vec<u8>> {
+fn to_owned_names<'a>(names: impl Iterator<Item = &'a [u8]>) -> Vec<Vec<u8>> {
     names.map(<[u8]>::to_vec).collect()
 }
 
@@ -140,7 +141,7 @@ pub(super) fn joined(names: &[Vec<u8>]) -> Vec<u8> {
 }
 
 /// Replaces each place of `op` that has the link's path with `resolved`. Returns whether there was one.
-fn replace(op: &mut Op, link: &v1::Symlink, resolved: &v1::Where) -> bool {
+fn replace_link(op: &mut Op, link: &v1::Symlink, resolved: &v1::Where) -> bool {
     let root = |base: u64| base.max(1);
     let mut replaced = false;
     for place in places(op) {
@@ -291,14 +292,14 @@ mod tests {
             Op::Rename(v1::Rename { from: Some(place(from)), to: Some(place(to)), overwrite: true })
         };
         let mut op = rename("/l/x", "/y");
-        assert!(replace(&mut op, &link, &place("/there/x")));
+        assert!(replace_link(&mut op, &link, &place("/there/x")));
         assert_eq!(op, rename("/there/x", "/y"));
-        assert!(!replace(&mut op, &link, &place("/there/x")));
+        assert!(!replace_link(&mut op, &link, &place("/there/x")));
     }
 
     #[test]
     fn paths_are_split_and_joined() {
-        let parts = owned(names(b"//a/b/"));
+        let parts = to_owned_names(names(b"//a/b/"));
         assert_eq!(parts, [b"a", b"b"]);
         assert_eq!(joined(&parts), b"/a/b");
         assert_eq!(joined(&[]), b"");

@@ -41,12 +41,12 @@ struct PendingOperation {
     principal: Option<Arc<v1::Principal>>,
     relay: Option<v1::Relay>,
     deadline: Instant,
-    since: Instant,
+    queued_at: Instant,
     reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
     /// The session and sequence number, assigned on the first send and kept for retries (invariant 1).
     identity: Option<(SessionId, u64)>,
     /// The number of times it was sent.
-    sends: u32,
+    send_count: u32,
     /// The highest applied index that the client had seen when it was last sent.
     applied: u64,
     retries: u32,
@@ -111,9 +111,9 @@ pub(super) struct OperationTracker {
     delayed: Vec<PendingOperation>,
     sent: HashMap<u64, PendingOperation>,
     /// The tag of the `OpenSession` request in flight on this stream.
-    opening: Option<u64>,
+    open_session_tag: Option<u64>,
     /// The tag of the `KeepAlive` request in flight on this stream.
-    keeping_alive: Option<u64>,
+    keep_alive_tag: Option<u64>,
     latest_index: Arc<LatestIndex>,
 }
 
@@ -128,8 +128,8 @@ impl OperationTracker {
             updates: VecDeque::new(),
             delayed: Vec::new(),
             sent: HashMap::new(),
-            opening: None,
-            keeping_alive: None,
+            open_session_tag: None,
+            keep_alive_tag: None,
             latest_index,
         }
     }
@@ -142,8 +142,8 @@ impl OperationTracker {
     /// Returns whether a reply is outstanding on the stream, not counting lock waits.
     pub(super) fn awaits_reply(&self) -> bool {
         self.sent.values().any(|pending| pending.scope != Scope::Wait)
-            || self.opening.is_some()
-            || self.keeping_alive.is_some()
+            || self.open_session_tag.is_some()
+            || self.keep_alive_tag.is_some()
     }
 
     pub(super) fn session(&self) -> Option<SessionId> {
@@ -166,10 +166,10 @@ impl OperationTracker {
             principal,
             relay,
             deadline,
-            since: now,
+            queued_at: now,
             reply_sender,
             identity: None,
-            sends: 0,
+            send_count: 0,
             applied: 0,
             retries: 0,
             not_before: now,
@@ -209,8 +209,8 @@ impl OperationTracker {
         let mut ops = Vec::new();
         let mut bytes = 0;
         if self.session == SessionState::None && !self.updates.is_empty() {
-            let tag = self.tag();
-            self.opening = Some(tag);
+            let tag = self.allocate_tag();
+            self.open_session_tag = Some(tag);
             self.session = SessionState::Opening;
             let open = v1::OpenSession { client: describe() };
             ops.push(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::OpenSession(open)), relay: None });
@@ -239,7 +239,9 @@ impl OperationTracker {
         }
         let sequence = match (pending.scope, self.session, pending.identity) {
             (Scope::Read, _, _) => 0,
-            (_, SessionState::Open(session), Some((assigned, sequence))) if assigned == session => sequence,
+            (_, SessionState::Open(session), Some((assigned_session, sequence))) if assigned_session == session => {
+                sequence
+            }
             (Scope::Wait, SessionState::Open(session), None) => {
                 pending.identity = Some((session, 0));
                 0
@@ -252,21 +254,21 @@ impl OperationTracker {
                 sequence
             }
             (_, _, Some(_)) | (_, _, None) => {
-                let fault = lost_with_session(&pending);
+                let fault = session_loss_fault(&pending);
                 pending.finish(Err(fault));
                 return None;
             }
         };
-        pending.sends += 1;
+        pending.send_count += 1;
         pending.applied = self.latest_index.get();
-        let tag = self.tag();
+        let tag = self.allocate_tag();
         let principal = pending.principal.as_deref().cloned();
         let op = v1::Op { tag, sequence, principal, relay: pending.relay.clone(), kind: Some(pending.op.clone()) };
         self.sent.insert(tag, pending);
         Some(op)
     }
 
-    fn tag(&mut self) -> u64 {
+    fn allocate_tag(&mut self) -> u64 {
         self.next_tag += 1;
         self.next_tag
     }
@@ -274,8 +276,8 @@ impl OperationTracker {
     /// Returns a keep-alive request and marks it as sent, or `None` without a session.
     pub(super) fn keep_alive(&mut self) -> Option<v1::Op> {
         self.session()?;
-        let tag = self.tag();
-        self.keeping_alive = Some(tag);
+        let tag = self.allocate_tag();
+        self.keep_alive_tag = Some(tag);
         Some(v1::Op { tag, sequence: 0, principal: None, kind: Some(Op::KeepAlive(v1::KeepAlive {})), relay: None })
     }
 
@@ -289,14 +291,14 @@ impl OperationTracker {
         if code == Some(Code::NotLeader) {
             return MemberFreshness::Behind;
         }
-        if self.keeping_alive == Some(tag) {
-            self.keeping_alive = None;
+        if self.keep_alive_tag == Some(tag) {
+            self.keep_alive_tag = None;
             if code == Some(Code::SessionExpired) {
-                self.expire();
+                self.expire_session();
             }
             return MemberFreshness::Current;
         }
-        if self.opening == Some(tag) {
+        if self.open_session_tag == Some(tag) {
             self.handle_session_reply(result);
             return MemberFreshness::Current;
         }
@@ -347,14 +349,14 @@ impl OperationTracker {
                 self.delayed.push(pending);
             }
             Code::SessionExpired if pending.identity.is_some() => {
-                self.expire();
-                if pending.scope == Scope::Update && pending.sends == 1 {
+                self.expire_session();
+                if pending.scope == Scope::Update && pending.send_count == 1 {
                     // Its only attempt was refused, so it was never applied and can be retried in a new session.
                     pending.identity = None;
-                    pending.sends = 0;
+                    pending.send_count = 0;
                     self.updates.push_back(pending);
                 } else {
-                    let fault = lost_with_session(&pending);
+                    let fault = session_loss_fault(&pending);
                     pending.finish(Err(fault));
                 }
                 self.finish_session();
@@ -367,7 +369,7 @@ impl OperationTracker {
     }
 
     fn handle_session_reply(&mut self, result: Option<v1::reply::Result>) {
-        self.opening = None;
+        self.open_session_tag = None;
         match result {
             Some(v1::reply::Result::Session(v1::Session { session })) if session != 0 => {
                 self.session = SessionState::Open(SessionId::new(session));
@@ -391,30 +393,30 @@ impl OperationTracker {
 
     /// Fails the operations that depend on the expired session. A new one is opened once all replies of the old one
     /// have arrived.
-    fn expire(&mut self) {
+    fn expire_session(&mut self) {
         let Some(session) = self.session() else { return };
         warn!(%session, "the session has expired");
         self.session = SessionState::Ending;
         self.unanswered.clear();
-        let lost = |pending: &PendingOperation| {
+        let needs_session = |pending: &PendingOperation| {
             pending.identity.is_some() || matches!(pending.scope, Scope::Lease(_) | Scope::CloseSession)
         };
         // The namenode would reply to a lock wait only when a lock is released.
-        let waits = self.sent.extract_if(|_, pending| pending.scope == Scope::Wait).map(|(_, wait)| wait);
-        for wait in waits.collect::<Vec<_>>() {
+        let lock_waits = self.sent.extract_if(|_, pending| pending.scope == Scope::Wait).map(|(_, wait)| wait);
+        for wait in lock_waits.collect::<Vec<_>>() {
             wait.finish(Err(Fault::SessionLost));
         }
-        let waiting = std::mem::take(&mut self.updates).into_iter().chain(std::mem::take(&mut self.delayed));
-        let (failed, kept): (Vec<_>, Vec<_>) = waiting.partition(lost);
-        for pending in kept {
+        let unsent_ops = std::mem::take(&mut self.updates).into_iter().chain(std::mem::take(&mut self.delayed));
+        let (failed_ops, remaining_ops): (Vec<_>, Vec<_>) = unsent_ops.partition(needs_session);
+        for pending in remaining_ops {
             if matches!(pending.scope, Scope::Read | Scope::Wait) {
                 self.delayed.push(pending);
             } else {
                 self.updates.push_back(pending);
             }
         }
-        for pending in failed {
-            let fault = lost_with_session(&pending);
+        for pending in failed_ops {
+            let fault = session_loss_fault(&pending);
             pending.finish(Err(fault));
         }
         self.finish_session();
@@ -429,8 +431,8 @@ impl OperationTracker {
 
     /// Requeues all sent operations, in order, after the stream is lost.
     pub(super) fn stream_lost(&mut self) {
-        self.opening = None;
-        self.keeping_alive = None;
+        self.open_session_tag = None;
+        self.keep_alive_tag = None;
         if self.session == SessionState::Opening {
             self.session = SessionState::None;
         }
@@ -458,25 +460,26 @@ impl OperationTracker {
                 self.updates.push_front(pending);
             }
         }
-        let is_late = |pending: &PendingOperation| pending.deadline <= now;
-        let mut late: Vec<PendingOperation> =
-            self.sent.extract_if(|_, pending| is_late(pending)).map(|(_, late)| late).collect();
+        let is_expired = |pending: &PendingOperation| pending.deadline <= now;
+        let mut expired_ops: Vec<PendingOperation> =
+            self.sent.extract_if(|_, pending| is_expired(pending)).map(|(_, pending)| pending).collect();
         // During an outage, cancelled operations could accumulate faster than they time out.
-        let should_drop = |pending: &PendingOperation| is_late(pending) || pending.is_abandoned();
+        let should_drop = |pending: &PendingOperation| is_expired(pending) || pending.is_abandoned();
         for queue in [&mut self.reads, &mut self.updates] {
             if queue.iter().any(should_drop) {
-                let (overdue, kept): (Vec<_>, _) = std::mem::take(queue).into_iter().partition(should_drop);
-                *queue = kept.into();
-                late.extend(overdue);
+                let (dropped_ops, remaining_ops): (Vec<_>, _) =
+                    std::mem::take(queue).into_iter().partition(should_drop);
+                *queue = remaining_ops.into();
+                expired_ops.extend(dropped_ops);
             }
         }
-        if late.is_empty() {
+        if expired_ops.is_empty() {
             return;
         }
         let reason = reason();
-        for pending in late {
+        for pending in expired_ops {
             self.release_sequence(&pending);
-            let after = pending.deadline.duration_since(pending.since);
+            let after = pending.deadline.duration_since(pending.queued_at);
             pending.finish(Err(Fault::NoAnswer { after, reason: reason.clone() }));
         }
     }
@@ -491,7 +494,7 @@ impl OperationTracker {
         for pending in self.take_all().collect::<Vec<_>>() {
             self.release_sequence(&pending);
             let fault = match pending.identity {
-                Some(_) => lost_with_session(&pending),
+                Some(_) => session_loss_fault(&pending),
                 None => Fault::refused(Code::NotPermitted, reason),
             };
             pending.finish(Err(fault));
@@ -505,7 +508,7 @@ impl OperationTracker {
 }
 
 /// Returns the error of an operation whose session ended before its reply.
-fn lost_with_session(pending: &PendingOperation) -> Fault {
+fn session_loss_fault(pending: &PendingOperation) -> Fault {
     match pending.scope {
         Scope::Lease(_) | Scope::CloseSession | Scope::Wait => Fault::SessionLost,
         // It may have been applied before the session ended, which can no longer be determined.

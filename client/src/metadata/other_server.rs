@@ -46,13 +46,13 @@ pub(crate) async fn recognize(address: &str, has_key: bool) -> Option<OtherServe
     // HTTP servers answer this request, and datanodes reject it with a frame of their protocol.
     let request = format!("GET /livez HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
     let mut response = Vec::new();
-    let received = async {
+    let exchange = async {
         let mut stream = tls::tcp::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
         stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await
     };
     // Datanodes keep the connection open, so the bytes received before the timeout are used.
-    let _ = tokio::time::timeout(PROBE_TIMEOUT, received).await;
+    let _ = tokio::time::timeout(PROBE_TIMEOUT, exchange).await;
     if !response.is_empty() {
         return OtherServer::from_response(&response);
     }
@@ -62,12 +62,12 @@ pub(crate) async fn recognize(address: &str, has_key: bool) -> Option<OtherServe
 /// Returns whether the server presents a key in a TLS handshake. Nodes with keys accept only TLS from other machines.
 async fn requires_key(address: &str) -> bool {
     let random_key = KeyPair::generate().public();
-    let connected = async {
+    let handshake = async {
         let stream = tls::tcp::connect(address).await?;
         Connector::anonymous().connect(stream, random_key).await
     };
-    let connected = tokio::time::timeout(PROBE_TIMEOUT, connected).await;
-    matches!(connected, Ok(Err(ConnectError::KeyRequired | ConnectError::WrongKey { .. })))
+    let handshake = tokio::time::timeout(PROBE_TIMEOUT, handshake).await;
+    matches!(handshake, Ok(Err(ConnectError::KeyRequired | ConnectError::WrongKey { .. })))
 }
 
 #[cfg(test)]
@@ -79,8 +79,8 @@ mod tests {
 
     #[test]
     fn servers_are_identified_by_response() {
-        let refused = Failed::new(StorageId::from_bytes([0; 16]), Code::Incompatible, "no frame");
-        assert_eq!(OtherServer::from_response(&Control::Failed(refused).to_frame()), Some(OtherServer::Datanode));
+        let failure = Failed::new(StorageId::from_bytes([0; 16]), Code::Incompatible, "no frame");
+        assert_eq!(OtherServer::from_response(&Control::Failed(failure).to_frame()), Some(OtherServer::Datanode));
         for (response, server) in [
             ("HTTP/1.1 200 OK\r\ncontent-length: 6\r\n\r\nalive\n", Some(OtherServer::NodeHttp)),
             ("HTTP/1.1 403 Forbidden\r\n\r\n<Error/>", Some(OtherServer::Http)),

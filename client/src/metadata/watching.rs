@@ -106,8 +106,8 @@ impl LeaderRequests {
 #[derive(Debug, Default)]
 struct WatchTable {
     /// The number of streams opened so far, which identifies the current one.
-    streams: u64,
-    /// The number of the next watcher.
+    stream_count: u64,
+    /// The id of the next watcher.
     next: u64,
     watchers: BTreeMap<u64, WatchedInodes>,
     by_inode: HashMap<InodeId, BTreeSet<u64>>,
@@ -168,23 +168,23 @@ impl ClientWatches {
         self.state.lock()
     }
 
-    /// Adds a watcher and returns its number.
+    /// Adds a watcher and returns its id.
     pub(crate) fn register(&self, wake: Arc<Notify>) -> u64 {
         let mut state = self.state();
-        let number = state.next;
-        let stream = state.streams;
+        let id = state.next;
+        let stream = state.stream_count;
         state.next += 1;
         let inodes = BTreeSet::new();
         let pending = BTreeMap::new();
-        state.watchers.insert(number, WatchedInodes { stream, inodes, pending, size: 0, everything: false, wake });
-        number
+        state.watchers.insert(id, WatchedInodes { stream, inodes, pending, size: 0, everything: false, wake });
+        id
     }
 
     /// Removes a watcher, and returns the inodes that no other watcher has.
     pub(crate) fn unregister(&self, watcher: u64) -> Vec<InodeId> {
         let mut state = self.state();
-        let Some(ended) = state.watchers.remove(&watcher) else { return Vec::new() };
-        ended.inodes.into_iter().filter(|inode| state.forget(watcher, *inode)).collect()
+        let Some(entry) = state.watchers.remove(&watcher) else { return Vec::new() };
+        entry.inodes.into_iter().filter(|inode| state.forget(watcher, *inode)).collect()
     }
 
     pub(crate) fn add(&self, watcher: u64, inode: InodeId) {
@@ -196,11 +196,11 @@ impl ClientWatches {
     /// Removes a watch, and returns whether it was the last one on the inode.
     pub(crate) fn remove(&self, watcher: u64, inode: InodeId) -> bool {
         let mut state = self.state();
-        let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
-        if let Some(pending) = watched.pending.remove(&inode) {
-            watched.size -= pending.size();
+        let entry = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
+        if let Some(pending) = entry.pending.remove(&inode) {
+            entry.size -= pending.size();
         }
-        watched.inodes.remove(&inode) && state.forget(watcher, inode)
+        entry.inodes.remove(&inode) && state.forget(watcher, inode)
     }
 
     pub(crate) fn is_watched(&self, inode: InodeId) -> bool {
@@ -214,23 +214,23 @@ impl ClientWatches {
 
     pub(crate) fn mark_restored(&self, watcher: u64, stream: u64) {
         let mut state = self.state();
-        let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
-        watched.stream = stream;
-        watched.invalidate();
+        let entry = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
+        entry.stream = stream;
+        entry.invalidate();
     }
 
     pub(crate) fn next(&self, watcher: u64) -> WatcherPoll {
         let mut state = self.state();
-        let streams = state.streams;
-        let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
-        if watched.stream != streams {
-            return WatcherPoll::NewStream { stream: streams, inodes: watched.inodes.iter().copied().collect() };
+        let stream_count = state.stream_count;
+        let entry = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
+        if entry.stream != stream_count {
+            return WatcherPoll::NewStream { stream: stream_count, inodes: entry.inodes.iter().copied().collect() };
         }
-        if std::mem::take(&mut watched.everything) {
+        if std::mem::take(&mut entry.everything) {
             return WatcherPoll::Event(Event::Everything);
         }
-        let Some((inode, pending)) = watched.pending.pop_first() else { return WatcherPoll::Nothing };
-        watched.size -= pending.size();
+        let Some((inode, pending)) = entry.pending.pop_first() else { return WatcherPoll::Nothing };
+        entry.size -= pending.size();
         let PendingInodeChanges { names, attributes, content, children } = pending;
         let children = children.into_iter().map(|(inode, content)| ChangedChild { inode, content });
         WatcherPoll::Event(Event::Changed(Changed {
@@ -245,8 +245,8 @@ impl ClientWatches {
     /// Records a new stream, which has no watches yet, and wakes all watchers.
     pub(crate) fn stream_began(&self) {
         let mut state = self.state();
-        state.streams += 1;
-        state.watchers.values().for_each(|watched| watched.wake.notify_one());
+        state.stream_count += 1;
+        state.watchers.values().for_each(|entry| entry.wake.notify_one());
     }
 
     /// Reports [`Event::Everything`] to all watchers, after the loss of the stream or of deferred changes.
@@ -265,7 +265,7 @@ impl ClientWatches {
         }
         for v1::Change { inode, what } in changes.changes {
             let inode = InodeId::new(inode);
-            state.for_each_watcher(inode, |watched| watched.add(inode, what.as_ref()));
+            state.for_each_watcher(inode, |entry| entry.add(inode, what.as_ref()));
         }
     }
 }
@@ -283,9 +283,9 @@ impl WatchTable {
         was_last
     }
 
-    fn for_each_watcher(&mut self, inode: InodeId, mut act: impl FnMut(&mut WatchedInodes)) {
+    fn for_each_watcher(&mut self, inode: InodeId, mut action: impl FnMut(&mut WatchedInodes)) {
         for watcher in self.by_inode.get(&inode).into_iter().flatten() {
-            act(self.watchers.get_mut(watcher).expect("an indexed watcher is registered"));
+            action(self.watchers.get_mut(watcher).expect("an indexed watcher is registered"));
         }
     }
 }
@@ -310,9 +310,9 @@ impl WatchedInodes {
             Some(What::Attributes(_)) => pending.attributes = true,
             Some(What::Content(_)) => pending.content = true,
             Some(What::Child(v1::ChangedChild { inode, content })) => {
-                let known = pending.children.len();
+                let previous_count = pending.children.len();
                 *pending.children.entry(InodeId::new(*inode)).or_default() |= content;
-                self.size += pending.children.len() - known;
+                self.size += pending.children.len() - previous_count;
             }
             // An unknown kind of change, from a newer leader, may affect anything.
             None => return self.invalidate(),

@@ -14,5 +14,5 @@ pub(crate) fn boot_id() -> Option<[u8; 16]> {
 
 /// Returns whether `boot` is the boot id of this machine.
 pub(crate) fn is_this_machine(boot: &[u8]) -> bool {
-    boot_id().is_some_and(|own| own == *boot)
+    boot_id().is_some_and(|local_id| local_id == *boot)
 }

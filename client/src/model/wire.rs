@@ -159,7 +159,7 @@ pub(crate) fn entry(wire: v1::Entry) -> Result<Entry, Fault> {
 }
 
 pub(crate) fn defaults(wire: v1::Defaults) -> Result<Defaults, Fault> {
-    let byte = |value, name| match u8::try_from(value) {
+    let nonzero_u8 = |value, name| match u8::try_from(value) {
         Ok(value) if value > 0 => Ok(value),
         _ => Err(protocol_fault(format!("the default {name} is {value}"))),
     };
@@ -167,11 +167,11 @@ pub(crate) fn defaults(wire: v1::Defaults) -> Result<Defaults, Fault> {
         return Err(protocol_fault("a default is zero"));
     }
     Ok(Defaults {
-        replication: byte(wire.replication, "replication")?,
+        replication: nonzero_u8(wire.replication, "replication")?,
         spread: placement::from_wire(wire.spread)?,
         block_size: ByteSize::new(wire.block_size),
         inline_max: ByteSize::new(wire.inline_max),
-        min_replicas: byte(wire.min_replicas, "min_replicas")?,
+        min_replicas: nonzero_u8(wire.min_replicas, "min_replicas")?,
         durability: wire.durability.parse().map_err(|error| protocol_fault(format!("{error}")))?,
         trash: (wire.trash_ms != 0).then(|| Duration::from_millis(wire.trash_ms)),
         session_timeout: Duration::from_millis(wire.session_timeout_ms),
@@ -329,8 +329,8 @@ mod tests {
 
     #[test]
     fn request_excludes_the_latest_failures() {
-        let sent = |count: u32| excluded((0..count).map(|node| NodeId::new(node.into())));
-        assert_eq!(sent(2), [0, 1]);
-        assert_eq!(sent(70), Vec::from_iter(6..70));
+        let excluded_ids = |count: u32| excluded((0..count).map(|node| NodeId::new(node.into())));
+        assert_eq!(excluded_ids(2), [0, 1]);
+        assert_eq!(excluded_ids(70), Vec::from_iter(6..70));
     }
 }

@@ -63,10 +63,10 @@ impl Objects {
     ///
     /// - [`Code::NotFound`](types::Code::NotFound) if the key does not exist.
     pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
-        let found = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| error::protocol_fault("the reply lacks the requested access key"))
+        let keys = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|keys| {
+            keys.into_iter().next().ok_or_else(|| error::protocol_fault("the reply lacks the requested access key"))
         });
-        found.map_err(|fault| Error::new("look up access key", id, fault))
+        keys.map_err(|fault| Error::new("look up access key", id, fault))
     }
 
     /// Returns all access keys, ordered by id.
@@ -86,7 +86,7 @@ impl Objects {
     async fn find_access_keys(&self, kind: v1::find_access_keys::Kind) -> Result<Vec<AccessKey>, Fault> {
         let op = Op::FindAccessKeys(v1::FindAccessKeys { kind: Some(kind) });
         match self.0.0.metadata.call(op, Scope::Read).await?.0 {
-            v1::reply::Result::AccessKeys(found) => found.keys.into_iter().map(access_key).collect(),
+            v1::reply::Result::AccessKeys(page) => page.keys.into_iter().map(access_key).collect(),
             other => Err(Metadata::unexpected(&other)),
         }
     }

@@ -66,8 +66,8 @@ impl Objects {
     pub async fn create_bucket(&self, bucket: &str, place: &Path, mode: u32) -> Result<Attributes, Error> {
         let ownership = Some(wire::ownership(&self.0.0.config.user, mode, None, None));
         let op = v1::CreateBucket { bucket: bucket.to_owned(), place: Some(wire::place(&place.into())), ownership };
-        let created = self.0.0.metadata.attributes(Op::CreateBucket(op), Scope::Update).await;
-        created.map_err(|fault| Error::new("create bucket", bucket, fault))
+        let result = self.0.0.metadata.attributes(Op::CreateBucket(op), Scope::Update).await;
+        result.map_err(|fault| Error::new("create bucket", bucket, fault))
     }
 
     /// Deletes an empty bucket and its directory.
@@ -130,7 +130,7 @@ impl Objects {
     pub(super) async fn find_buckets(&self, kind: v1::find_buckets::Kind) -> Result<Vec<v1::Bucket>, Fault> {
         let op = Op::FindBuckets(v1::FindBuckets { kind: Some(kind) });
         match self.0.0.metadata.call(op, Scope::Read).await?.0 {
-            v1::reply::Result::Buckets(found) => Ok(found.buckets),
+            v1::reply::Result::Buckets(page) => Ok(page.buckets),
             other => Err(Metadata::unexpected(&other)),
         }
     }

@@ -13,8 +13,8 @@ impl Objects {
     /// - [`Code::NoAttribute`] if the bucket has no tags.
     pub async fn bucket_tags(&self, bucket: &str) -> Result<Vec<u8>, Error> {
         let directory = self.bucket(bucket).await?.attributes.inode;
-        let found = self.read_attribute(directory, TAGS).await;
-        found.map_err(|fault| Error::new("read the tags of", bucket, fault))
+        let result = self.read_attribute(directory, TAGS).await;
+        result.map_err(|fault| Error::new("read the tags of", bucket, fault))
     }
 
     /// Replaces the tags of an object, or of the bucket if `key` is `None`.

@@ -19,10 +19,12 @@ const ETAG_FORMAT: u8 = 1;
 
 /// Adds the rights that its owner needs to change an inode. [`TransferPlan::synchronize`] removes them again.
 pub(super) async fn make_writable(client: &Client, inode: &Attributes) -> Result<(), Error> {
-    let needed = if inode.is_directory() { 0o700 } else { 0o600 };
-    let user = client.acting_user().uid;
-    if inode.mode & needed != needed && inode.kind != Kind::Symlink && user == inode.uid && user != 0 {
-        client.set_attr(inode.inode, AttrChange { mode: Some(inode.mode | needed), ..AttrChange::default() }).await?;
+    let required_bits = if inode.is_directory() { 0o700 } else { 0o600 };
+    let uid = client.acting_user().uid;
+    if inode.mode & required_bits != required_bits && inode.kind != Kind::Symlink && uid == inode.uid && uid != 0 {
+        client
+            .set_attr(inode.inode, AttrChange { mode: Some(inode.mode | required_bits), ..AttrChange::default() })
+            .await?;
     }
     Ok(())
 }
@@ -38,13 +40,13 @@ impl TransferPlan<'_> {
     ) -> Result<(), Error> {
         let target = self.copier.target;
         let progress = self.copier.progress;
-        let desired = InodeState::from_status(original, settings);
-        self.copy_settings(&desired, &InodeState::from_status(&copy, settings), &copy.attributes).await?;
+        let desired_state = InodeState::from_status(original, settings);
+        self.copy_settings(&desired_state, &InodeState::from_status(&copy, settings), &copy.attributes).await?;
         let mut copy = copy.attributes;
         let inode = copy.inode;
         // The check has ensured that a directory of another user differs at most in its modification time.
         if !self.target_user.owns(&copy) {
-            if copy.mtime != desired.mtime {
+            if copy.mtime != desired_state.mtime {
                 progress.add_notice(
                     "directories of other users did not get their modification times; only the superuser can set them",
                 );
@@ -52,23 +54,27 @@ impl TransferPlan<'_> {
             return Ok(());
         }
         // A new owner clears the setuid bit and capabilities, so it comes first.
-        if (copy.uid, copy.gid) != desired.owner {
-            let owner = AttrChange { uid: Some(desired.owner.0), gid: Some(desired.owner.1), ..AttrChange::default() };
+        if (copy.uid, copy.gid) != desired_state.owner {
+            let owner = AttrChange {
+                uid: Some(desired_state.owner.0),
+                gid: Some(desired_state.owner.1),
+                ..AttrChange::default()
+            };
             match target.set_attr(inode, owner).await {
                 Err(error) if matches!(error.reason(), Some(Reason::NotOwner | Reason::NotSuperuser)) => {
                     progress.add_owner_not_kept()
                 }
-                changed => copy = changed?,
+                result => copy = result?,
             }
         }
         if self.copy_xattrs(&original.attributes, &copy).await? {
             copy = target.lstat(inode).await?;
         }
         // Drop setuid and setgid if the owner was not preserved, so that the program does not run as a different user.
-        let keeps_privileges = (copy.uid, copy.gid) == desired.owner || copy.is_directory();
-        let mode = if keeps_privileges { desired.mode } else { desired.mode & 0o1777 };
+        let keeps_privileges = (copy.uid, copy.gid) == desired_state.owner || copy.is_directory();
+        let mode = if keeps_privileges { desired_state.mode } else { desired_state.mode & 0o1777 };
         let mode = Some(mode).filter(|mode| *mode != copy.mode && copy.kind != Kind::Symlink);
-        let mtime = Some(desired.mtime).filter(|mtime| *mtime != copy.mtime);
+        let mtime = Some(desired_state.mtime).filter(|mtime| *mtime != copy.mtime);
         if mode.is_some() || mtime.is_some() {
             target.set_attr(inode, AttrChange { mode, mtime, ..AttrChange::default() }).await?;
         }
@@ -79,25 +85,25 @@ impl TransferPlan<'_> {
     async fn copy_xattrs(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {
         let source = self.copier.source;
         let target = self.copier.target;
-        let mut desired = read_xattrs(source, original).await?;
-        let current = read_xattrs(target, copy).await?;
-        if let Some(etag) = desired.remove(ETAG) {
-            let from = source.content_changes(original.inode).await?;
-            let to = target.content_changes(copy.inode).await?;
-            desired.extend(rebase_etag(&etag, from, to).map(|etag| (ETAG.to_vec(), etag)));
+        let mut source_xattrs = read_xattrs(source, original).await?;
+        let target_xattrs = read_xattrs(target, copy).await?;
+        if let Some(etag) = source_xattrs.remove(ETAG) {
+            let source_changes = source.content_changes(original.inode).await?;
+            let target_changes = target.content_changes(copy.inode).await?;
+            source_xattrs.extend(rebase_etag(&etag, source_changes, target_changes).map(|etag| (ETAG.to_vec(), etag)));
         }
-        if desired == current {
+        if source_xattrs == target_xattrs {
             return Ok(false);
         }
         make_writable(target, copy).await?;
-        for name in current.keys().filter(|name| !desired.contains_key(*name)) {
+        for name in target_xattrs.keys().filter(|name| !source_xattrs.contains_key(*name)) {
             target.remove_xattr(copy.inode, name).await?;
         }
-        let mut changed: Vec<_> =
-            desired.into_iter().filter(|(name, value)| current.get(name) != Some(value)).collect();
+        let mut changed_xattrs: Vec<_> =
+            source_xattrs.into_iter().filter(|(name, value)| target_xattrs.get(name) != Some(value)).collect();
         // An access control list sets the mode, which may then forbid the other changes.
-        changed.sort_by_key(|(name, _)| [ACCESS_ACL, DEFAULT_ACL].contains(&name.as_slice()));
-        for (name, value) in changed {
+        changed_xattrs.sort_by_key(|(name, _)| [ACCESS_ACL, DEFAULT_ACL].contains(&name.as_slice()));
+        for (name, value) in changed_xattrs {
             target.set_xattr(copy.inode, &name, &value, XattrMode::Any).await?;
         }
         Ok(true)

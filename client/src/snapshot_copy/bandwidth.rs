@@ -31,12 +31,12 @@ impl Bandwidth {
     /// Waits until the limit has room for more bytes.
     pub(super) async fn admit(&self, bytes: u64) {
         let Some(rate) = self.bytes_per_second else { return };
-        let until = {
+        let deadline = {
             let mut busy_until = self.busy_until.lock();
-            let start = busy_until.map_or_else(Instant::now, |until| until.max(Instant::now()));
+            let start = busy_until.map_or_else(Instant::now, |deadline| deadline.max(Instant::now()));
             *busy_until.insert(start + Duration::from_secs_f64(bytes as f64 / rate as f64))
         };
-        tokio::time::sleep_until(until).await;
+        tokio::time::sleep_until(deadline).await;
     }
 }
 

@@ -27,12 +27,13 @@ impl TransferPlan<'_> {
         let source = self.copier.source;
         let target = self.copier.target;
         let mut map = BucketMap::default();
-        let mut versioned = Vec::new();
+        let mut versioned_directories = Vec::new();
         for (bucket, is_versioned) in target.objects().buckets_with_versioning().await? {
             if is_versioned {
                 map.target_has_versions = true;
                 map.removed.extend(self.removed_bucket(bucket.name, bucket.attributes.inode).await?);
-                versioned.extend(self.target_user.owns(&bucket.attributes).then_some(bucket.attributes.inode));
+                versioned_directories
+                    .extend(self.target_user.owns(&bucket.attributes).then_some(bucket.attributes.inode));
             }
         }
         if self.purpose == TransferPurpose::Restore {
@@ -51,7 +52,7 @@ impl TransferPlan<'_> {
                 && self.source_user.owns(&bucket.attributes)
             {
                 copy = paths::optional(self.in_base(path).await)?
-                    .filter(|copy| versioned.contains(&copy.attributes.inode));
+                    .filter(|copy| versioned_directories.contains(&copy.attributes.inode));
             }
             let is_new = self.from.is_none() || copy.as_ref().is_none_or(|copy| !copy.object.is_versioned);
             let target = copy.map(|copy| copy.attributes.inode);
@@ -93,13 +94,14 @@ impl TransferPlan<'_> {
                 .add_notice("buckets are copied as plain directories, because the target is below cluster level 4");
             return Ok(false);
         }
-        let existing = self.copier.target.objects().buckets().await?;
+        let target_buckets = self.copier.target.objects().buckets().await?;
         let mut has_gained_versioning = false;
         for bucket in &self.buckets.sources {
             let directory =
                 paths::lookup(self.copier.target, self.base.directory, &bucket.path).await?.attributes.inode;
-            let copies =
-                || existing.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str());
+            let copies = || {
+                target_buckets.iter().filter(|copy| copy.attributes.inode == directory).map(|copy| copy.name.as_str())
+            };
             let name = copies().find(|name| *name == bucket.name).or_else(|| copies().next());
             match self.configure_bucket(bucket, name).await {
                 Ok(has_gained) => has_gained_versioning |= has_gained,
@@ -133,10 +135,14 @@ impl TransferPlan<'_> {
             return Err(refusal("read", &path, Reason::NotOwner, "another user owns it".to_owned()));
         }
         if copy.is_none() {
-            let invalid =
+            let invalid_path =
                 |error: types::PathError| refusal("create bucket", &path, Code::InvalidArgument, error.to_string());
             target
-                .create_bucket(&bucket.name, &Path::parse(&path).map_err(invalid)?, original.bucket.attributes.mode)
+                .create_bucket(
+                    &bucket.name,
+                    &Path::parse(&path).map_err(invalid_path)?,
+                    original.bucket.attributes.mode,
+                )
                 .await?;
         }
         let name = copy.unwrap_or(&bucket.name);
@@ -159,7 +165,7 @@ impl TransferPlan<'_> {
                         .progress
                         .add_notice(&format!("the lifecycle rules of the bucket {name} were not copied: {error}"));
                 }
-                set => set?,
+                result => result?,
             }
         }
         Ok(versioning.is_some() && copy.versioning.is_none())

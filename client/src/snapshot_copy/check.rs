@@ -69,12 +69,12 @@ impl TransferPlan<'_> {
     pub(super) async fn removed_path(&self, directory: InodeId) -> Result<Option<Vec<u8>>, Error> {
         let source = self.copier.source;
         let Some(path) = paths::path_in(self.copier.target, self.base, directory).await? else { return Ok(None) };
-        let found = paths::optional(paths::lookup_live(source, self.from.unwrap_or(self.to), &path).await)?;
-        let remains = match found.filter(|found| found.attributes.is_directory()) {
+        let status = paths::optional(paths::lookup_live(source, self.from.unwrap_or(self.to), &path).await)?;
+        let still_exists = match status.filter(|status| status.attributes.is_directory()) {
             Some(original) => paths::path_in(source, self.to, original.attributes.inode).await?.is_some(),
             None => false,
         };
-        Ok((!remains).then_some(path))
+        Ok((!still_exists).then_some(path))
     }
 
     #[boxed]
@@ -103,10 +103,11 @@ impl TransferPlan<'_> {
     async fn check_modification(&self, old: ChangedEntry, new: ChangedEntry) -> Result<(), Error> {
         let copy = self.in_base(&old.path).await?;
         if new.status.attributes.is_directory() {
-            let mut untimed = old.status.clone();
-            untimed.attributes.mtime = new.status.attributes.mtime;
+            let mut status_with_new_mtime = old.status.clone();
+            status_with_new_mtime.attributes.mtime = new.status.attributes.mtime;
             if !self.target_user.owns(&copy.attributes)
-                && state::differs(self.copier.source, &untimed, &new.status, self.settings()).await? == Some(true)
+                && state::differs(self.copier.source, &status_with_new_mtime, &new.status, self.settings()).await?
+                    == Some(true)
             {
                 return Err(self.refuse(
                     &old.path,
@@ -155,11 +156,11 @@ impl TransferPlan<'_> {
         let target = self.copier.target;
         // The owner can make a live directory listable, but not one in a snapshot.
         let is_listable = |status: &InodeStatus| status.attributes.mode & 0o500 == 0o500;
-        let top = paths::lookup(target, self.base.root, path).await?;
-        if self.target_user.is_superuser || !is_listable(&top) {
+        let root = paths::lookup(target, self.base.root, path).await?;
+        if self.target_user.is_superuser || !is_listable(&root) {
             return Ok(());
         }
-        let mut walk = TreeWalk::new(target, (path.to_vec(), top), is_listable);
+        let mut walk = TreeWalk::new(target, (path.to_vec(), root), is_listable);
         while let Some(page) = walk.next_page().await? {
             for (entry_path, status) in
                 page.into_iter().filter(|(_, status)| !self.target_user.owns(&status.attributes))
@@ -234,7 +235,7 @@ impl TransferPlan<'_> {
             )),
             // A rollback that precedes this transfer creates it again.
             Err(error) if error.code() == Code::NotFound => Ok(()),
-            checked => checked,
+            result => result,
         }
     }
 

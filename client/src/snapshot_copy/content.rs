@@ -50,7 +50,7 @@ impl ContentCopier<'_> {
         if self.shares_blocks {
             match self.target.copy(original.inode, place.clone(), options.clone()).await {
                 Err(error) if is_still_written(&error) => {}
-                copied => return copied.inspect(|_| self.progress.add_bytes(length)),
+                result => return result.inspect(|_| self.progress.add_bytes(length)),
             }
         }
         let mut reader = self.source.open(original.inode).await?;
@@ -112,41 +112,41 @@ impl ContentCopier<'_> {
             self.admit(content.len() as u64).await;
             return self.target.write_at(copy.inode, 0, content.clone(), ContentOptions::default()).await.map(drop);
         }
-        let limit = self.bandwidth.piece().min(max_block_length(copy) as u64);
+        let max_batch_bytes = self.bandwidth.piece().min(max_block_length(copy) as u64);
         let mut changes = ChangedRanges::new(old, new).await?;
         // Copy the first batch before the others, since it may convert an inline copy to blocks.
-        let Some(first) = changes.next_batch(limit).await? else { return Ok(()) };
-        self.copy_batch(new, first, copy).await?;
+        let Some(first_batch) = changes.next_batch(max_batch_bytes).await? else { return Ok(()) };
+        self.copy_batch(new, first_batch, copy).await?;
         let batches = stream::try_unfold(changes, |mut changes| async move {
-            Ok::<_, Error>(changes.next_batch(limit).await?.map(|batch| (batch, changes)))
+            Ok::<_, Error>(changes.next_batch(max_batch_bytes).await?.map(|batch| (batch, changes)))
         });
         batches.try_for_each_concurrent(CONCURRENT_BATCHES, |batch| self.copy_batch(new, batch, copy)).await
     }
 
     #[boxed]
     async fn copy_batch(&self, reader: &FileReader, batch: RangeBatch, copy: &Attributes) -> Result<(), Error> {
-        let mut data = Vec::new();
+        let mut data_ranges = Vec::new();
         for ChangedRange { range, is_hole } in batch.ranges {
             if is_hole {
                 self.punch(copy, &range).await?;
-            } else if !self.shares_blocks || !self.share(reader, &range, copy).await? {
-                data.push(range);
+            } else if !self.shares_blocks || !self.share_range(reader, &range, copy).await? {
+                data_ranges.push(range);
             }
         }
-        if data.is_empty() {
+        if data_ranges.is_empty() {
             return Ok(());
         }
-        self.admit(data.iter().map(|range| range.end - range.start).sum()).await;
-        let content = reader.read_ranges(&data, &batch.extents).await?;
-        match self.write_packed(content.clone(), &data, copy).await {
+        self.admit(data_ranges.iter().map(|range| range.end - range.start).sum()).await;
+        let content = reader.read_ranges(&data_ranges, &batch.extents).await?;
+        match self.write_packed(content.clone(), &data_ranges, copy).await {
             // One commit replaces a limited number of extents. Punching works in steps.
             Err(error) if error.code() == Code::TooLarge => {
-                for range in &data {
+                for range in &data_ranges {
                     self.punch(copy, range).await?;
                 }
-                self.write_packed(content, &data, copy).await
+                self.write_packed(content, &data_ranges, copy).await
             }
-            written => written,
+            result => result,
         }
     }
 
@@ -163,8 +163,8 @@ impl ContentCopier<'_> {
         self.target.commit(copy.inode, vec![block], &edits, false, ContentOptions::default()).await.map(drop)
     }
 
-    /// Returns whether the range could be shared.
-    async fn share(&self, reader: &FileReader, range: &Range<u64>, copy: &Attributes) -> Result<bool, Error> {
+    /// Clones a range into the copy without copying data. Returns `false` if one of its blocks is still being written.
+    async fn share_range(&self, reader: &FileReader, range: &Range<u64>, copy: &Attributes) -> Result<bool, Error> {
         let from = reader.attributes().inode;
         let length = range.end - range.start;
         match self
@@ -173,7 +173,7 @@ impl ContentCopier<'_> {
             .await
         {
             Err(error) if is_still_written(&error) => Ok(false),
-            cloned => cloned.inspect(|_| self.progress.add_bytes(length)).map(|_| true),
+            result => result.inspect(|_| self.progress.add_bytes(length)).map(|_| true),
         }
     }
 

@@ -94,9 +94,9 @@ impl Transfer<'_> {
                 Ok(())
             };
         }
-        let known = target.import_version(bucket, item, None).await?;
+        let existing_copy = target.import_version(bucket, item, None).await?;
         let Some(original) = &item.file else { return Ok(()) };
-        let copied = match known {
+        let result = match existing_copy {
             Some(copy) => self.update_version(original, copy).await,
             None => match self.create(original, self.staging.new_place()?).await {
                 Ok(content) => {
@@ -106,7 +106,7 @@ impl Transfer<'_> {
             },
         };
         // No snapshot holds a noncurrent version, so the source can delete it at any time.
-        if copied.is_err()
+        if result.is_err()
             && plan
                 .copier
                 .source
@@ -116,6 +116,6 @@ impl Transfer<'_> {
         {
             return Ok(());
         }
-        copied
+        result
     }
 }

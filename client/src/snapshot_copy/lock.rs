@@ -42,39 +42,39 @@ pub(super) async fn with_lock<T>(
         Err(error) if error.code() == Code::LockConflict => {
             let timeout = client.defaults().session_timeout + EXPIRY_MARGIN;
             progress.set_lock_wait(Some(timeout));
-            let locked = client.lock_wait(directory, request, tokio::time::sleep(timeout)).await;
+            let lock_result = client.lock_wait(directory, request, tokio::time::sleep(timeout)).await;
             progress.set_lock_wait(None);
-            match locked {
+            match lock_result {
                 Err(error) if error.code() == Code::Interrupted => {
                     let message = "another mirror or restore is writing to it; stop that one first".to_owned();
                     return Err(refusal("lock", path, Code::LockConflict, message));
                 }
                 // The other transfer has ended, and has made the directory read-only again.
                 Err(error) if error.code() == Code::Denied => try_lock(client, directory, request).await?,
-                locked => locked?,
+                lock_result => lock_result?,
             }
         }
-        locked => locked.map_err(|error| error.about(String::from_utf8_lossy(path)))?,
+        lock_result => lock_result.map_err(|error| error.about(String::from_utf8_lossy(path)))?,
     };
-    let locked = client.under_session(session);
-    let result = work(&locked).await;
-    let released = locked.release_locks(directory, owner).await;
-    result.and_then(|value| released.map(|()| value))
+    let locked_client = client.under_session(session);
+    let result = work(&locked_client).await;
+    let release_result = locked_client.release_locks(directory, owner).await;
+    result.and_then(|value| release_result.map(|()| value))
 }
 
 /// Takes the lock without waiting. This needs write permission, so a read-only directory that the user owns is made
 /// writable temporarily.
 async fn try_lock(client: &Client, directory: InodeId, request: LockRequest) -> Result<SessionId, Error> {
-    let denied = match client.lock(directory, request).await {
+    let denial = match client.lock(directory, request).await {
         Err(error) if error.code() == Code::Denied => error,
-        locked => return locked,
+        lock_result => return lock_result,
     };
     let attributes = client.lstat(directory).await?;
     if attributes.uid != client.acting_user().uid {
-        return Err(denied);
+        return Err(denial);
     }
     make_writable(client, &attributes).await?;
-    let locked = client.lock(directory, request).await;
+    let lock_result = client.lock(directory, request).await;
     client.set_attr(directory, AttrChange { mode: Some(attributes.mode), ..AttrChange::default() }).await?;
-    locked
+    lock_result
 }

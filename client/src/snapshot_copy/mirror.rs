@@ -122,22 +122,22 @@ impl Mirror {
     /// - [`Code::InvalidArgument`] if one directory contains the other.
     pub async fn new((source, from): (&Client, &Path), (target, to): (&Client, &Path)) -> Result<Self, Error> {
         let is_same_cluster = source.cluster() == target.cluster();
-        let overlaps = || {
+        let overlap_error = || {
             refusal("mirror to", &to.to_bytes(), Code::InvalidArgument, "the source and the target overlap".to_owned())
         };
         if is_same_cluster && (from.starts_with(to) || to.starts_with(from)) {
-            return Err(overlaps());
+            return Err(overlap_error());
         }
-        let original = prepare(source, from).await?;
+        let original = ensure_snapshots_allowed(source, from).await?;
         if target.stat(to).await.is_err_and(|error| error.code() == Code::NotFound) {
             target.mkdir(to, MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
         }
-        let copy = prepare(target, to).await?;
+        let copy = ensure_snapshots_allowed(target, to).await?;
         // Symbolic links can hide an overlap in the paths as they were given.
         let contains =
             |outer: &[u8], inner: &[u8]| outer == b"/" || [inner, b"/"].concat().starts_with(&[outer, b"/"].concat());
         if is_same_cluster && (contains(&original.path, &copy.path) || contains(&copy.path, &original.path)) {
-            return Err(overlaps());
+            return Err(overlap_error());
         }
         let source = source.clone();
         let target = target.clone();
@@ -195,21 +195,24 @@ impl Mirror {
         options: MirrorOptions,
         progress: &TransferProgress,
     ) -> Result<(MirrorRound, bool), Error> {
-        let originals = list(&self.source, self.source_directory).await?;
-        let copies = list(&self.target, self.target_directory).await?;
-        let start = self.start(&originals, &copies, options).await?;
+        let originals = list_snapshots(&self.source, self.source_directory).await?;
+        let copies = list_snapshots(&self.target, self.target_directory).await?;
+        let start = self.find_round_start(&originals, &copies, options).await?;
         let (old_original, old_copy) = start.pair.unzip();
 
         let own_prefix = self.source_prefix();
         let is_own = |snapshot: &Snapshot| snapshot.name.starts_with(&own_prefix);
         // An interrupted first round continues with its snapshot, because it recognizes finished files by length and time.
-        let resumed = originals
+        let resumed_snapshot = originals
             .snapshots
             .iter()
             .rfind(|snapshot| is_own(snapshot) && start.pair.is_none() && start.is_interrupted);
-        let needed = old_original.or(resumed);
-        delete(&self.source, self.source_directory, |snapshot| is_own(snapshot) && Some(snapshot) != needed).await?;
-        let original = match resumed {
+        let retained_snapshot = old_original.or(resumed_snapshot);
+        delete_snapshots(&self.source, self.source_directory, |snapshot| {
+            is_own(snapshot) && Some(snapshot) != retained_snapshot
+        })
+        .await?;
+        let original = match resumed_snapshot {
             Some(original) => original.clone(),
             None => timed_snapshot(&self.source, self.source_directory, &own_prefix, None).await?,
         };
@@ -219,28 +222,30 @@ impl Mirror {
             ContentCopier { source: &self.source, target: &self.target, shares_blocks: false, bandwidth, progress };
         // Each interrupted attempt leaves a discarded snapshot, which counts against the snapshot limit.
         self.delete_discarded().await?;
-        let current = match old_copy {
+        let current_snapshot = match old_copy {
             Some(_) => None,
             None => Some(timed_snapshot(&self.target, self.target_directory, DISCARDED_PREFIX, None).await?),
         };
-        let checked_base = old_copy.or(current.as_ref()).expect("a base snapshot exists");
-        let checked = self.checked_plan(copier, options, &start, &original, checked_base).await;
+        let checked_base = old_copy.or(current_snapshot.as_ref()).expect("a base snapshot exists");
+        let plan_result = self.checked_plan(copier, options, &start, &original, checked_base).await;
         self.delete_discarded().await?;
-        if checked.is_err() && resumed.is_none() {
+        if plan_result.is_err() && resumed_snapshot.is_none() {
             self.source.delete_snapshot(self.source_directory, &original.name).await?;
         }
-        let plan = checked?;
+        let plan = plan_result?;
         let top_settings = plan.top_settings().await?;
-        let replaced = self.reset(&plan, &start, options).await?;
+        let replaced = self.reset_target(&plan, &start, options).await?;
 
         let base = timed_snapshot(&self.target, self.target_directory, &start.pending_prefix, None).await?;
-        delete(&self.target, self.target_directory, |snapshot| is_temporary(snapshot) && *snapshot != base).await?;
+        delete_snapshots(&self.target, self.target_directory, |snapshot| is_temporary(snapshot) && *snapshot != base)
+            .await?;
         let plan = TransferPlan { base: &base, ..plan };
         if let Err(error) = plan.apply().await {
             // Rollback errors are ignored, because the next round repeats the rollback.
             if permits_rollback(&error) && old_copy.is_some() {
-                let _ =
-                    self.reset(&plan, &RoundStart { is_interrupted: true, is_changed: true, ..start }, options).await;
+                let _ = self
+                    .reset_target(&plan, &RoundStart { is_interrupted: true, is_changed: true, ..start }, options)
+                    .await;
                 let _ = self.delete_discarded().await;
             }
             return Err(error);
@@ -254,11 +259,11 @@ impl Mirror {
         let is_superseded =
             |snapshot: &Snapshot, old: Option<&Snapshot>| Some(snapshot) == old && snapshot.name.starts_with(PREFIX);
         let is_old_copy = |snapshot: &Snapshot| snapshot.name.starts_with(COPY_PREFIX) && *snapshot != copy;
-        delete(&self.target, self.target_directory, |found| {
-            is_temporary(found) || is_old_copy(found) || is_superseded(found, old_copy)
+        delete_snapshots(&self.target, self.target_directory, |snapshot| {
+            is_temporary(snapshot) || is_old_copy(snapshot) || is_superseded(snapshot, old_copy)
         })
         .await?;
-        delete(&self.source, self.source_directory, |found| is_superseded(found, old_original)).await?;
+        delete_snapshots(&self.source, self.source_directory, |snapshot| is_superseded(snapshot, old_original)).await?;
 
         let has_new_buckets = plan.configure_buckets().await?;
         let scope = RoundScope {
@@ -267,11 +272,14 @@ impl Mirror {
             buckets: plan.buckets.sources.clone(),
             bandwidth: options.bandwidth,
         };
-        Ok((MirrorRound { original: original.clone(), copy, replaced, scope }, resumed.is_none() && !has_new_buckets))
+        Ok((
+            MirrorRound { original: original.clone(), copy, replaced, scope },
+            resumed_snapshot.is_none() && !has_new_buckets,
+        ))
     }
 
     /// Finds the common snapshots, and refuses a target that has changes of its own.
-    async fn start<'s>(
+    async fn find_round_start<'s>(
         &self,
         source: &'s SnapshotDirectory,
         target: &'s SnapshotDirectory,
@@ -288,22 +296,28 @@ impl Mirror {
             return Err(refusal("mirror to", &self.target_path, Code::NotSupported, message));
         }
         let pair = self.newest_pair(&source.snapshots, &target.snapshots);
-        let last = pair.map(|(_, copy)| copy);
-        let pending_prefix = format!("{PENDING_PREFIX}{}-", last.map_or(0, |copy| copy.id.get()));
+        let last_copy = pair.map(|(_, copy)| copy);
+        let pending_prefix = format!("{PENDING_PREFIX}{}-", last_copy.map_or(0, |copy| copy.id.get()));
         let is_interrupted = target.snapshots.iter().any(|snapshot| snapshot.name.starts_with(&pending_prefix));
-        let changed =
-            self.first_change(last, TransferPurpose::Mirror { has_classes: false }.settings(has_standbys)).await?;
-        if let Some(changed) = changed.as_ref().filter(|_| !is_interrupted && !options.force) {
-            let problem = match last {
-                Some(last) => format!("{changed:?} has changed there since the snapshot {}", last.name),
-                None => format!("it contains {changed:?}, and has no snapshot in common with the source"),
+        let changed_path =
+            self.first_change(last_copy, TransferPurpose::Mirror { has_classes: false }.settings(has_standbys)).await?;
+        if let Some(changed_path) = changed_path.as_ref().filter(|_| !is_interrupted && !options.force) {
+            let problem = match last_copy {
+                Some(last_copy) => format!("{changed_path:?} has changed there since the snapshot {}", last_copy.name),
+                None => format!("it contains {changed_path:?}, and has no snapshot in common with the source"),
             };
             let message = format!("{problem}; use --force to replace its content, which then remains in a snapshot");
             return Err(refusal("mirror to", &self.target_path, Code::PreconditionFailed, message));
         }
         recovery_points::raise_limit(&self.target, target, &self.history, PREFIX).await?;
         // An interrupted round may have changed only the history of a bucket.
-        Ok(RoundStart { target, pair, pending_prefix, is_interrupted, is_changed: changed.is_some() || is_interrupted })
+        Ok(RoundStart {
+            target,
+            pair,
+            pending_prefix,
+            is_interrupted,
+            is_changed: changed_path.is_some() || is_interrupted,
+        })
     }
 
     async fn checked_plan<'a>(
@@ -351,7 +365,7 @@ impl Mirror {
 
     /// Begins the round, and returns the target to its last recovery point. Returns the snapshot of changes that were not the mirror's.
     #[boxed]
-    async fn reset(
+    async fn reset_target(
         &self,
         round: &TransferPlan<'_>,
         start: &RoundStart<'_>,
@@ -359,7 +373,7 @@ impl Mirror {
     ) -> Result<Option<Snapshot>, Error> {
         let is_interrupted = start.is_interrupted;
         let prefix = if is_interrupted { DISCARDED_PREFIX } else { FORCED_PREFIX };
-        let current = match start.is_changed {
+        let current_snapshot = match start.is_changed {
             true => Some(timed_snapshot(&self.target, self.target_directory, prefix, None).await?),
             false => None,
         };
@@ -367,12 +381,12 @@ impl Mirror {
         let progress = &TransferProgress::default();
         let copier =
             ContentCopier { source: &self.target, target: &self.target, shares_blocks: true, bandwidth, progress };
-        let rollback = match current.as_ref().zip(start.pair) {
-            Some((current, (_, last))) => Some(
+        let rollback = match current_snapshot.as_ref().zip(start.pair) {
+            Some((current_snapshot, (_, last_copy))) => Some(
                 restore::checked_plan(
                     copier,
                     TransferPurpose::Rollback { is_interrupted },
-                    (current, last),
+                    (current_snapshot, last_copy),
                     &self.target_path,
                 )
                 .await?,
@@ -387,21 +401,26 @@ impl Mirror {
         if let Some(rollback) = rollback {
             rollback.apply().await?;
         }
-        Ok(current.filter(|_| !is_interrupted))
+        Ok(current_snapshot.filter(|_| !is_interrupted))
     }
 
     async fn delete_discarded(&self) -> Result<(), Error> {
-        delete(&self.target, self.target_directory, |snapshot| snapshot.name.starts_with(DISCARDED_PREFIX)).await
+        delete_snapshots(&self.target, self.target_directory, |snapshot| snapshot.name.starts_with(DISCARDED_PREFIX))
+            .await
     }
 
     /// Returns a path in which the target differs from a snapshot, or from an empty directory. Only what a mirror copies counts.
     #[boxed]
-    async fn first_change(&self, last: Option<&Snapshot>, settings: MirrorSettings) -> Result<Option<String>, Error> {
-        let Some(last) = last else {
+    async fn first_change(
+        &self,
+        last_copy: Option<&Snapshot>,
+        settings: MirrorSettings,
+    ) -> Result<Option<String>, Error> {
+        let Some(last_copy) = last_copy else {
             let (entries, _) = self.target.list_page(self.target_directory, b"").await?;
             return Ok(entries.first().map(|entry| entry.name.to_string()));
         };
-        let mut difference = self.target.snapshot_difference(last, None);
+        let mut difference = self.target.snapshot_difference(last_copy, None);
         let mut directory = None;
         while let Some(changes) = difference.next_entries().await? {
             for EntryChange { directory: parent, before, after } in changes {
@@ -430,28 +449,32 @@ fn is_temporary(snapshot: &Snapshot) -> bool {
 }
 
 /// Returns the snapshot state of a directory, first allowing snapshots there if necessary.
-async fn prepare(client: &Client, path: &Path) -> Result<SnapshotDirectory, Error> {
+async fn ensure_snapshots_allowed(client: &Client, path: &Path) -> Result<SnapshotDirectory, Error> {
     if let Some(directory) = client.snapshots(path).await? {
         return Ok(directory);
     }
     match client.allow_snapshots(path, DEFAULT_LIMIT).await {
-        Err(error) if error.reason() == Some(Reason::NotSuperuser) => Err(not_allowed(&path.to_bytes())),
-        allowed => allowed,
+        Err(error) if error.reason() == Some(Reason::NotSuperuser) => Err(not_allowed_error(&path.to_bytes())),
+        result => result,
     }?;
-    client.snapshots(path).await?.ok_or_else(|| not_allowed(&path.to_bytes()))
+    client.snapshots(path).await?.ok_or_else(|| not_allowed_error(&path.to_bytes()))
 }
 
-async fn list(client: &Client, directory: InodeId) -> Result<SnapshotDirectory, Error> {
-    client.snapshots(directory).await?.ok_or_else(|| not_allowed(directory.to_string().as_bytes()))
+async fn list_snapshots(client: &Client, directory: InodeId) -> Result<SnapshotDirectory, Error> {
+    client.snapshots(directory).await?.ok_or_else(|| not_allowed_error(directory.to_string().as_bytes()))
 }
 
-fn not_allowed(path: &[u8]) -> Error {
+fn not_allowed_error(path: &[u8]) -> Error {
     let message = "it does not allow snapshots; the superuser can allow them with `ashlar fs snapshot allow`";
     refusal("mirror", path, Reason::SnapshotsNotAllowed, message.to_owned())
 }
 
-async fn delete(client: &Client, directory: InodeId, is_obsolete: impl Fn(&Snapshot) -> bool) -> Result<(), Error> {
-    let mut snapshots = list(client, directory).await?.snapshots;
+async fn delete_snapshots(
+    client: &Client,
+    directory: InodeId,
+    is_obsolete: impl Fn(&Snapshot) -> bool,
+) -> Result<(), Error> {
+    let mut snapshots = list_snapshots(client, directory).await?.snapshots;
     snapshots.retain(is_obsolete);
     for snapshot in snapshots {
         client.delete_snapshot(directory, &snapshot.name).await?;

@@ -15,7 +15,7 @@ use crate::model::snapshot::Snapshot;
 const NAMES_PER_LOOKUP: usize = 15;
 
 pub(super) fn name(bytes: &[u8]) -> Result<Name, Error> {
-    Name::new(bytes).map_err(|error| invalid(bytes, error))
+    Name::new(bytes).map_err(|error| invalid_path_error(bytes, error))
 }
 
 /// Returns the path of the parent, and the last name.
@@ -35,33 +35,34 @@ pub(super) fn relative_to<'a>(path: &'a [u8], directory: &[u8]) -> Option<&'a [u
 }
 
 /// Returns the place of a path. It resolves the first names of a path that is too long for one request.
-pub(super) async fn place_of(client: &Client, top: InodeId, path: &[u8]) -> Result<Place, Error> {
+pub(super) async fn place_of(client: &Client, root: InodeId, path: &[u8]) -> Result<Place, Error> {
     let names: Vec<&[u8]> = path.split(|byte| *byte == b'/').collect();
-    let mut place = Place::from(top);
+    let mut place = Place::from(root);
     for (index, part) in names.chunks(NAMES_PER_LOOKUP).enumerate() {
-        let base = if index == 0 { top } else { client.lstat(place).await?.inode };
-        let part = Path::parse(&[b"/", &part.join(&b'/')[..]].concat()).map_err(|error| invalid(path, error))?;
+        let base = if index == 0 { root } else { client.lstat(place).await?.inode };
+        let part =
+            Path::parse(&[b"/", &part.join(&b'/')[..]].concat()).map_err(|error| invalid_path_error(path, error))?;
         place = Place { base, path: part };
     }
     Ok(place)
 }
 
-pub(super) async fn lookup(client: &Client, top: InodeId, path: &[u8]) -> Result<InodeStatus, Error> {
-    client.link_status(place_of(client, top, path).await?).await
+pub(super) async fn lookup(client: &Client, root: InodeId, path: &[u8]) -> Result<InodeStatus, Error> {
+    client.link_status(place_of(client, root, path).await?).await
 }
 
 /// Returns the status at a path in a snapshot, with the live inode number.
 pub(super) async fn lookup_live(client: &Client, snapshot: &Snapshot, path: &[u8]) -> Result<InodeStatus, Error> {
-    let mut found = lookup(client, snapshot.root, path).await?;
-    found.attributes.inode = live_inode(client, found.attributes.inode)?;
-    Ok(found)
+    let mut status = lookup(client, snapshot.root, path).await?;
+    status.attributes.inode = live_inode(client, status.attributes.inode)?;
+    Ok(status)
 }
 
 /// Turns the absence of an entry into `None`.
 pub(super) fn optional<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if matches!(error.code(), Code::NotFound | Code::NotDirectory | Code::SymbolicLink) => Ok(None),
-        found => found.map(Some),
+        result => result.map(Some),
     }
 }
 
@@ -71,7 +72,7 @@ pub(super) async fn path_in(client: &Client, snapshot: &Snapshot, inode: InodeId
         return Ok(None);
     }
     match snapshots::query_snapshot(&client.0.metadata, snapshot.reference(), Query::PathOf(inode.get())).await {
-        Ok((Reply::Path(found), _)) => Ok(Some(found.path)),
+        Ok((Reply::Path(reply), _)) => Ok(Some(reply.path)),
         Ok((other, _)) => Err(Metadata::unexpected(&other)),
         // If the snapshot itself is gone, the next page of the difference fails.
         Err(fault) if fault.code() == Code::NotFound => Ok(None),
@@ -82,17 +83,17 @@ pub(super) async fn path_in(client: &Client, snapshot: &Snapshot, inode: InodeId
 
 /// Converts the number of an inode in a snapshot to its live number.
 pub(super) fn live_inode(client: &Client, inode: InodeId) -> Result<InodeId, Error> {
-    let decoded = client.0.metadata.snapshot_inodes().decode(inode);
-    decoded.map(|(_, real)| real).map_err(|fault| Error::new("locate", inode, fault))
+    let result = client.0.metadata.snapshot_inodes().decode(inode);
+    result.map(|(_, live_id)| live_id).map_err(|fault| Error::new("locate", inode, fault))
 }
 
 /// Converts a live inode number to its number in a snapshot.
 pub(super) fn snapshot_inode(client: &Client, snapshot: &Snapshot, inode: InodeId) -> Result<InodeId, Error> {
-    let encoded = client.0.metadata.snapshot_inodes().encode(snapshot.reference(), inode);
-    encoded.map_err(|fault| Error::new("locate", inode, fault))
+    let result = client.0.metadata.snapshot_inodes().encode(snapshot.reference(), inode);
+    result.map_err(|fault| Error::new("locate", inode, fault))
 }
 
-fn invalid(path: &[u8], problem: impl std::fmt::Display) -> Error {
+fn invalid_path_error(path: &[u8], problem: impl std::fmt::Display) -> Error {
     Error::new("locate", String::from_utf8_lossy(path), Fault::Broken(format!("invalid path: {problem}")))
 }
 

@@ -52,8 +52,9 @@ impl TransferUser {
 
     /// Returns whether the mode alone shows that the user has all rights of a mask.
     pub(super) const fn mode_grants(self, inode: &Attributes, mask: u32) -> bool {
-        let needed = if self.uid == inode.uid { mask << 6 } else { mask << 3 | mask };
-        self.is_superuser || (inode.mode & needed == needed && (self.uid == inode.uid || !inode.access_acl))
+        let required_bits = if self.uid == inode.uid { mask << 6 } else { mask << 3 | mask };
+        self.is_superuser
+            || (inode.mode & required_bits == required_bits && (self.uid == inode.uid || !inode.access_acl))
     }
 }
 
@@ -160,9 +161,9 @@ impl<'a> TransferPlan<'a> {
 
     /// Returns the earlier path of a directory that both snapshots have.
     pub(super) async fn directory_before(&self, directory: InodeId) -> Result<Vec<u8>, Error> {
-        let gone =
+        let deleted_error =
             || Error::new("locate", directory, Fault::Broken("the earlier snapshot has been deleted".to_owned()));
-        self.path_before(directory).await?.ok_or_else(gone)
+        self.path_before(directory).await?.ok_or_else(deleted_error)
     }
 
     /// Decides whether to keep, update or replace a non-directory inode. `copy` is its counterpart in the base.
@@ -194,7 +195,7 @@ impl<'a> TransferPlan<'a> {
         match self.copier.target.names_in(self.base, copy.inode, u32::MAX).await {
             // Namenodes before 0.4.0 do not know the query.
             Err(error) if error.code() == Code::InvalidArgument => Ok(false),
-            found => found.map(|(_, inside)| inside < copy.links),
+            result => result.map(|(_, name_count)| name_count < copy.links),
         }
     }
 }

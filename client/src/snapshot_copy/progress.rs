@@ -49,7 +49,7 @@ impl TransferProgress {
 
     pub(super) fn add_notice(&self, notice: &str) {
         let mut notices = self.0.notices.lock();
-        if notices.len() < MAX_NOTICES && !notices.iter().any(|known| known == notice) {
+        if notices.len() < MAX_NOTICES && !notices.iter().any(|existing_notice| existing_notice == notice) {
             notices.push(notice.to_owned());
         }
     }

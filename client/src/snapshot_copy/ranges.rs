@@ -34,14 +34,14 @@ pub(super) struct ChangedRanges<'a> {
     old: Option<&'a FileReader>,
     new: &'a FileReader,
     /// The part of a range that did not fit into the last batch.
-    rest: Option<ChangedRange>,
+    remainder: Option<ChangedRange>,
     next: Option<ChangedRange>,
     extents: Vec<Arc<LocatedExtent>>,
 }
 
 impl<'a> ChangedRanges<'a> {
     pub(super) async fn new(old: Option<&'a FileReader>, new: &'a FileReader) -> Result<Self, Error> {
-        let mut ranges = Self { old, new, rest: None, next: None, extents: Vec::new() };
+        let mut ranges = Self { old, new, remainder: None, next: None, extents: Vec::new() };
         ranges.next = ranges.next_change(0).await?;
         Ok(ranges)
     }
@@ -50,14 +50,14 @@ impl<'a> ChangedRanges<'a> {
     pub(super) async fn next_batch(&mut self, mut bytes: u64) -> Result<Option<RangeBatch>, Error> {
         let mut ranges = Vec::new();
         while bytes > 0 && ranges.len() < MAX_RANGES {
-            let change = match self.rest.take() {
-                Some(rest) => Some(rest),
-                None => self.next_joined().await?,
+            let change = match self.remainder.take() {
+                Some(remainder) => Some(remainder),
+                None => self.next_merged_change().await?,
             };
             let Some(mut change) = change else { break };
             if !change.is_hole {
                 let end = change.range.end.min(change.range.start.saturating_add(bytes));
-                self.rest =
+                self.remainder =
                     (end < change.range.end).then_some(ChangedRange { range: end..change.range.end, is_hole: false });
                 change.range.end = end;
                 bytes -= end - change.range.start;
@@ -70,17 +70,20 @@ impl<'a> ChangedRanges<'a> {
         Ok(Some(RangeBatch { ranges, extents }))
     }
 
-    async fn next_joined(&mut self) -> Result<Option<ChangedRange>, Error> {
-        let Some(mut joined) = self.next.take() else { return Ok(None) };
+    async fn next_merged_change(&mut self) -> Result<Option<ChangedRange>, Error> {
+        let Some(mut merged_change) = self.next.take() else { return Ok(None) };
         for count in 1.. {
-            self.next = self.next_change(joined.range.end).await?;
-            let can_grow = count < MAX_RANGES && !joined.is_hole;
-            match self.next.take_if(|next| can_grow && !next.is_hole && next.range.start - joined.range.end < MIN_GAP) {
-                Some(next) => joined.range.end = next.range.end,
+            self.next = self.next_change(merged_change.range.end).await?;
+            let can_grow = count < MAX_RANGES && !merged_change.is_hole;
+            match self
+                .next
+                .take_if(|next| can_grow && !next.is_hole && next.range.start - merged_change.range.end < MIN_GAP)
+            {
+                Some(next) => merged_change.range.end = next.range.end,
                 None => break,
             }
         }
-        Ok(Some(joined))
+        Ok(Some(merged_change))
     }
 
     /// Returns the first range from `position` on in which the extents differ. Blocks are immutable, so equal extents
@@ -89,11 +92,12 @@ impl<'a> ChangedRanges<'a> {
         let mut change: Option<ChangedRange> = None;
         while position < self.new.attributes().length.get() {
             let old = self.old.filter(|old| position < old.attributes().length.get());
-            let before =
+            let old_extent =
                 async { if let Some(old) = old { old.extent_at(position).await } else { Ok((None, u64::MAX)) } };
-            let ((extent, end), (before, old_end)) = tokio::try_join!(self.new.extent_at(position), before)?;
+            let ((extent, end), (old_extent, old_end)) = tokio::try_join!(self.new.extent_at(position), old_extent)?;
             let end = end.min(old_end);
-            let is_changed = storage_at(extent.as_deref(), position) != storage_at(before.as_deref(), position);
+            let is_changed =
+                block_position(extent.as_deref(), position) != block_position(old_extent.as_deref(), position);
             match &mut change {
                 Some(change) if is_changed && extent.is_none() == change.is_hole => change.range.end = end,
                 Some(_) => break,
@@ -109,6 +113,6 @@ impl<'a> ChangedRanges<'a> {
 }
 
 /// Returns the block of a byte of the file, and its offset there.
-fn storage_at(extent: Option<&LocatedExtent>, position: u64) -> Option<(BlockId, u64)> {
+fn block_position(extent: Option<&LocatedExtent>, position: u64) -> Option<(BlockId, u64)> {
     extent.map(|extent| (extent.block, extent.block_offset + (position - extent.offset)))
 }

@@ -24,24 +24,24 @@ pub(super) async fn raise_limit(
 ) -> Result<(), Error> {
     let is_replaced = |every: Duration| rules.iter().any(|(interval, _)| *interval == every);
     let other_schedules = directory.schedules.iter().filter(|schedule| !is_replaced(schedule.every));
-    let kept = rules.iter().map(|(_, count)| *count).chain(other_schedules.map(|schedule| schedule.keep));
+    let retention_counts = rules.iter().map(|(_, count)| *count).chain(other_schedules.map(|schedule| schedule.keep));
     let is_scheduled = |every| is_replaced(every) || directory.schedules.iter().any(|schedule| schedule.every == every);
-    let others = directory
+    let other_snapshots = directory
         .snapshots
         .iter()
         .filter(|snapshot| !snapshot.schedule.is_some_and(is_scheduled) && !snapshot.name.starts_with(own_prefix));
-    let needed = kept.fold(WORKING_SNAPSHOTS + others.count() as u32, u32::saturating_add);
-    if rules.is_empty() || needed <= directory.limit {
+    let required_limit = retention_counts.fold(WORKING_SNAPSHOTS + other_snapshots.count() as u32, u32::saturating_add);
+    if rules.is_empty() || required_limit <= directory.limit {
         return Ok(());
     }
-    match client.allow_snapshots(directory.inode, needed).await {
+    match client.allow_snapshots(directory.inode, required_limit).await {
         Err(error) if error.reason() == Some(Reason::NotSuperuser) => {
             let message = format!(
-                "the history needs a limit of {needed} snapshots; the superuser can set it with `ashlar fs snapshot allow`"
+                "the history needs a limit of {required_limit} snapshots; the superuser can set it with `ashlar fs snapshot allow`"
             );
             Err(refusal("mirror to", &directory.path, Code::InvalidArgument, message))
         }
-        allowed => allowed,
+        result => result,
     }
 }
 

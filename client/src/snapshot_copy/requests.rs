@@ -154,14 +154,14 @@ impl Client {
         skip: u32,
     ) -> Result<(Vec<(InodeId, Name)>, u32), Error> {
         let query = Query::NamesOf(v1::FindNames { inode: inode.get(), skip });
-        let found = match snapshots::query_snapshot(&self.0.metadata, snapshot.reference(), query).await {
-            Ok((Reply::InodeNames(found), _)) => Ok(found),
+        let reply = match snapshots::query_snapshot(&self.0.metadata, snapshot.reference(), query).await {
+            Ok((Reply::InodeNames(reply), _)) => Ok(reply),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        let found = found.map_err(|fault| Error::new("find the names of", inode, fault))?;
-        let names = found.names.iter().map(|entry| Ok((InodeId::new(entry.directory), paths::name(&entry.name)?)));
-        Ok((names.collect::<Result<_, Error>>()?, found.total))
+        let reply = reply.map_err(|fault| Error::new("find the names of", inode, fault))?;
+        let names = reply.names.iter().map(|entry| Ok((InodeId::new(entry.directory), paths::name(&entry.name)?)));
+        Ok((names.collect::<Result<_, Error>>()?, reply.total))
     }
 
     async fn send_change(
@@ -170,11 +170,11 @@ impl Client {
         operation: &'static str,
         subject: impl std::fmt::Display,
     ) -> Result<Option<InodeStatus>, Error> {
-        let changed = self.0.metadata.call(op, Scope::Update).await.and_then(|(reply, _)| match reply {
+        let result = self.0.metadata.call(op, Scope::Update).await.and_then(|(reply, _)| match reply {
             Reply::Attributes(attributes) => InodeStatus::from_wire(attributes).map(Some),
             Reply::Done(_) => Ok(None),
             other => Err(Metadata::unexpected(&other)),
         });
-        changed.map_err(|fault| Error::new(operation, subject, fault))
+        result.map_err(|fault| Error::new(operation, subject, fault))
     }
 }

@@ -53,16 +53,16 @@ async fn restore(
     if client.snapshot_difference(snapshot, None).next_entries().await?.is_some() {
         let bandwidth = &Bandwidth::default();
         let copier = ContentCopier { source: client, target: client, shares_blocks: true, bandwidth, progress };
-        let before = timed_snapshot(client, snapshot.directory, BEFORE_PREFIX, None).await?;
-        let plan = checked_plan(copier, TransferPurpose::Restore, (&before, snapshot), path).await?;
+        let undo_snapshot = timed_snapshot(client, snapshot.directory, BEFORE_PREFIX, None).await?;
+        let plan = checked_plan(copier, TransferPurpose::Restore, (&undo_snapshot, snapshot), path).await?;
         delete_pending(client, directory.as_ref(), snapshot).await?;
         if let Err(error) = plan.apply().await {
-            if permits_rollback(&error) && undo_restore(copier, &before, path).await.is_ok() {
-                client.delete_snapshot(before.directory, &before.name).await?;
+            if permits_rollback(&error) && undo_restore(copier, &undo_snapshot, path).await.is_ok() {
+                client.delete_snapshot(undo_snapshot.directory, &undo_snapshot.name).await?;
             }
             return Err(error);
         }
-        undo = Some(first_attempt(client, directory.as_ref(), before.clone()).await?);
+        undo = Some(first_attempt_snapshot(client, directory.as_ref(), undo_snapshot.clone()).await?);
     } else {
         delete_pending(client, directory.as_ref(), snapshot).await?;
     }
@@ -73,23 +73,23 @@ async fn restore(
     Ok(undo)
 }
 
-/// Plans and checks the transfer from the snapshot `current` to `earlier`. On failure it deletes `current`.
+/// Plans and checks the transfer from the snapshot `current` to `target_snapshot`. On failure it deletes `current`.
 #[boxed]
 pub(super) async fn checked_plan<'a>(
     copier: ContentCopier<'a>,
     purpose: TransferPurpose,
-    (current, earlier): (&'a Snapshot, &'a Snapshot),
+    (current, target_snapshot): (&'a Snapshot, &'a Snapshot),
     path: &'a [u8],
 ) -> Result<TransferPlan<'a>, Error> {
-    let planned = async {
-        let plan = TransferPlan::new(copier, purpose, (Some(current), earlier), (current, path)).await?;
+    let plan_result = async {
+        let plan = TransferPlan::new(copier, purpose, (Some(current), target_snapshot), (current, path)).await?;
         plan.check().await.map(|()| plan)
     };
-    let planned = planned.await;
-    if planned.is_err() {
+    let plan_result = plan_result.await;
+    if plan_result.is_err() {
         copier.target.delete_snapshot(current.directory, &current.name).await?;
     }
-    planned
+    plan_result
 }
 
 /// Deletes the snapshots that mark an unfinished mirror round, so that a mirror does not discard later changes as its
@@ -97,40 +97,45 @@ pub(super) async fn checked_plan<'a>(
 async fn delete_pending(
     client: &Client,
     directory: Option<&SnapshotDirectory>,
-    restored: &Snapshot,
+    restored_snapshot: &Snapshot,
 ) -> Result<(), Error> {
     for snapshot in directory.map_or(&[][..], |directory| &directory.snapshots) {
-        if snapshot.name.starts_with(PENDING_PREFIX) && snapshot.id != restored.id {
+        if snapshot.name.starts_with(PENDING_PREFIX) && snapshot.id != restored_snapshot.id {
             client.delete_snapshot(snapshot.directory, &snapshot.name).await?;
         }
     }
     Ok(())
 }
 
-async fn undo_restore(copier: ContentCopier<'_>, before: &Snapshot, path: &[u8]) -> Result<(), Error> {
-    let failed = timed_snapshot(copier.target, before.directory, FAILED_PREFIX, None).await?;
+async fn undo_restore(copier: ContentCopier<'_>, undo_snapshot: &Snapshot, path: &[u8]) -> Result<(), Error> {
+    let failed_snapshot = timed_snapshot(copier.target, undo_snapshot.directory, FAILED_PREFIX, None).await?;
     let progress = &TransferProgress::default();
-    let undone = checked_plan(ContentCopier { progress, ..copier }, TransferPurpose::Restore, (&failed, before), path)
-        .await?
-        .apply()
-        .await;
-    copier.target.delete_snapshot(failed.directory, &failed.name).await?;
-    undone
+    let result = checked_plan(
+        ContentCopier { progress, ..copier },
+        TransferPurpose::Restore,
+        (&failed_snapshot, undo_snapshot),
+        path,
+    )
+    .await?
+    .apply()
+    .await;
+    copier.target.delete_snapshot(failed_snapshot.directory, &failed_snapshot.name).await?;
+    result
 }
 
 /// Returns the snapshot with which the first of a series of interrupted attempts began. Each has left its staging directory to the next.
-async fn first_attempt(
+async fn first_attempt_snapshot(
     client: &Client,
     directory: Option<&SnapshotDirectory>,
-    mut before: Snapshot,
+    mut undo_snapshot: Snapshot,
 ) -> Result<Snapshot, Error> {
-    let earlier = directory.map_or(&[][..], |directory| &directory.snapshots);
-    for candidate in earlier.iter().rev() {
+    let snapshots = directory.map_or(&[][..], |directory| &directory.snapshots);
+    for candidate in snapshots.iter().rev() {
         if candidate.name.starts_with(BEFORE_PREFIX)
-            && paths::optional(client.lstat((before.root, staging::name(candidate)?)).await)?.is_some()
+            && paths::optional(client.lstat((undo_snapshot.root, staging::name(candidate)?)).await)?.is_some()
         {
-            before = candidate.clone();
+            undo_snapshot = candidate.clone();
         }
     }
-    Ok(before)
+    Ok(undo_snapshot)
 }

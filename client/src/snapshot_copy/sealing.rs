@@ -31,15 +31,15 @@ impl Transfer<'_> {
                 let trees = changes
                     .into_iter()
                     .filter_map(|EntryChange { directory, after, .. }| changed_tree(directory.is_some(), after));
-                let seals =
+                let tasks =
                     stream::iter(trees.collect::<Vec<_>>()).map(|tree| self.seal_all(VersionWalk::new(source, tree)));
-                seals.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
+                tasks.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
             }
         }
         for (bucket, _) in plan.buckets.linked() {
             if bucket.is_new || plan.catches_up {
-                let top = paths::lookup(source, plan.to.root, &bucket.path).await?;
-                self.seal_all(VersionWalk::of_bucket(source, (bucket.path.clone(), top))).await?;
+                let root = paths::lookup(source, plan.to.root, &bucket.path).await?;
+                self.seal_all(VersionWalk::of_bucket(source, (bucket.path.clone(), root))).await?;
             }
         }
         Ok(())
@@ -47,10 +47,10 @@ impl Transfer<'_> {
 
     async fn seal_all(&self, mut walk: VersionWalk<'_>) -> Result<(), Error> {
         while let Some(page) = walk.next_page().await? {
-            let seals = stream::iter(page).map(|(path, original)| async move {
+            let tasks = stream::iter(page).map(|(path, original)| async move {
                 self.seal(&path, &original).await.map_err(|error| error.about(String::from_utf8_lossy(&path)))
             });
-            seals.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
+            tasks.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
         }
         Ok(())
     }
@@ -70,7 +70,9 @@ impl Transfer<'_> {
         let renumbers = matches!(plan.purpose, TransferPurpose::Mirror { .. });
         let file = target.lstat(place.clone()).await?.inode;
         match target.seal_version(&place, original.object.version, renumbers).await? {
-            Some(sealed) if sealed.attributes.inode != file => self.update_version(original, sealed).await,
+            Some(sealed_version) if sealed_version.attributes.inode != file => {
+                self.update_version(original, sealed_version).await
+            }
             Some(_) | None => Ok(()),
         }
     }
@@ -80,7 +82,7 @@ impl Transfer<'_> {
         match self.plan.synchronize(original, copy, self.plan.settings()).await {
             // The rest of a version never changes. Verification reports a copy that differs.
             Err(error) if error.reason() == Some(Reason::ImmutableVersion) => Ok(()),
-            updated => updated,
+            result => result,
         }
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct StagingDirectory<'a> {
     pub(super) name: Name,
     inode: InodeId,
     /// Distinguishes the names of this run from those of an interrupted one.
-    run: SnapshotId,
+    run_id: SnapshotId,
     next: AtomicU64,
 }
 
@@ -35,26 +35,26 @@ impl<'a> StagingDirectory<'a> {
         client: &'a Client,
         parent: InodeId,
         transfer: &Snapshot,
-        run: SnapshotId,
+        run_id: SnapshotId,
     ) -> Result<Self, Error> {
         let name = name(transfer)?;
         let options = MkdirOptions { parents: true, mode: 0o700, ..MkdirOptions::default() };
         let inode = client.mkdir((parent, name.clone()), options).await?.inode;
-        Ok(Self { client, parent, name, inode, run, next: AtomicU64::new(0) })
+        Ok(Self { client, parent, name, inode, run_id, next: AtomicU64::new(0) })
     }
 
     /// Returns a place that is not in use.
     pub(super) fn new_place(&self) -> Result<(InodeId, Name), Error> {
-        let unique = format!("{}-{}", self.run.get(), self.next.fetch_add(1, Ordering::Relaxed));
-        Ok((self.inode, paths::name(unique.as_bytes())?))
+        let unique_name = format!("{}-{}", self.run_id.get(), self.next.fetch_add(1, Ordering::Relaxed));
+        Ok((self.inode, paths::name(unique_name.as_bytes())?))
     }
 
     /// Moves an entry into the staging directory. It keeps its inode, so it can be moved again later. Versions in it
     /// stay in their histories.
     pub(super) async fn detach(&self, entry: (InodeId, Name)) -> Result<(), Error> {
         let place = self.new_place()?;
-        let moved = self.client.rename(entry.clone(), place.clone(), false).await;
-        if versions::release_if_blocked(self.client, moved, entry.clone().into()).await? {
+        let result = self.client.rename(entry.clone(), place.clone(), false).await;
+        if versions::release_if_blocked(self.client, result, entry.clone().into()).await? {
             self.client.rename(entry, place, false).await?;
         }
         Ok(())
@@ -70,14 +70,14 @@ impl<'a> StagingDirectory<'a> {
     /// Removes the directory. Hard links go first: a removed tree is freed later, which would change the files that remain.
     #[boxed(Sync)]
     pub(super) async fn remove(&self) -> Result<(), Error> {
-        let mut open = vec![EntryCursor::new(self.client, self.inode)];
-        while let Some(cursor) = open.last_mut() {
+        let mut stack = vec![EntryCursor::new(self.client, self.inode)];
+        while let Some(cursor) = stack.last_mut() {
             let directory = cursor.directory;
             match cursor.next().await? {
-                None => drop(open.pop()),
+                None => drop(stack.pop()),
                 Some((_, status)) if status.attributes.is_directory() => {
                     attributes::make_writable(self.client, &status.attributes).await?;
-                    open.push(EntryCursor::new(self.client, status.attributes.inode));
+                    stack.push(EntryCursor::new(self.client, status.attributes.inode));
                 }
                 Some((name, status)) if status.attributes.links > 1 => {
                     self.client.remove_file((directory, name)).await?

@@ -128,6 +128,6 @@ pub(super) async fn differs(
     };
     match compare.await {
         Err(error) if error.code() == Code::Denied => Ok(None),
-        compared => compared.map(Some),
+        result => result.map(Some),
     }
 }

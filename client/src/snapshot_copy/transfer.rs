@@ -52,9 +52,9 @@ impl TransferPlan<'_> {
     pub(super) async fn apply(&self) -> Result<(), Error> {
         let source = self.copier.source;
         let target = self.copier.target;
-        let top = self.base.directory;
-        make_writable(target, &target.lstat(top).await?).await?;
-        let staging = StagingDirectory::open(target, top, self.from.unwrap_or(self.to), self.base.id).await?;
+        let root = self.base.directory;
+        make_writable(target, &target.lstat(root).await?).await?;
+        let staging = StagingDirectory::open(target, root, self.from.unwrap_or(self.to), self.base.id).await?;
         let transfer = Transfer {
             plan: self,
             staging,
@@ -64,14 +64,14 @@ impl TransferPlan<'_> {
             creations: Semaphore::new(2 * CONCURRENT_FILES),
         };
         match self.from {
-            None => transfer.copy_entries(self.to.root, top).await?,
+            None => transfer.copy_entries(self.to.root, root).await?,
             Some(from) => transfer.apply_difference(from).await?,
         }
         transfer.delete_buckets().await?;
         transfer.copy_versions().await?;
         transfer.staging.remove().await?;
         let original = source.link_status(self.to.root).await?;
-        self.synchronize(&original, target.link_status(top).await?, self.top_settings().await?).await
+        self.synchronize(&original, target.link_status(root).await?, self.top_settings().await?).await
     }
 }
 
@@ -92,10 +92,10 @@ impl Transfer<'_> {
             !matches!(pass, TransferPass::Attach)
                 || change.after.as_ref().is_none_or(|after| is_independent(&after.status.attributes))
         };
-        let (independent, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_independent);
+        let (concurrent_changes, sequential_changes): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_independent);
         let apply = |change| self.apply_change(pass, change);
-        stream::iter(independent).map(apply).buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
-        stream::iter(others).then(apply).try_collect().await
+        stream::iter(concurrent_changes).map(apply).buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
+        stream::iter(sequential_changes).then(apply).try_collect().await
     }
 
     #[boxed]
@@ -103,7 +103,7 @@ impl Transfer<'_> {
         let Some(subject) = change.after.as_ref().or(change.before.as_ref()).map(|entry| entry.path.clone()) else {
             return Ok(());
         };
-        let applied = match (pass, change) {
+        let result = match (pass, change) {
             (TransferPass::Detach, EntryChange { directory: Some(directory), before: Some(old), after }) => {
                 self.detach(directory, old, after.is_none()).await
             }
@@ -120,11 +120,11 @@ impl Transfer<'_> {
             }
             _ => Ok(()),
         };
-        applied.map_err(|error| error.about(String::from_utf8_lossy(&subject)))
+        result.map_err(|error| error.about(String::from_utf8_lossy(&subject)))
     }
 
     async fn detach(&self, directory: InodeId, old: ChangedEntry, is_last_change: bool) -> Result<(), Error> {
-        let parent = self.directory(directory).await?;
+        let parent = self.target_directory(directory).await?;
         if old.status.attributes.is_directory() {
             make_writable(self.plan.copier.target, &self.plan.in_base(&old.path).await?.attributes).await?;
         }
@@ -136,9 +136,9 @@ impl Transfer<'_> {
     }
 
     async fn attach(&self, directory: InodeId, new: ChangedEntry) -> Result<(), Error> {
-        let place = (self.directory(directory).await?, paths::name(paths::split(&new.path).1)?);
+        let place = (self.target_directory(directory).await?, paths::name(paths::split(&new.path).1)?);
         match self.place(&new.status, place).await? {
-            Some(created) => self.copy_tree(new.status, created).await,
+            Some(new_directory) => self.copy_tree(new.status, new_directory).await,
             None => Ok(()),
         }
     }
@@ -154,7 +154,7 @@ impl Transfer<'_> {
             Treatment::Replace => {
                 self.has_replaced.store(true, Ordering::Relaxed);
                 for (directory, name) in self.unchanged_names(&new.status).await? {
-                    let place = (self.directory(directory).await?, name);
+                    let place = (self.target_directory(directory).await?, name);
                     self.staging.detach(place.clone()).await?;
                     self.place(&new.status, place).await?;
                 }
@@ -197,25 +197,25 @@ impl Transfer<'_> {
     async fn unchanged_names(&self, file: &InodeStatus) -> Result<Vec<(InodeId, Name)>, Error> {
         let source = self.plan.copier.source;
         let inode = paths::live_inode(source, file.attributes.inode)?;
-        let mut sides = Vec::new();
+        let mut name_sets = Vec::new();
         for snapshot in self.plan.from.into_iter().chain([self.plan.to]) {
             let mut names = HashSet::new();
             loop {
                 let (page, total) = source.names_in(snapshot, inode, names.len() as u32).await?;
-                let known = names.len();
+                let previous_count = names.len();
                 names.extend(page);
-                if names.len() == known || names.len() >= total as usize {
+                if names.len() == previous_count || names.len() >= total as usize {
                     break;
                 }
             }
-            sides.push(names);
+            name_sets.push(names);
         }
-        Ok(sides.into_iter().reduce(|old, new| &old & &new).into_iter().flatten().collect())
+        Ok(name_sets.into_iter().reduce(|old, new| &old & &new).into_iter().flatten().collect())
     }
 
     async fn update(&self, old: &InodeStatus, new: &InodeStatus, copy: &Attributes) -> Result<(), Error> {
-        let updated = self.update_once(old, new, copy).await;
-        if versions::release_if_blocked(self.plan.copier.target, updated, copy.inode.into()).await? {
+        let result = self.update_once(old, new, copy).await;
+        if versions::release_if_blocked(self.plan.copier.target, result, copy.inode.into()).await? {
             self.update_once(old, new, copy).await?;
         }
         Ok(())
@@ -253,8 +253,8 @@ impl Transfer<'_> {
                 target.rename(copy.inode, place, false).await?
             }
             _ => {
-                let linked = target.link(copy.inode, place.clone()).await.map(drop);
-                if versions::release_if_blocked(target, linked, copy.inode.into()).await? {
+                let result = target.link(copy.inode, place.clone()).await.map(drop);
+                if versions::release_if_blocked(target, result, copy.inode.into()).await? {
                     target.link(copy.inode, place).await?;
                 }
             }
@@ -284,18 +284,18 @@ impl Transfer<'_> {
     }
 
     /// Returns the directory of the target that corresponds to one of the source.
-    async fn directory(&self, source: InodeId) -> Result<InodeId, Error> {
-        if let Some(known) = self.directories.lock().get(&source) {
-            return Ok(*known);
+    async fn target_directory(&self, source: InodeId) -> Result<InodeId, Error> {
+        if let Some(cached_inode) = self.directories.lock().get(&source) {
+            return Ok(*cached_inode);
         }
-        let found = self.plan.in_base(&self.plan.directory_before(source).await?).await?.attributes;
-        make_writable(self.plan.copier.target, &found).await?;
+        let attributes = self.plan.in_base(&self.plan.directory_before(source).await?).await?.attributes;
+        make_writable(self.plan.copier.target, &attributes).await?;
         let mut cache = self.directories.lock();
         if cache.len() == CACHED_DIRECTORIES {
             cache.clear();
         }
-        cache.insert(source, found.inode);
-        Ok(found.inode)
+        cache.insert(source, attributes.inode);
+        Ok(attributes.inode)
     }
 }
 

@@ -44,11 +44,11 @@ impl<'a> Transfer<'a> {
     /// Makes the content of a directory of the target equal to that of a directory in a snapshot.
     #[boxed]
     pub(super) async fn copy_entries(&self, original: InodeId, copy: InodeId) -> Result<(), Error> {
-        let mut open = vec![self.open_directory(None, original, copy).await?];
-        while !open.is_empty() {
-            if let Err(error) = self.step(&mut open).await {
+        let mut stack = vec![self.open_directory(None, original, copy).await?];
+        while !stack.is_empty() {
+            if let Err(error) = self.copy_next_batch(&mut stack).await {
                 let names =
-                    open.iter().filter_map(|directory| directory.original.as_ref().map(|(name, _)| name.to_string()));
+                    stack.iter().filter_map(|directory| directory.original.as_ref().map(|(name, _)| name.to_string()));
                 let path: Vec<String> = names.chain([error.subject().to_owned()]).collect();
                 return Err(error.about(path.join("/")));
             }
@@ -76,32 +76,32 @@ impl<'a> Transfer<'a> {
     }
 
     /// Copies the next files and small trees of the innermost directory, and then enters a large one or leaves.
-    async fn step(&self, open: &mut Vec<OpenDirectory<'a>>) -> Result<(), Error> {
-        let Some(directory) = open.last_mut() else { return Ok(()) };
+    async fn copy_next_batch(&self, stack: &mut Vec<OpenDirectory<'a>>) -> Result<(), Error> {
+        let Some(directory) = stack.last_mut() else { return Ok(()) };
         let parent = directory.target.directory;
         let mut files = Vec::new();
-        let mut other = None;
+        let mut large_tree = None;
         let mut is_done = false;
-        while files.len() < BATCH && other.is_none() && !is_done {
+        while files.len() < BATCH && large_tree.is_none() && !is_done {
             match self.next_entry(directory).await? {
                 Some(pair) if is_small(&pair.0.1.attributes) => files.push(pair),
-                Some(pair) => other = Some(pair),
+                Some(pair) => large_tree = Some(pair),
                 None => is_done = true,
             }
         }
         let copies = stream::iter(files).map(|pair| self.copy_small(parent, pair));
         copies.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
-        if let Some(pair) = other {
+        if let Some(pair) = large_tree {
             let original = pair.0.clone();
             if let Some(copy) = self.copy_entry(parent, pair).await? {
                 let inode = original.1.attributes.inode;
-                open.push(self.open_directory(Some(original), inode, copy).await?);
+                stack.push(self.open_directory(Some(original), inode, copy).await?);
             }
         } else if is_done {
             if let Some((_, original)) = &directory.original {
                 self.finish_new_directory(original, parent).await?;
             }
-            open.pop();
+            stack.pop();
         }
         Ok(())
     }
@@ -144,14 +144,14 @@ impl<'a> Transfer<'a> {
         parent: InodeId,
         ((name, original), existing): EntryPair,
     ) -> Result<Option<InodeId>, Error> {
-        let copied = match existing {
+        let result = match existing {
             None => self.place(&original, (parent, name.clone())).await,
             Some(copy) if copy.attributes.is_directory() => {
                 make_writable(self.plan.copier.target, &copy.attributes).await.map(|()| Some(copy.attributes.inode))
             }
             Some(copy) => self.keep_file(&original, copy).await.map(|()| None),
         };
-        copied.map_err(|error| error.about(name))
+        result.map_err(|error| error.about(name))
     }
 
     #[boxed]
@@ -159,8 +159,8 @@ impl<'a> Transfer<'a> {
         let plan = self.plan;
         let target = self.plan.copier.target;
         let inode = copy.attributes.inode;
-        let kept = plan.synchronize(original, copy, plan.settings()).await;
-        if versions::release_if_blocked(target, kept, inode.into()).await? {
+        let result = plan.synchronize(original, copy, plan.settings()).await;
+        if versions::release_if_blocked(target, result, inode.into()).await? {
             plan.synchronize(original, target.link_status(inode).await?, plan.settings()).await?;
         }
         Ok(())
@@ -182,14 +182,15 @@ impl<'a> Transfer<'a> {
         if !has_links {
             return self.create(original, place).await.map(|_| None);
         }
-        let (first, exists) = self.staging.first_copy(paths::live_inode(source, original.attributes.inode)?).await?;
+        let (first_place, exists) =
+            self.staging.first_copy(paths::live_inode(source, original.attributes.inode)?).await?;
         let first_copy = match exists {
             // An interrupted run may have created the file without setting its attributes.
-            true => self.keep_file(original, target.link_status(first.clone()).await?).await,
-            false => self.create(original, first.clone()).await.map(drop),
+            true => self.keep_file(original, target.link_status(first_place.clone()).await?).await,
+            false => self.create(original, first_place.clone()).await.map(drop),
         };
         first_copy?;
-        target.link(first, place).await.map(|_| None)
+        target.link(first_place, place).await.map(|_| None)
     }
 
     /// Creates the copy of an inode that is not a directory, with its attributes.
@@ -199,7 +200,7 @@ impl<'a> Transfer<'a> {
         let target = plan.copier.target;
         let settings = plan.new_settings();
         let _permit = self.creations.acquire().await;
-        let created = match (attributes.kind, &attributes.target) {
+        let new_attributes = match (attributes.kind, &attributes.target) {
             (Kind::File, _) => {
                 let class = original.storage_class.as_deref().filter(|_| settings.class);
                 match (ContentCopier { target: &target.storing_in(class.map(Into::into)), ..plan.copier })
@@ -208,7 +209,7 @@ impl<'a> Transfer<'a> {
                 {
                     // Fall back to the default class. `synchronize` reports the unknown class as a notice.
                     Err(error) if error.is_unknown_class() => plan.copier.create(attributes, place).await?,
-                    created => created?,
+                    result => result?,
                 }
             }
             (_, Some(link)) => target.symlink(link, place).await?,
@@ -218,10 +219,10 @@ impl<'a> Transfer<'a> {
                 target.mknod(place, kind, options).await?
             }
         };
-        let inode = created.inode;
+        let inode = new_attributes.inode;
         let storage_class = target.0.metadata.classes().of_file(inode).map(|class| class.to_string());
         let copy = InodeStatus {
-            attributes: created,
+            attributes: new_attributes,
             allows_snapshots: false,
             storage_class,
             object: ObjectState::default(),

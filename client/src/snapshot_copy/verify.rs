@@ -88,13 +88,13 @@ impl MirrorVerifier<'_> {
         let original = self.round.original.root;
         let copy = self.round.copy.root;
         let mut batch = vec![(Vec::new(), source.link_status(original).await?, target.link_status(copy).await?)];
-        let mut open = vec![(Vec::new(), EntryCursor::new(source, original), EntryCursor::new(target, copy))];
-        while let Some((directory, originals, copies)) = open.last_mut() {
+        let mut stack = vec![(Vec::new(), EntryCursor::new(source, original), EntryCursor::new(target, copy))];
+        while let Some((directory, originals, copies)) = stack.last_mut() {
             match next_pair(originals, copies).await? {
                 Some((Some((name, original)), Some((_, copy)))) => {
                     let path = paths::join(directory, name.as_bytes());
                     if original.attributes.is_directory() && copy.attributes.is_directory() {
-                        open.push((
+                        stack.push((
                             path.clone(),
                             EntryCursor::new(source, original.attributes.inode),
                             EntryCursor::new(target, copy.attributes.inode),
@@ -110,12 +110,12 @@ impl MirrorVerifier<'_> {
                     path: paths::join(directory, name.as_bytes()),
                     problem: "it is only in the copy",
                 }),
-                Some((None, None)) | None => drop(open.pop()),
+                Some((None, None)) | None => drop(stack.pop()),
             }
-            if batch.len() == BATCH || open.is_empty() {
+            if batch.len() == BATCH || stack.is_empty() {
                 let comparisons = stream::iter(std::mem::take(&mut batch)).map(|pair| self.compare(pair));
-                let found: Vec<_> = comparisons.buffered(CONCURRENT_FILES).try_collect().await?;
-                found.into_iter().flatten().for_each(&mut *report);
+                let mismatches: Vec<_> = comparisons.buffered(CONCURRENT_FILES).try_collect().await?;
+                mismatches.into_iter().flatten().for_each(&mut *report);
             }
         }
         Ok(())
@@ -123,13 +123,15 @@ impl MirrorVerifier<'_> {
 
     #[boxed]
     async fn compare(&self, (path, original, copy): InodePair) -> Result<Option<MirrorMismatch>, Error> {
-        let problem =
-            self.problem(&path, &original, &copy).await.map_err(|error| error.about(String::from_utf8_lossy(&path)))?;
+        let problem = self
+            .find_mismatch(&path, &original, &copy)
+            .await
+            .map_err(|error| error.about(String::from_utf8_lossy(&path)))?;
         self.progress.add_entry();
         Ok(problem.map(|problem| MirrorMismatch { path, problem }))
     }
 
-    async fn problem(
+    async fn find_mismatch(
         &self,
         path: &[u8],
         original: &InodeStatus,
@@ -174,20 +176,20 @@ impl MirrorVerifier<'_> {
     ) -> Result<(), Error> {
         let mut originals = HistoryCursor::new(self.source, &self.round.original, bucket.source, None);
         let mut copies = HistoryCursor::new(self.target, &self.round.copy, copy, None);
-        let mut unmatched: VecDeque<HistoryItem> = VecDeque::new();
+        let mut unmatched_copies: VecDeque<HistoryItem> = VecDeque::new();
         while let Some(page) = originals.next_page().await? {
             for original in page {
                 let position = (&original.key, Reverse(original.version.id));
                 loop {
-                    unmatched.retain(|copy| (&copy.key, Reverse(copy.version.id)) >= position);
-                    if !unmatched.is_empty() {
+                    unmatched_copies.retain(|copy| (&copy.key, Reverse(copy.version.id)) >= position);
+                    if !unmatched_copies.is_empty() {
                         break;
                     }
                     let Some(page) = copies.next_page().await? else { break };
-                    unmatched = page.into();
+                    unmatched_copies = page.into();
                 }
-                let copy = unmatched.pop_front_if(|copy| (&copy.key, Reverse(copy.version.id)) == position);
-                if let Some(problem) = self.history_problem(&original, copy).await? {
+                let copy = unmatched_copies.pop_front_if(|copy| (&copy.key, Reverse(copy.version.id)) == position);
+                if let Some(problem) = self.find_history_mismatch(&original, copy).await? {
                     report(MirrorMismatch { path: paths::join(&bucket.path, &original.key), problem });
                 }
             }
@@ -195,7 +197,7 @@ impl MirrorVerifier<'_> {
         Ok(())
     }
 
-    async fn history_problem(
+    async fn find_history_mismatch(
         &self,
         original: &HistoryItem,
         copy: Option<HistoryItem>,
@@ -211,7 +213,7 @@ impl MirrorVerifier<'_> {
                     false => match self.has_same_content(&original.attributes, &copy.attributes).await {
                         // The source has deleted the version meanwhile.
                         Err(error) if error.code() == Code::NotFound => true,
-                        compared => compared?,
+                        result => result?,
                     },
                 }
             }
@@ -224,25 +226,28 @@ impl MirrorVerifier<'_> {
         let (original, copy) = tokio::try_join!(self.source.open(original.inode), self.target.open(copy.inode))?;
         let length = original.attributes().length.get();
         let size = usize::try_from(length).map_or(CHUNK, |length| length.min(CHUNK));
-        let mut left = vec![0; size];
-        let mut right = vec![0; size];
+        let mut source_buffer = vec![0; size];
+        let mut target_buffer = vec![0; size];
         let mut offset = 0;
         while offset < length {
             if original.inline_content().is_none()
                 && copy.inline_content().is_none()
-                && let ((None, left_end), (None, right_end)) =
+                && let ((None, source_end), (None, target_end)) =
                     (original.extent_at(offset).await?, copy.extent_at(offset).await?)
             {
-                offset = left_end.min(right_end);
+                offset = source_end.min(target_end);
                 continue;
             }
-            let (read, _) = tokio::try_join!(original.read_at(offset, &mut left), copy.read_at(offset, &mut right))?;
-            if left[..read] != right[..read] {
+            let (bytes_read, _) = tokio::try_join!(
+                original.read_at(offset, &mut source_buffer),
+                copy.read_at(offset, &mut target_buffer)
+            )?;
+            if source_buffer[..bytes_read] != target_buffer[..bytes_read] {
                 return Ok(false);
             }
-            self.bandwidth.admit(read as u64).await;
-            self.progress.add_bytes(read as u64);
-            offset += read as u64;
+            self.bandwidth.admit(bytes_read as u64).await;
+            self.progress.add_bytes(bytes_read as u64);
+            offset += bytes_read as u64;
         }
         Ok(true)
     }

@@ -65,7 +65,7 @@ pub(super) struct TreeWalk<'a> {
     client: &'a Client,
     start: Option<WalkedEntry>,
     /// The directories that remain to be listed, as path, inode and listing cursor.
-    open: Vec<(Vec<u8>, InodeId, Vec<u8>)>,
+    pending_directories: Vec<(Vec<u8>, InodeId, Vec<u8>)>,
     /// Selects the directories below the start that are listed.
     should_enter: fn(&InodeStatus) -> bool,
 }
@@ -73,25 +73,31 @@ pub(super) struct TreeWalk<'a> {
 impl<'a> TreeWalk<'a> {
     pub(super) fn new(client: &'a Client, start: WalkedEntry, should_enter: fn(&InodeStatus) -> bool) -> Self {
         let (path, status) = &start;
-        let open = status.attributes.is_directory().then(|| (path.clone(), status.attributes.inode, Vec::new()));
-        Self { client, open: open.into_iter().collect(), start: Some(start), should_enter }
+        let pending_directories =
+            status.attributes.is_directory().then(|| (path.clone(), status.attributes.inode, Vec::new()));
+        Self {
+            client,
+            pending_directories: pending_directories.into_iter().collect(),
+            start: Some(start),
+            should_enter,
+        }
     }
 
     pub(super) async fn next_page(&mut self) -> Result<Option<Vec<WalkedEntry>>, Error> {
         if let Some(start) = self.start.take() {
             return Ok(Some(vec![start]));
         }
-        let Some((path, directory, after)) = self.open.pop() else { return Ok(None) };
-        let listed = self.client.status_page(directory, &after).await;
-        let (page, more) = listed.map_err(|error| error.about(String::from_utf8_lossy(&path)))?;
+        let Some((path, directory, after)) = self.pending_directories.pop() else { return Ok(None) };
+        let result = self.client.status_page(directory, &after).await;
+        let (page, more) = result.map_err(|error| error.about(String::from_utf8_lossy(&path)))?;
         if let Some((last, _)) = page.last().filter(|_| more) {
-            self.open.push((path.clone(), directory, last.as_bytes().to_vec()));
+            self.pending_directories.push((path.clone(), directory, last.as_bytes().to_vec()));
         }
         let page: Vec<WalkedEntry> =
             page.into_iter().map(|(name, status)| (paths::join(&path, name.as_bytes()), status)).collect();
         for (path, status) in &page {
             if status.attributes.is_directory() && (self.should_enter)(status) {
-                self.open.push((path.clone(), status.attributes.inode, Vec::new()));
+                self.pending_directories.push((path.clone(), status.attributes.inode, Vec::new()));
             }
         }
         Ok(Some(page))

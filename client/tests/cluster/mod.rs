@@ -99,17 +99,20 @@ impl MockNamenode {
             MockMetadataService { script, redirect_to, received: Arc::clone(&received), streams: Arc::default() };
         let server = tokio::spawn(async move {
             let server = tonic::transport::Server::builder().add_service(MetadataServer::new(service));
-            let served = match acceptor {
+            let result = match acceptor {
                 None => server.serve_with_incoming(TcpListenerStream::new(listener)).await,
                 Some(acceptor) => {
                     let incoming = tls::incoming(listener, acceptor);
-                    let accepted = incoming.filter_map(|(_, accepted)| {
-                        accepted.ok().filter(|accepted| accepted.client_key().is_some()).map(Ok::<_, std::io::Error>)
+                    let connection = incoming.filter_map(|(_, connection)| {
+                        connection
+                            .ok()
+                            .filter(|connection| connection.client_key().is_some())
+                            .map(Ok::<_, std::io::Error>)
                     });
-                    server.serve_with_incoming(accepted).await
+                    server.serve_with_incoming(connection).await
                 }
             };
-            served.expect("the server runs");
+            result.expect("the server runs");
         });
         Self { address, received, server }
     }
@@ -241,20 +244,20 @@ pub fn file(length: u64) -> v1::Attributes {
     }
 }
 
-pub fn storage(number: u8) -> StorageId {
-    StorageId::from_bytes([number; 16])
+pub fn storage(id: u8) -> StorageId {
+    StorageId::from_bytes([id; 16])
 }
 
-pub fn location(number: u8, address: SocketAddr) -> v1::Location {
+pub fn location(id: u8, address: SocketAddr) -> v1::Location {
     v1::Location {
-        node: u64::from(number),
-        storage: storage(number).as_bytes().to_vec(),
+        node: u64::from(id),
+        storage: storage(id).as_bytes().to_vec(),
         transfer: address.to_string(),
-        host: format!("host{number}"),
+        host: format!("host{id}"),
         silent: false,
         local: None,
         // The first datanode is nearest to the reader, so it is tried first.
-        distance: if number == 1 { 0 } else { 4 },
+        distance: if id == 1 { 0 } else { 4 },
         key: Vec::new(),
         peer_token: None,
         decodes: false,
@@ -372,22 +375,22 @@ pub async fn damage_once(target: SocketAddr, threshold: usize) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     tokio::spawn(async move {
-        let damaged = Arc::new(AtomicBool::new(false));
+        let is_damaged = Arc::new(AtomicBool::new(false));
         while let Ok((client, _)) = listener.accept().await {
             let server = TcpStream::connect(target).await.expect("the target listens");
-            let damaged = Arc::clone(&damaged);
+            let is_damaged = Arc::clone(&is_damaged);
             tokio::spawn(async move {
                 let (mut client_reader, mut client_writer) = client.into_split();
                 let (mut server_reader, mut server_writer) = server.into_split();
                 let requests = async {
-                    let mut sent = 0;
+                    let mut bytes_sent = 0;
                     let mut buffer = vec![0; 16 << 10];
-                    while let Ok(read @ 1..) = client_reader.read(&mut buffer).await {
-                        sent += read;
-                        if sent > threshold && !damaged.swap(true, Ordering::Relaxed) {
-                            buffer[read - 1] ^= 1;
+                    while let Ok(bytes_read @ 1..) = client_reader.read(&mut buffer).await {
+                        bytes_sent += bytes_read;
+                        if bytes_sent > threshold && !is_damaged.swap(true, Ordering::Relaxed) {
+                            buffer[bytes_read - 1] ^= 1;
                         }
-                        if server_writer.write_all(&buffer[..read]).await.is_err() {
+                        if server_writer.write_all(&buffer[..bytes_read]).await.is_err() {
                             break;
                         }
                     }

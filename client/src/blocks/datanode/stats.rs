@@ -69,16 +69,16 @@ impl ReadLatencyHistogram {
         // The cap of a million seconds still falls into the last bucket.
         let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).min(1_000_000_000_000);
         let power = (micros / FIRST_BUCKET_MICROS).max(1).ilog2();
-        let lower = FIRST_BUCKET_MICROS << power;
-        let is_upper_half = u128::from(micros).pow(2) >= 2 * u128::from(lower).pow(2);
+        let lower_bound = FIRST_BUCKET_MICROS << power;
+        let is_upper_half = u128::from(micros).pow(2) >= 2 * u128::from(lower_bound).pow(2);
         (2 * power as usize + usize::from(is_upper_half)).min(BUCKETS - 1)
     }
 
     /// Returns the upper bound of a bucket.
     fn upper_bound(bucket: usize) -> Duration {
         let next = bucket + 1;
-        let whole = FIRST_BUCKET_MICROS << (next / 2);
-        Duration::from_micros(if next.is_multiple_of(2) { whole } else { whole * 14_143 / 10_000 })
+        let base_micros = FIRST_BUCKET_MICROS << (next / 2);
+        Duration::from_micros(if next.is_multiple_of(2) { base_micros } else { base_micros * 14_143 / 10_000 })
     }
 
     fn add(&mut self, latency: Duration) {
@@ -89,8 +89,8 @@ impl ReadLatencyHistogram {
         self.total += 1;
     }
 
-    fn halve(&mut self, times: u32) {
-        self.counts.iter_mut().for_each(|count| *count = count.checked_shr(times).unwrap_or(0));
+    fn halve(&mut self, halvings: u32) {
+        self.counts.iter_mut().for_each(|count| *count = count.checked_shr(halvings).unwrap_or(0));
         self.total = self.counts.iter().sum();
     }
 
@@ -111,7 +111,7 @@ struct DatanodeReadStats {
     short: ReadLatencyHistogram,
     long: ReadLatencyHistogram,
     /// The number of reads in flight.
-    outstanding: u32,
+    reads_in_flight: u32,
     /// The number of failures since the last success.
     failures: u32,
     suspect_until: Duration,
@@ -131,12 +131,12 @@ impl DatanodeReadStats {
 
     /// Halves the statistics once for each half-life since the last update.
     fn decay(&mut self, now: Duration) {
-        let times = (now.saturating_sub(self.updated_at).as_millis() / HALF_LIFE.as_millis()).min(32) as u32;
-        if times > 0 {
-            self.short.halve(times);
-            self.long.halve(times);
-            self.failures = self.failures.checked_shr(times).unwrap_or(0);
-            self.updated_at += HALF_LIFE * times;
+        let halvings = (now.saturating_sub(self.updated_at).as_millis() / HALF_LIFE.as_millis()).min(32) as u32;
+        if halvings > 0 {
+            self.short.halve(halvings);
+            self.long.halve(halvings);
+            self.failures = self.failures.checked_shr(halvings).unwrap_or(0);
+            self.updated_at += HALF_LIFE * halvings;
         }
     }
 }
@@ -146,12 +146,12 @@ impl DatanodeReadStats {
 pub(crate) struct DatanodeStatsTracker {
     nodes: BTreeMap<SocketAddr, DatanodeReadStats>,
     /// The hedging budget. Each read adds one, and a hedged read costs [`READS_PER_HEDGE`].
-    credit: u32,
+    hedge_budget: u32,
 }
 
 impl Default for DatanodeStatsTracker {
     fn default() -> Self {
-        Self { nodes: BTreeMap::new(), credit: HEDGE_BURST * READS_PER_HEDGE }
+        Self { nodes: BTreeMap::new(), hedge_budget: HEDGE_BURST * READS_PER_HEDGE }
     }
 }
 
@@ -170,8 +170,8 @@ pub(crate) struct DatanodeEstimate {
 impl DatanodeStatsTracker {
     fn stats(&mut self, node: SocketAddr, now: Duration) -> &mut DatanodeReadStats {
         if self.nodes.len() >= MAX_TRACKED_NODES && !self.nodes.contains_key(&node) {
-            let idle = self.nodes.iter().filter(|(_, stats)| stats.outstanding == 0);
-            if let Some(oldest) = idle.min_by_key(|(_, stats)| stats.updated_at).map(|(node, _)| *node) {
+            let idle_nodes = self.nodes.iter().filter(|(_, stats)| stats.reads_in_flight == 0);
+            if let Some(oldest) = idle_nodes.min_by_key(|(_, stats)| stats.updated_at).map(|(node, _)| *node) {
                 self.nodes.remove(&oldest);
             }
         }
@@ -185,14 +185,14 @@ impl DatanodeStatsTracker {
 
     /// Records the start of a read.
     pub(crate) fn record_start(&mut self, node: SocketAddr, now: Duration) {
-        self.stats(node, now).outstanding += 1;
-        self.credit = (self.credit + 1).min(HEDGE_BURST * READS_PER_HEDGE);
+        self.stats(node, now).reads_in_flight += 1;
+        self.hedge_budget = (self.hedge_budget + 1).min(HEDGE_BURST * READS_PER_HEDGE);
     }
 
     /// Records the end of a read, successful or not.
     pub(crate) fn record_end(&mut self, node: SocketAddr) {
         if let Some(stats) = self.nodes.get_mut(&node) {
-            stats.outstanding = stats.outstanding.saturating_sub(1);
+            stats.reads_in_flight = stats.reads_in_flight.saturating_sub(1);
         }
     }
 
@@ -206,20 +206,26 @@ impl DatanodeStatsTracker {
         stats.late_until = Duration::ZERO;
     }
 
-    /// Records that a read was abandoned after the time `after`, because a hedged read was faster.
-    pub(crate) fn record_overtaken(&mut self, node: SocketAddr, class: ReadSizeClass, after: Duration, now: Duration) {
+    /// Records that a read was abandoned after waiting for `elapsed`, because a hedged read was faster.
+    pub(crate) fn record_overtaken(
+        &mut self,
+        node: SocketAddr,
+        class: ReadSizeClass,
+        elapsed: Duration,
+        now: Duration,
+    ) {
         let stats = self.stats(node, now);
-        stats.latencies(class).add(after);
-        stats.late = after;
-        stats.late_until = now + after * LATE_PENALTY_FACTOR;
+        stats.latencies(class).add(elapsed);
+        stats.late = elapsed;
+        stats.late_until = now + elapsed * LATE_PENALTY_FACTOR;
         stats.updated_at = now;
     }
 
     pub(crate) fn record_failure(&mut self, node: SocketAddr, now: Duration) {
         let stats = self.stats(node, now);
-        let doubled = INITIAL_SUSPECT_TIME.saturating_mul(1 << stats.failures.min(8)).min(MAX_SUSPECT_TIME);
+        let suspect_time = INITIAL_SUSPECT_TIME.saturating_mul(1 << stats.failures.min(8)).min(MAX_SUSPECT_TIME);
         stats.failures = stats.failures.saturating_add(1);
-        stats.suspect_until = now + doubled;
+        stats.suspect_until = now + suspect_time;
         stats.updated_at = now;
     }
 
@@ -233,10 +239,10 @@ impl DatanodeStatsTracker {
             return DatanodeEstimate { suspect, late: false, wait: Duration::ZERO };
         };
         stats.decay(now);
-        let outstanding = stats.outstanding;
+        let reads_in_flight = stats.reads_in_flight;
         let wait = match stats.latencies(class).quantile(50) {
-            Some(median) => median.saturating_mul(outstanding + 1),
-            None => Duration::from_micros(FIRST_BUCKET_MICROS).saturating_mul(outstanding),
+            Some(median) => median.saturating_mul(reads_in_flight + 1),
+            None => Duration::from_micros(FIRST_BUCKET_MICROS).saturating_mul(reads_in_flight),
         };
         let late = now < stats.late_until;
         DatanodeEstimate { suspect, late, wait: if late { wait.max(stats.late) } else { wait } }
@@ -244,7 +250,7 @@ impl DatanodeStatsTracker {
 
     /// Returns the delay before a hedged read, based on the lowest 99th percentile among `nodes`.
     pub(crate) fn hedge_after(&self, nodes: impl Iterator<Item = SocketAddr>, class: ReadSizeClass) -> Duration {
-        let known = nodes.filter_map(|node| {
+        let p99_latencies = nodes.filter_map(|node| {
             let stats = self.nodes.get(&node)?;
             let latencies = match class {
                 ReadSizeClass::Short => &stats.short,
@@ -252,14 +258,14 @@ impl DatanodeStatsTracker {
             };
             latencies.quantile(99).filter(|_| latencies.total >= MIN_SAMPLES)
         });
-        let best = known.min().map(|p99| p99.saturating_mul(HEDGE_P99_FACTOR));
-        best.unwrap_or(DEFAULT_HEDGE_DELAY).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
+        let delay = p99_latencies.min().map(|p99| p99.saturating_mul(HEDGE_P99_FACTOR));
+        delay.unwrap_or(DEFAULT_HEDGE_DELAY).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
     }
 
     /// Takes one hedged read from the budget. Returns `false` if the budget is exhausted.
     pub(crate) fn may_hedge(&mut self) -> bool {
-        let remaining = self.credit.checked_sub(READS_PER_HEDGE);
-        self.credit = remaining.unwrap_or(self.credit);
+        let remaining = self.hedge_budget.checked_sub(READS_PER_HEDGE);
+        self.hedge_budget = remaining.unwrap_or(self.hedge_budget);
         remaining.is_some()
     }
 }
@@ -272,8 +278,8 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn node(number: u16) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, number))
+    fn node(port: u16) -> SocketAddr {
+        SocketAddr::from((Ipv4Addr::LOCALHOST, port))
     }
 
     fn now(seconds: u64) -> Duration {
@@ -306,16 +312,16 @@ mod tests {
     #[test]
     fn hedge_delay_is_three_times_best_p99() {
         let mut tracker = DatanodeStatsTracker::default();
-        let both = || [node(1), node(2)].into_iter();
-        assert_eq!(tracker.hedge_after(both(), ReadSizeClass::Short), DEFAULT_HEDGE_DELAY);
+        let both_nodes = || [node(1), node(2)].into_iter();
+        assert_eq!(tracker.hedge_after(both_nodes(), ReadSizeClass::Short), DEFAULT_HEDGE_DELAY);
         for _ in 0..MIN_SAMPLES {
             tracker.record_reply(node(1), ReadSizeClass::Short, 10 * MS, now(1));
             tracker.record_reply(node(2), ReadSizeClass::Short, 200 * MS, now(1));
         }
-        let delay = tracker.hedge_after(both(), ReadSizeClass::Short);
+        let delay = tracker.hedge_after(both_nodes(), ReadSizeClass::Short);
         assert!((30 * MS..45 * MS).contains(&delay), "{delay:?}");
         assert_eq!(
-            tracker.hedge_after(both(), ReadSizeClass::Long),
+            tracker.hedge_after(both_nodes(), ReadSizeClass::Long),
             DEFAULT_HEDGE_DELAY,
             "each size class must have its own histogram"
         );
@@ -327,8 +333,8 @@ mod tests {
         for _ in 0..2 {
             tracker.record_reply(node(1), ReadSizeClass::Short, 900 * MS, now(1));
         }
-        let slower = tracker.hedge_after([node(1)].into_iter(), ReadSizeClass::Short);
-        assert_eq!(slower, MAX_HEDGE_DELAY);
+        let raised_delay = tracker.hedge_after([node(1)].into_iter(), ReadSizeClass::Short);
+        assert_eq!(raised_delay, MAX_HEDGE_DELAY);
     }
 
     #[test]
@@ -365,14 +371,14 @@ mod tests {
     fn reads_in_flight_raise_the_estimate() {
         let mut tracker = DatanodeStatsTracker::default();
         tracker.record_reply(node(1), ReadSizeClass::Short, MS, now(1));
-        let unloaded = tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait;
+        let idle_latency = tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait;
         tracker.record_start(node(1), now(1));
         tracker.record_start(node(1), now(1));
-        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait, unloaded * 3);
+        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait, idle_latency * 3);
         tracker.record_end(node(1));
         tracker.record_end(node(1));
         tracker.record_end(node(1));
-        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait, unloaded);
+        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait, idle_latency);
     }
 
     #[test]
@@ -390,8 +396,8 @@ mod tests {
     fn tracked_datanodes_are_bounded() {
         let mut tracker = DatanodeStatsTracker::default();
         tracker.record_start(node(1), now(0));
-        for number in 2..1000 {
-            tracker.record_failure(node(number), now(u64::from(number)));
+        for port in 2..1000 {
+            tracker.record_failure(node(port), now(u64::from(port)));
         }
         assert!(tracker.nodes.len() <= MAX_TRACKED_NODES);
         assert!(tracker.nodes.contains_key(&node(1)), "a datanode with reads in flight must not be evicted");

@@ -29,7 +29,7 @@ impl ReplicaError {
     pub(super) fn is_damage(&self, block: &LocatedExtent) -> bool {
         match self {
             Self::Read(ReadError::Corrupt(_)) => true,
-            Self::Read(ReadError::Failed(failed)) => failed.code == Code::Corrupt,
+            Self::Read(ReadError::Failed(failure)) => failure.code == Code::Corrupt,
             Self::Read(ReadError::Short { .. }) => !block.writing,
             Self::Read(ReadError::Protocol { .. }) | Self::Link(_) => false,
         }
@@ -62,9 +62,9 @@ pub(crate) async fn read_replica(
     let pool = Arc::clone(&client.0.datanodes);
     let range = ReadRange { offset: 0, length: block.length };
     let content = async {
-        let (mut read, first) =
+        let (mut read, first_chunk) =
             BlockRead::start(pool, (Arc::new(block), replica), range, client.0.config.op_timeout).await?;
-        let mut content = first.to_vec();
+        let mut content = first_chunk.to_vec();
         while let Some(chunk) = read.next().await? {
             content.extend_from_slice(&chunk);
         }
@@ -80,7 +80,7 @@ pub(super) async fn replica_length(
     replica: &ReplicaSource,
 ) -> Result<u64, ReplicaError> {
     let pool = &client.0.datanodes;
-    let limits = ReplicaWaitLimits { timeout: client.0.config.read_timeout, watched: None };
+    let limits = ReplicaWaitLimits { timeout: client.0.config.read_timeout, probe_address: None };
     let request = request(block, replica, ReadRange { offset: 0, length: 0 });
     let (connection, reader) = send_request(pool, replica, request, limits).await?;
     if !reader.is_done() {
@@ -106,7 +106,7 @@ fn request(block: &LocatedExtent, replica: &ReplicaSource, range: ReadRange) -> 
 pub(super) struct BlockRead {
     connection: DataConnection,
     reader: ReadMachine,
-    load: ReadLoadGuard,
+    load_guard: ReadLoadGuard,
     limits: ReplicaWaitLimits,
     pub(super) replica: ReplicaSource,
     pub(super) block: Arc<LocatedExtent>,
@@ -120,21 +120,21 @@ impl BlockRead {
         range: ReadRange,
         timeout: Duration,
     ) -> Result<(Self, Bytes), ReplicaError> {
-        let load = pool.begin_read(replica.hop.address, ReadSizeClass::from_length(range.length));
+        let load_guard = pool.begin_read(replica.hop.address, ReadSizeClass::from_length(range.length));
         let address = replica.hop.address;
         let is_alternative =
             |other: &ReplicaSource| other.hop.address != address && !pool.is_suspect(other.hop.address);
         let limits =
-            ReplicaWaitLimits { timeout, watched: block.replicas.iter().any(is_alternative).then_some(address) };
+            ReplicaWaitLimits { timeout, probe_address: block.replicas.iter().any(is_alternative).then_some(address) };
         let (connection, reader) = send_request(&pool, &replica, request(&block, &replica, range), limits).await?;
-        let mut read = Self { connection, reader, load, limits, replica, block };
+        let mut read = Self { connection, reader, load_guard, limits, replica, block };
         match read.next().await? {
-            Some(first) => {
+            Some(first_chunk) => {
                 // Decoding is slower than a normal read, so it would distort the latency statistics.
                 if !read.replica.decodes {
-                    read.load.record_reply();
+                    read.load_guard.record_reply();
                 }
-                Ok((read, first))
+                Ok((read, first_chunk))
             }
             None => Err(ReadError::Protocol { problem: "a non-empty read returned no data" }.into()),
         }
@@ -197,21 +197,21 @@ struct ReplicaWaitLimits {
     timeout: Duration,
     /// The address to probe, so that the read fails early if its host accepts no connection. It is `None` for the last
     /// replica, because a congested link looks the same.
-    watched: Option<SocketAddr>,
+    probe_address: Option<SocketAddr>,
 }
 
 async fn with_limits<T>(
     limits: ReplicaWaitLimits,
     operation: impl Future<Output = Result<T, LinkError>>,
 ) -> Result<T, LinkError> {
-    let started = Instant::now();
-    let host_is_gone = async {
-        PeerWatch::new(limits.watched?, PROBE_AFTER).gone(Some(started)).await;
-        Some(Duration::from_secs(started.elapsed().as_secs()))
+    let started_at = Instant::now();
+    let host_unreachable = async {
+        PeerWatch::new(limits.probe_address?, PROBE_AFTER).gone(Some(started_at)).await;
+        Some(Duration::from_secs(started_at.elapsed().as_secs()))
     };
     tokio::select! {
         biased;
         result = tokio::time::timeout(limits.timeout, operation) => result.unwrap_or(Err(LinkError::Silent(limits.timeout))),
-        Some(after) = host_is_gone => Err(LinkError::Silent(after)),
+        Some(elapsed) = host_unreachable => Err(LinkError::Silent(elapsed)),
     }
 }

@@ -70,10 +70,10 @@ mod tests {
     fn order_of(replicas: &[(u32, bool, bool, u64)]) -> Vec<usize> {
         let locations: Vec<ReplicaSource> =
             replicas.iter().map(|(distance, silent, ..)| replica(*distance, *silent)).collect();
-        let estimates = replicas.iter().map(|(_, _, suspect, wait)| DatanodeEstimate {
+        let estimates = replicas.iter().map(|(_, _, suspect, latency_ms)| DatanodeEstimate {
             suspect: *suspect,
             late: false,
-            wait: Duration::from_millis(*wait),
+            wait: Duration::from_millis(*latency_ms),
         });
         order(&locations.iter().zip(estimates).collect::<Vec<_>>())
     }
@@ -88,25 +88,26 @@ mod tests {
 
     #[test]
     fn latency_breaks_ties_unless_difference_is_small() {
-        let order_by_wait = |waits: [u64; 3]| order_of(&waits.map(|wait| (REMOTE, false, false, wait)));
-        assert_eq!(order_by_wait([100, 9, 30]), [1, 2, 0]);
-        assert_eq!(order_by_wait([14, 12, 9]), [0, 1, 2]);
-        assert_eq!(order_by_wait([0, 0, 0]), [0, 1, 2]);
+        let order_by_latency =
+            |latencies: [u64; 3]| order_of(&latencies.map(|latency_ms| (REMOTE, false, false, latency_ms)));
+        assert_eq!(order_by_latency([100, 9, 30]), [1, 2, 0]);
+        assert_eq!(order_by_latency([14, 12, 9]), [0, 1, 2]);
+        assert_eq!(order_by_latency([0, 0, 0]), [0, 1, 2]);
     }
 
     #[test]
     fn decoder_ranks_between_working_and_failed_replicas() {
-        let healthy = DatanodeEstimate { suspect: false, late: false, wait: Duration::ZERO };
-        let slow = DatanodeEstimate { wait: Duration::from_millis(100), ..healthy };
-        let failed = DatanodeEstimate { suspect: true, ..healthy };
-        let late = DatanodeEstimate { late: true, ..healthy };
+        let healthy_node = DatanodeEstimate { suspect: false, late: false, wait: Duration::ZERO };
+        let slow_node = DatanodeEstimate { wait: Duration::from_millis(100), ..healthy_node };
+        let failed_node = DatanodeEstimate { suspect: true, ..healthy_node };
+        let late_node = DatanodeEstimate { late: true, ..healthy_node };
         let decoder = ReplicaSource { decodes: true, ..replica(SAME_HOST, true) };
         let order_with =
-            |replica: ReplicaSource, node| order(&[(&replica, node), (&decoder, failed), (&decoder, slow)]);
-        assert_eq!(order_with(replica(REMOTE, false), slow), [0, 2, 1]);
-        assert_eq!(order_with(replica(SAME_HOST, true), healthy), [2, 0, 1]);
-        assert_eq!(order_with(replica(SAME_HOST, false), failed), [2, 0, 1]);
-        assert_eq!(order_with(replica(SAME_HOST, false), late), [2, 0, 1]);
+            |replica: ReplicaSource, node| order(&[(&replica, node), (&decoder, failed_node), (&decoder, slow_node)]);
+        assert_eq!(order_with(replica(REMOTE, false), slow_node), [0, 2, 1]);
+        assert_eq!(order_with(replica(SAME_HOST, true), healthy_node), [2, 0, 1]);
+        assert_eq!(order_with(replica(SAME_HOST, false), failed_node), [2, 0, 1]);
+        assert_eq!(order_with(replica(SAME_HOST, false), late_node), [2, 0, 1]);
     }
 
     #[test]

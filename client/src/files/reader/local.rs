@@ -31,29 +31,29 @@ type ReplicaKey = (BlockId, GenStamp, StorageId);
 
 #[derive(Debug, Default)]
 struct LocalReplicaCache {
-    /// The open files, each with the value of `uses` at its last use.
+    /// The open files, each with the value of `use_counter` at its last use.
     files: BTreeMap<ReplicaKey, (u64, Arc<LocalReplica>)>,
-    uses: u64,
+    use_counter: u64,
     /// The storages, or single blocks on them, that are read over the network, with the time of the failure.
-    avoided: BTreeMap<(StorageId, Option<BlockId>), Instant>,
+    recent_failures: BTreeMap<(StorageId, Option<BlockId>), Instant>,
 }
 
 impl LocalReplicaCache {
     fn get(&mut self, key: &ReplicaKey) -> Option<Arc<LocalReplica>> {
-        self.uses += 1;
-        let (used, file) = self.files.get_mut(key)?;
-        *used = self.uses;
+        self.use_counter += 1;
+        let (last_use, file) = self.files.get_mut(key)?;
+        *last_use = self.use_counter;
         Some(Arc::clone(file))
     }
 
     /// Adds a file, and closes the least recently used one if there are too many.
     fn insert(&mut self, key: ReplicaKey, file: Arc<LocalReplica>) {
         if self.files.len() >= MAX_ENTRIES
-            && let Some((&oldest, _)) = self.files.iter().min_by_key(|(_, (used, _))| *used)
+            && let Some((&oldest, _)) = self.files.iter().min_by_key(|(_, (last_use, _))| *last_use)
         {
             self.files.remove(&oldest);
         }
-        self.files.insert(key, (self.uses, file));
+        self.files.insert(key, (self.use_counter, file));
     }
 }
 
@@ -67,25 +67,26 @@ impl LocalReplicas {
     ) -> Result<Arc<LocalReplica>, LocalError> {
         let storage = replica.hop.storage;
         let key = (block.block, block.generation, storage);
-        if let Some(cached) = self.state().get(&key) {
-            return Ok(cached);
+        if let Some(cached_file) = self.state().get(&key) {
+            return Ok(cached_file);
         }
         let socket = replica.socket.as_ref().ok_or(LocalError::Protocol("it has no local socket"))?;
         let token = block.token.clone();
         let request = OpenLocal { block: block.block, generation: block.generation, storage, token };
         let timeout = client.0.config.connect_timeout.min(OPEN_TIMEOUT);
-        let opened = Arc::new(local::open(socket, client.0.metadata.cluster(), request, timeout).await?);
-        self.state().insert(key, Arc::clone(&opened));
-        Ok(opened)
+        let file = Arc::new(local::open(socket, client.0.metadata.cluster(), request, timeout).await?);
+        self.state().insert(key, Arc::clone(&file));
+        Ok(file)
     }
 
     /// Returns whether a replica is local and has not failed recently.
     pub(super) fn may_open(&self, block: BlockId, replica: &ReplicaSource) -> bool {
         let storage = replica.hop.storage;
         let state = self.state();
-        let is_avoided =
-            |block| state.avoided.get(&(storage, block)).is_some_and(|since| since.elapsed() < RETRY_AFTER);
-        replica.socket.is_some() && !is_avoided(None) && !is_avoided(Some(block))
+        let has_recent_failure = |block| {
+            state.recent_failures.get(&(storage, block)).is_some_and(|failed_at| failed_at.elapsed() < RETRY_AFTER)
+        };
+        replica.socket.is_some() && !has_recent_failure(None) && !has_recent_failure(Some(block))
     }
 
     /// Suspends local reads of the replica's storage, or only of this block if the error is specific to it.
@@ -95,23 +96,27 @@ impl LocalReplicas {
             LocalError::Socket(_) | LocalError::Silent(_) | LocalError::Protocol(_) | LocalError::Read(_) => None,
         };
         let mut state = self.state();
-        state.avoided.retain(|_, since| since.elapsed() < RETRY_AFTER);
-        if state.avoided.len() >= MAX_ENTRIES {
-            state.avoided.pop_first();
+        state.recent_failures.retain(|_, failed_at| failed_at.elapsed() < RETRY_AFTER);
+        if state.recent_failures.len() >= MAX_ENTRIES {
+            state.recent_failures.pop_first();
         }
-        state.avoided.insert((replica.hop.storage, block), Instant::now());
+        state.recent_failures.insert((replica.hop.storage, block), Instant::now());
     }
 
     /// Returns a copy with only the files of `blocks`: an open file of a deleted block would keep its disk space.
     pub(super) fn restricted_to(&self, blocks: impl Iterator<Item = BlockId>) -> Self {
         let state = self.state();
-        let mut unused: BTreeSet<BlockId> = state.files.keys().map(|(block, ..)| *block).collect();
+        let mut unused_blocks: BTreeSet<BlockId> = state.files.keys().map(|(block, ..)| *block).collect();
         for block in blocks {
-            unused.remove(&block);
+            unused_blocks.remove(&block);
         }
         let mut files = state.files.clone();
-        files.retain(|(block, ..), _| !unused.contains(block));
-        Self(Mutex::new(LocalReplicaCache { files, uses: state.uses, avoided: state.avoided.clone() }))
+        files.retain(|(block, ..), _| !unused_blocks.contains(block));
+        Self(Mutex::new(LocalReplicaCache {
+            files,
+            use_counter: state.use_counter,
+            recent_failures: state.recent_failures.clone(),
+        }))
     }
 
     /// Closes the cached files, because their blocks may no longer belong to the file.
@@ -144,10 +149,10 @@ impl LocalBlockRead {
     }
 
     /// Returns the next verified bytes, at most `piece` of them. The read must not be done.
-    pub(super) async fn next(&mut self, client: &Client, piece: usize) -> Result<Bytes, LocalError> {
+    pub(super) async fn next(&mut self, client: &Client, max_length: usize) -> Result<Bytes, LocalError> {
         let ReadRange { offset, length } = self.remaining;
         // Pieces end where chunks do, so no chunk is read twice.
-        let end = (offset + length).min(offset - offset % CHUNK as u64 + piece as u64);
+        let end = (offset + length).min(offset - offset % CHUNK as u64 + max_length as u64);
         let bytes = self.file.read(offset, end - offset, client.0.datanodes.buffers_for(end - offset)).await?;
         self.remaining = ReadRange { offset: end, length: offset + length - end };
         Ok(bytes)

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-/// The race of one read. Competitors are numbered from 0, best first.
+/// The race of one read. Replicas are numbered from 0, best first.
 #[derive(Debug)]
 pub(super) struct ReplicaRace {
-    competitors: usize,
-    /// The first competitor that has not been started.
-    next: usize,
-    running: usize,
+    replica_count: usize,
+    /// The index of the first replica that has not been tried.
+    next_replica: usize,
+    in_flight: usize,
     hedge_delay: Duration,
     late_at: Option<Duration>,
 }
@@ -29,18 +29,18 @@ pub(super) enum RaceInput {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum RaceOutput {
-    /// Send the request to this competitor.
+    /// Send the request to this replica.
     Start(usize),
-    /// Use the reply of this competitor, and cancel the other request.
+    /// Use the reply of this replica, and cancel the other request.
     Accept(usize),
-    /// Fail the read, because all competitors have failed.
+    /// Fail the read, because all replicas have failed.
     GiveUp,
 }
 
 impl ReplicaRace {
     /// Creates a race in which a request is late after `hedge_delay`.
-    pub(super) fn new(competitors: usize, hedge_delay: Duration) -> Self {
-        Self { competitors, next: 0, running: 0, hedge_delay, late_at: None }
+    pub(super) fn new(replica_count: usize, hedge_delay: Duration) -> Self {
+        Self { replica_count, next_replica: 0, in_flight: 0, hedge_delay, late_at: None }
     }
 
     pub(super) fn start(&mut self, now: Duration) -> RaceOutput {
@@ -58,23 +58,23 @@ impl ReplicaRace {
                 self.late_at = None;
                 may_hedge.then(|| self.start_next(now))
             }
-            RaceInput::Replied(competitor) => Some(RaceOutput::Accept(competitor)),
+            RaceInput::Replied(replica) => Some(RaceOutput::Accept(replica)),
             RaceInput::Failed => {
-                self.running -= 1;
-                (self.running == 0).then(|| self.start_next(now))
+                self.in_flight -= 1;
+                (self.in_flight == 0).then(|| self.start_next(now))
             }
         }
     }
 
     fn start_next(&mut self, now: Duration) -> RaceOutput {
-        if self.next == self.competitors {
+        if self.next_replica == self.replica_count {
             return RaceOutput::GiveUp;
         }
-        self.next += 1;
-        self.running += 1;
-        // The last competitor cannot be hedged.
-        self.late_at = (self.running == 1 && self.next < self.competitors).then(|| now + self.hedge_delay);
-        RaceOutput::Start(self.next - 1)
+        self.next_replica += 1;
+        self.in_flight += 1;
+        // A request to the last replica cannot be hedged.
+        self.late_at = (self.in_flight == 1 && self.next_replica < self.replica_count).then(|| now + self.hedge_delay);
+        RaceOutput::Start(self.next_replica - 1)
     }
 }
 
@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(race.handle(ms(10), RaceInput::Late { may_hedge: false }), None);
         assert_eq!(race.late_at(), None);
         assert_eq!(race.handle(ms(99), RaceInput::Failed), Some(RaceOutput::Start(1)));
-        assert_eq!(race.late_at(), None, "no competitor is left");
+        assert_eq!(race.late_at(), None, "no replica is left");
         assert_eq!(race.handle(ms(99), RaceInput::Failed), Some(RaceOutput::GiveUp));
     }
 
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn race_without_competitors_fails_immediately() {
+    fn race_without_replicas_fails_immediately() {
         assert_eq!(ReplicaRace::new(0, HEDGE_DELAY).start(ms(0)), RaceOutput::GiveUp);
     }
 }

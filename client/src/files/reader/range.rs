@@ -41,17 +41,17 @@ pub(super) struct RangeReader {
     end: u64,
     /// The block that is read instead of the file. `position` and `end` are then offsets in this block.
     block: Option<Arc<LocatedExtent>>,
-    current: Option<ActiveBlockRead>,
+    current_read: Option<ActiveBlockRead>,
     /// The end of the hole that `position` is in, if it is in one.
-    hole: u64,
+    hole_end: u64,
     /// The replicas of the block at `position` that have failed, each with the reason.
     tried: Vec<(StorageId, String)>,
     /// The block whose replicas have failed last, and their damaged chunks.
     damage: Option<(BlockId, DamagedChunks)>,
-    refreshed: usize,
+    refresh_count: usize,
     damaged: bool,
     /// The maximum length of one read from a local replica.
-    local_piece: usize,
+    max_local_read: usize,
 }
 
 /// The read of the block at `position`.
@@ -71,19 +71,19 @@ impl RangeReader {
             position,
             end,
             block: None,
-            current: None,
-            hole: 0,
+            current_read: None,
+            hole_end: 0,
             tried: Vec::new(),
             damage: None,
-            refreshed: 0,
+            refresh_count: 0,
             damaged: false,
-            local_piece: LOCAL_PIECE_BYTES,
+            max_local_read: LOCAL_PIECE_BYTES,
         }
     }
 
     /// Reads local replicas in pieces as long as a packet, for a caller that would otherwise have to join them.
     pub(super) fn with_large_pieces(self) -> Self {
-        Self { local_piece: MAX_DATA, ..self }
+        Self { max_local_read: MAX_DATA, ..self }
     }
 
     /// Creates a reader for a range of the block of `extent`. It tries each replica once, and never refreshes the block
@@ -101,29 +101,29 @@ impl RangeReader {
             return Ok((!bytes.is_empty()).then_some(bytes));
         }
         while self.position < self.end {
-            if self.position < self.hole {
-                let length = (self.hole.min(self.end) - self.position).min(MAX_DATA as u64);
+            if self.position < self.hole_end {
+                let length = (self.hole_end.min(self.end) - self.position).min(MAX_DATA as u64);
                 self.position += length;
                 return Ok(Some(Bytes::from_static(&ZEROS[..length as usize])));
             }
-            let bytes = match &mut self.current {
+            let bytes = match &mut self.current_read {
                 None => self.start().await?,
                 Some(ActiveBlockRead::Remote(read)) => match read.next().await {
                     Ok(bytes) => bytes,
                     Err(error) => {
                         let block = Arc::clone(&read.block);
                         let replica = read.replica.clone();
-                        self.current = None;
+                        self.current_read = None;
                         self.exclude_replica(&block, &replica, error).await;
                         None
                     }
                 },
-                Some(ActiveBlockRead::Local(read)) => match read.next(&self.file.client, self.local_piece).await {
+                Some(ActiveBlockRead::Local(read)) => match read.next(&self.file.client, self.max_local_read).await {
                     Ok(bytes) => Some(bytes),
                     Err(error) => {
                         let block = Arc::clone(&read.block);
                         let replica = read.replica.clone();
-                        self.current = None;
+                        self.current_read = None;
                         self.handle_local_failure(&block, &replica, error).await;
                         None
                     }
@@ -144,13 +144,13 @@ impl RangeReader {
             ActiveBlockRead::Remote(read) => read.is_done(),
             ActiveBlockRead::Local(read) => read.is_done(),
         };
-        if let Some(read) = self.current.take_if(is_done) {
+        if let Some(read) = self.current_read.take_if(is_done) {
             match read {
                 ActiveBlockRead::Remote(read) => read.finish(&self.file.client.0.datanodes),
                 ActiveBlockRead::Local(_) => {}
             }
             self.tried.clear();
-            self.refreshed = 0;
+            self.refresh_count = 0;
         }
     }
 
@@ -165,21 +165,21 @@ impl RangeReader {
         let block = match piece {
             MapPiece::Block(block) => block,
             MapPiece::Hole { end } => {
-                self.hole = end;
+                self.hole_end = end;
                 return Ok(None);
             }
         };
         let is_untried =
             |replica: &&ReplicaSource| self.tried.iter().all(|(storage, _)| *storage != replica.hop.storage);
-        let mut untried: Vec<ReplicaSource> = block.replicas.iter().filter(is_untried).cloned().collect();
+        let mut candidates: Vec<ReplicaSource> = block.replicas.iter().filter(is_untried).cloned().collect();
         let offset = block.block_offset + (self.position - block.offset);
         let mut range = ReadRange { offset, length: self.end.min(block.offset + block.length) - self.position };
-        if untried.is_empty() {
+        if candidates.is_empty() {
             let Some((replica, end)) = self.intact_part(&block, offset) else {
                 return self.refresh(&block).await.map(|()| None);
             };
             range.length = range.length.min(end - offset);
-            untried.push(replica);
+            candidates.push(replica);
         }
         let pool = &self.file.client.0.datanodes;
         let may_open = |replica: &&ReplicaSource| {
@@ -187,31 +187,31 @@ impl RangeReader {
             is_healthy && self.file.local_replicas.may_open(block.block, replica)
         };
         if self.file.client.0.config.local_reads
-            && let Some(replica) = untried.iter().find(may_open)
+            && let Some(replica) = candidates.iter().find(may_open)
         {
             match self.file.local_replicas.open(&self.file.client, &block, replica).await {
                 Ok(file) => {
                     let read = LocalBlockRead::new(file, Arc::clone(&block), replica.clone(), range);
-                    self.current = Some(ActiveBlockRead::Local(read));
+                    self.current_read = Some(ActiveBlockRead::Local(read));
                 }
                 Err(error) => self.handle_local_failure(&block, replica, error).await,
             }
             return Ok(None);
         }
-        let (winner, failures) = self.race(&block, untried, range).await;
+        let (winner, failures) = self.race(&block, candidates, range).await;
         for (replica, error) in failures {
             self.exclude_replica(&block, &replica, error).await;
         }
-        Ok(winner.map(|(read, first)| {
-            self.current = Some(ActiveBlockRead::Remote(Box::new(read)));
-            first
+        Ok(winner.map(|(read, first_chunk)| {
+            self.current_read = Some(ActiveBlockRead::Remote(Box::new(read)));
+            first_chunk
         }))
     }
 
     /// Returns a replica that has failed only because of damaged chunks, and the offset in the block up to which it has no known damage.
     fn intact_part(&self, block: &LocatedExtent, offset: u64) -> Option<(ReplicaSource, u64)> {
-        let (_, damaged) = self.damage.as_ref().filter(|(id, _)| *id == block.block)?;
-        let (storage, end) = damaged.longest_intact(offset)?;
+        let (_, damaged_chunks) = self.damage.as_ref().filter(|(id, _)| *id == block.block)?;
+        let (storage, end) = damaged_chunks.longest_intact(offset)?;
         Some((block.replicas.iter().find(|replica| replica.hop.storage == storage)?.clone(), end))
     }
 
@@ -249,57 +249,57 @@ impl RangeReader {
         let timeout = self.file.client.0.config.read_timeout;
         let class = ReadSizeClass::from_length(range.length);
         let addresses: Vec<_> = replicas.iter().map(|replica| replica.hop.address).collect();
-        let (estimates, late_after) = pool.estimate(&addresses, class);
+        let (estimates, hedge_delay) = pool.estimate(&addresses, class);
         let order = choice::order(&replicas.iter().zip(estimates).collect::<Vec<_>>());
 
         type Attempt = BoxFuture<'static, (usize, Result<(BlockRead, Bytes), ReplicaError>)>;
-        let mut running: FuturesUnordered<Attempt> = FuturesUnordered::new();
+        let mut attempts: FuturesUnordered<Attempt> = FuturesUnordered::new();
         let mut sent_at: Vec<Option<Instant>> = vec![None; order.len()];
-        let started = Instant::now();
-        let mut race = ReplicaRace::new(order.len(), late_after);
+        let started_at = Instant::now();
+        let mut race = ReplicaRace::new(order.len(), hedge_delay);
         let mut failures = ReplicaFailures::new();
-        let mut step = Some((race.start(Duration::ZERO), None));
+        let mut action = Some((race.start(Duration::ZERO), None));
         loop {
-            match step.take() {
-                Some((RaceOutput::Start(competitor), _)) => {
-                    sent_at[competitor] = Some(Instant::now());
-                    let replica = replicas[order[competitor]].clone();
+            match action.take() {
+                Some((RaceOutput::Start(rank), _)) => {
+                    sent_at[rank] = Some(Instant::now());
+                    let replica = replicas[order[rank]].clone();
                     let read = BlockRead::start(Arc::clone(pool), (Arc::clone(block), replica), range, timeout);
-                    running.push(Box::pin(async move { (competitor, read.await) }));
+                    attempts.push(Box::pin(async move { (rank, read.await) }));
                 }
-                Some((RaceOutput::Accept(winner), first)) => {
-                    for (competitor, since) in sent_at.iter().enumerate() {
-                        let replica = &replicas[order[competitor]];
-                        if let Some(since) = since.filter(|_| competitor != winner && !replica.decodes) {
-                            pool.record_overtaken(replica.hop.address, class, since.elapsed());
+                Some((RaceOutput::Accept(winner), winning_read)) => {
+                    for (rank, start_time) in sent_at.iter().enumerate() {
+                        let replica = &replicas[order[rank]];
+                        if let Some(start_time) = start_time.filter(|_| rank != winner && !replica.decodes) {
+                            pool.record_overtaken(replica.hop.address, class, start_time.elapsed());
                         }
                     }
-                    return (first, failures);
+                    return (winning_read, failures);
                 }
                 Some((RaceOutput::GiveUp, _)) => return (None, failures),
                 None => {}
             }
-            let late = async {
+            let hedge_timer = async {
                 match race.late_at() {
-                    Some(at) => sleep_until(started + at).await,
+                    Some(delay) => sleep_until(started_at + delay).await,
                     None => std::future::pending().await,
                 }
             };
-            step = tokio::select! {
+            action = tokio::select! {
                 biased;
-                Some((competitor, read)) = running.next() => match read {
-                    Ok(first) => race
-                        .handle(started.elapsed(), RaceInput::Replied(competitor))
-                        .map(|output| (output, Some(first))),
+                Some((rank, read)) = attempts.next() => match read {
+                    Ok(winning_read) => race
+                        .handle(started_at.elapsed(), RaceInput::Replied(rank))
+                        .map(|output| (output, Some(winning_read))),
                     Err(error) => {
-                        sent_at[competitor] = None;
-                        failures.push((replicas[order[competitor]].clone(), error));
-                        race.handle(started.elapsed(), RaceInput::Failed).map(|output| (output, None))
+                        sent_at[rank] = None;
+                        failures.push((replicas[order[rank]].clone(), error));
+                        race.handle(started_at.elapsed(), RaceInput::Failed).map(|output| (output, None))
                     }
                 },
-                () = late => {
+                () = hedge_timer => {
                     let may_hedge = pool.may_hedge();
-                    race.handle(started.elapsed(), RaceInput::Late { may_hedge }).map(|output| (output, None))
+                    race.handle(started_at.elapsed(), RaceInput::Late { may_hedge }).map(|output| (output, None))
                 }
             };
         }
@@ -307,7 +307,7 @@ impl RangeReader {
 
     /// Refreshes the block map after all replicas have failed. Fails once the retries are exhausted.
     async fn refresh(&mut self, block: &LocatedExtent) -> Result<(), Fault> {
-        let Some(pause) = REFRESH_DELAYS.get(self.refreshed).filter(|_| self.block.is_none()) else {
+        let Some(pause) = REFRESH_DELAYS.get(self.refresh_count).filter(|_| self.block.is_none()) else {
             let mut tried: Vec<String> =
                 self.tried.iter().map(|(storage, reason)| format!("{storage}: {reason}")).collect();
             if tried.is_empty() {
@@ -317,12 +317,12 @@ impl RangeReader {
             let tried = tried.join("; ");
             return Err(Fault::NoReplica { block: block.block, offset: self.position, damaged, tried });
         };
-        self.refreshed += 1;
+        self.refresh_count += 1;
         tokio::time::sleep(*pause).await;
         self.file.refresh(self.position).await?;
         // If the new map has no replicas, keep the earlier reasons for the error message.
         match self.file.locate(self.position).await? {
-            MapPiece::Block(known) if known.replicas.is_empty() => {}
+            MapPiece::Block(extent) if extent.replicas.is_empty() => {}
             MapPiece::Block(_) | MapPiece::Hole { .. } => self.tried.clear(),
         }
         Ok(())
@@ -333,9 +333,9 @@ impl RangeReader {
         let id = block.block;
         let storage = replica.hop.storage;
         let address = replica.hop.address;
-        self.tried.retain(|(tried, _)| *tried != storage);
+        self.tried.retain(|(failed_storage, _)| *failed_storage != storage);
         self.tried.push((storage, error.to_string()));
-        self.damage.take_if(|(damaged, _)| *damaged != id);
+        self.damage.take_if(|(damaged_block, _)| *damaged_block != id);
         let (_, chunks) = self.damage.get_or_insert_with(|| (id, DamagedChunks::default()));
         chunks.record(storage, if let ReplicaError::Read(error) = &error { Some(error) } else { None });
         if error.is_node_failure() {
@@ -348,12 +348,12 @@ impl RangeReader {
                 warn!(block = %id, %address, %error, "a decoder cannot restore the block");
             } else {
                 warn!(block = %id, %storage, %address, %error, "a replica is damaged");
-                self.report(block, storage).await;
+                self.report_bad_replica(block, storage).await;
             }
         }
     }
 
-    async fn report(&self, block: &LocatedExtent, storage: StorageId) {
+    async fn report_bad_replica(&self, block: &LocatedExtent, storage: StorageId) {
         let report = v1::ReportBadReplica {
             block: Some(block.block.into()),
             generation: block.generation.get(),

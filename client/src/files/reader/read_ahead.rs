@@ -33,42 +33,42 @@ const PIECE_BYTES: u64 = MAX_DATA as u64;
 struct ReadAheadPlan {
     next: u64,
     end: u64,
-    /// The current limit on `outstanding`, which grows up to `max_window`.
+    /// The current limit on `outstanding_bytes`, which grows up to `max_window`.
     window: u64,
     max_window: u64,
     /// The number of bytes that are in flight or buffered.
-    outstanding: u64,
+    outstanding_bytes: u64,
 }
 
 impl ReadAheadPlan {
     fn new(position: u64, end: u64, read_ahead: u64) -> Self {
-        let mut plan = Self { next: position, end, window: PIECE_BYTES, max_window: PIECE_BYTES, outstanding: 0 };
-        plan.limit(read_ahead);
+        let mut plan = Self { next: position, end, window: PIECE_BYTES, max_window: PIECE_BYTES, outstanding_bytes: 0 };
+        plan.set_max_window(read_ahead);
         plan
     }
 
     /// Sets the maximum size of the window in bytes.
-    fn limit(&mut self, max_window: u64) {
+    fn set_max_window(&mut self, max_window: u64) {
         self.max_window = (max_window - max_window % MIN_PART_BYTES).max(MIN_PART_BYTES);
         self.window = self.window.min(self.max_window);
     }
 
     /// Returns the start and end of the next part, or `None` if the window is full or the range is exhausted.
     fn next(&mut self) -> Option<(u64, u64)> {
-        let available = self.window.saturating_sub(self.outstanding);
+        let available_bytes = self.window.saturating_sub(self.outstanding_bytes);
         let length = (self.window / CONCURRENT_PARTS).clamp(PIECE_BYTES.min(self.window), MAX_PART_BYTES);
-        if self.next == self.end || available < length {
+        if self.next == self.end || available_bytes < length {
             return None;
         }
         let part = (self.next, self.end.min(self.next + length));
         self.next = part.1;
-        self.outstanding += part.1 - part.0;
+        self.outstanding_bytes += part.1 - part.0;
         Some(part)
     }
 
     /// Records that the application has consumed `length` bytes.
     fn consume(&mut self, length: u64) {
-        self.outstanding -= length;
+        self.outstanding_bytes -= length;
     }
 
     /// Doubles the window: an application that has consumed a whole part will probably continue.
@@ -90,7 +90,7 @@ pub(super) struct ReadAheadStream {
 #[derive(Debug)]
 struct ReadAheadPart {
     remaining: u64,
-    pieces: mpsc::Receiver<Result<Bytes, Fault>>,
+    chunks: mpsc::Receiver<Result<Bytes, Fault>>,
     _task: AbortOnDropHandle<()>,
 }
 
@@ -104,8 +104,8 @@ impl ReadAheadStream {
     /// Returns the next bytes, or `None` at the end. It must not be called again after an error.
     #[boxed(Sync)]
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
-        // The other half is for the piece that the application still holds.
-        self.plan.limit(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64 / 2));
+        // The other half is for the chunk that the application still holds.
+        self.plan.set_max_window(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64 / 2));
         loop {
             while let Some((from, to)) = self.plan.next() {
                 self.parts.push_back(ReadAheadPart::start(Arc::clone(&self.file), from, to));
@@ -116,32 +116,32 @@ impl ReadAheadStream {
                 self.parts.pop_front();
                 continue;
             }
-            let Some(piece) = part.pieces.recv().await else {
+            let Some(chunk) = part.chunks.recv().await else {
                 return Err(Fault::Broken("reading ahead ended too early".to_owned()));
             };
-            let piece = piece?;
-            part.remaining -= piece.len() as u64;
-            self.plan.consume(piece.len() as u64);
-            return Ok(Some(piece));
+            let chunk = chunk?;
+            part.remaining -= chunk.len() as u64;
+            self.plan.consume(chunk.len() as u64);
+            return Ok(Some(chunk));
         }
     }
 }
 
 impl ReadAheadPart {
-    /// Spawns a task that reads `from..to`. The task stops at the first error or when the part is dropped.
-    fn start(file: Arc<ReaderFileState>, from: u64, to: u64) -> Self {
-        let length = to - from;
-        let (sender, pieces) = mpsc::channel(length.div_ceil(PIECE_BYTES) as usize);
+    /// Spawns a task that reads `start..end`. The task stops at the first error or when the part is dropped.
+    fn start(file: Arc<ReaderFileState>, start: u64, end: u64) -> Self {
+        let length = end - start;
+        let (sender, chunks) = mpsc::channel(length.div_ceil(PIECE_BYTES) as usize);
         let task = tokio::spawn(async move {
-            let mut range = RangeReader::new(file, from, to);
-            while let Some(next) = range.next().await.transpose() {
-                let is_error = next.is_err();
-                if sender.send(next).await.is_err() || is_error {
+            let mut range = RangeReader::new(file, start, end);
+            while let Some(result) = range.next().await.transpose() {
+                let is_error = result.is_err();
+                if sender.send(result).await.is_err() || is_error {
                     return;
                 }
             }
         });
-        Self { remaining: length, pieces, _task: AbortOnDropHandle::new(task) }
+        Self { remaining: length, chunks, _task: AbortOnDropHandle::new(task) }
     }
 }
 
@@ -161,10 +161,10 @@ mod tests {
     fn window_starts_small_and_doubles_up_to_limit() {
         let mut plan = ReadAheadPlan::new(0, 100 * MIB, 8 * MIB);
         let mut consume = |mib| {
-            let before = request_all(&mut plan);
+            let lengths = request_all(&mut plan);
             plan.consume(mib * MIB);
             plan.grow();
-            before
+            lengths
         };
         assert_eq!(consume(1), [1]);
         assert_eq!(consume(1), [1, 1]);
@@ -177,16 +177,16 @@ mod tests {
     #[test]
     fn window_is_bounded_and_covers_range_once() {
         for read_ahead in [0, 400 << 10, MIB, 3 * MIB, 8 * MIB, 100 * MIB] {
-            let begin = 12_345;
+            let start = 12_345;
             let end = 50 * MIB + 678;
-            let mut plan = ReadAheadPlan::new(begin, end, read_ahead);
-            let mut waiting = VecDeque::new();
-            let mut position = begin;
+            let mut plan = ReadAheadPlan::new(start, end, read_ahead);
+            let mut pending_parts = VecDeque::new();
+            let mut position = start;
             loop {
-                waiting.extend(std::iter::from_fn(|| plan.next()));
-                let outstanding: u64 = waiting.iter().map(|(from, to)| to - from).sum();
-                assert!(outstanding <= read_ahead.max(MIN_PART_BYTES), "{outstanding} of {read_ahead}");
-                let Some((from, to)) = waiting.pop_front() else { break };
+                pending_parts.extend(std::iter::from_fn(|| plan.next()));
+                let outstanding_bytes: u64 = pending_parts.iter().map(|(from, to)| to - from).sum();
+                assert!(outstanding_bytes <= read_ahead.max(MIN_PART_BYTES), "{outstanding_bytes} of {read_ahead}");
+                let Some((from, to)) = pending_parts.pop_front() else { break };
                 assert_eq!(from, position);
                 position = to;
                 plan.consume(to - from);

@@ -25,22 +25,22 @@ pub(super) async fn start(
     options: AppendOptions,
 ) -> Result<(WriterTaskHandle, u64), Fault> {
     let deadline = Instant::now() + client.0.config.op_timeout;
-    let (created, session) = loop {
+    let (reply, session) = loop {
         match metadata.call(op.clone(), Scope::Update).await? {
-            (Reply::Created(created), session) => break (created, session),
+            (Reply::Created(reply), session) => break (reply, session),
             (Reply::Lease(_), _) => recovery::wait(client, deadline).await?,
             (other, _) => return Err(Metadata::unexpected(&other)),
         }
     };
-    let attributes = created.attributes.ok_or(Fault::Protocol {
+    let attributes = reply.attributes.ok_or(Fault::Protocol {
         peer: "the namenode".to_owned(),
         problem: "an open file has no attributes".to_owned(),
     })?;
     let attributes = wire::attributes(attributes)?;
-    let opened = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
-    let task = FileTask::new(client.clone(), opened.settings(client), FileNaming::Named, None, None);
-    let repeated = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
-    let mut running = run(client, if gateway.is_some() { task.relayed(repeated) } else { task });
+    let file = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
+    let task = FileTask::new(client.clone(), file.settings(client), FileNaming::Named, None, None);
+    let inline_length = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
+    let mut handle = run(client, if gateway.is_some() { task.relayed(inline_length) } else { task });
     // If this fails, the handle is dropped, and the task closes the file unchanged.
     let content = match (fetch_inline_content(client, &attributes).await, gateway) {
         // The user may write the file without the right to read it. The content does not leave the gateway.
@@ -52,9 +52,9 @@ pub(super) async fn start(
     if let Some(content) = content {
         let mut tail = client.0.buffers.take();
         tail.bytes_mut().extend_from_slice(&content);
-        running.tail = Some(tail);
+        handle.tail = Some(tail);
     }
-    Ok((running, attributes.length.get()))
+    Ok((handle, attributes.length.get()))
 }
 
 /// Returns the inline content, if any, which the first block must repeat. The lease prevents concurrent changes to it.
@@ -68,7 +68,7 @@ async fn fetch_inline_content(
     let place = Some(wire::inode(attributes.inode));
     let open = v1::Open { place, offset: 0, length: 1, ..Default::default() };
     match client.0.metadata.call(Op::Open(open), Scope::Read).await?.0 {
-        Reply::Opened(opened) => Ok(opened.inline.filter(|content| !content.is_empty())),
+        Reply::Opened(reply) => Ok(reply.inline.filter(|content| !content.is_empty())),
         other => Err(Metadata::unexpected(&other)),
     }
 }

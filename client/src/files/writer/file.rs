@@ -130,7 +130,7 @@ pub(super) struct FileTask {
     naming: FileNaming,
     mtime: Option<Timestamp>,
     /// The block that was allocated with the file, until it is used.
-    first: Option<NewBlock>,
+    first_block: Option<NewBlock>,
     pipeline: Option<Pipeline>,
     /// The block that is complete on the datanodes but not committed at the namenode yet.
     previous: Option<v1::BlockDone>,
@@ -153,8 +153,8 @@ pub(super) struct FileTask {
 struct CommitDeferral {
     /// The maximum number of bytes of the current block that repeat inline content. Readers do not see the block until
     /// more are committed.
-    repeated: u64,
-    due: Option<Instant>,
+    inline_length: u64,
+    commit_deadline: Option<Instant>,
 }
 
 impl FileTask {
@@ -163,7 +163,7 @@ impl FileTask {
         settings: PipelineSettings,
         naming: FileNaming,
         mtime: Option<Timestamp>,
-        first: Option<NewBlock>,
+        first_block: Option<NewBlock>,
     ) -> Self {
         let pipeline = None;
         let previous = None;
@@ -172,7 +172,7 @@ impl FileTask {
             settings,
             naming,
             mtime,
-            first,
+            first_block,
             pipeline,
             previous,
             excluded: Vec::new(),
@@ -184,18 +184,19 @@ impl FileTask {
         }
     }
 
-    /// Makes this the task of a relayed stream, whose first block may repeat up to `repeated` bytes of inline content.
-    pub(super) fn relayed(self, repeated: u64) -> Self {
-        Self { deferral: Some(CommitDeferral { repeated, due: None }), ..self }
+    /// Makes this the task of a relayed stream, whose first block may repeat up to `inline_length` bytes of inline
+    /// content.
+    pub(super) fn relayed(self, inline_length: u64) -> Self {
+        Self { deferral: Some(CommitDeferral { inline_length, commit_deadline: None }), ..self }
     }
 
     /// Runs commands until the file is closed or aborted, the handle is dropped, or an error occurs, which is stored in
     /// `fault`.
     pub(super) async fn run(mut self, mut commands: mpsc::Receiver<WriterCommand>, fault: Arc<OnceLock<Fault>>) {
         match self.serve(&mut commands).await {
-            Ok(Some(done)) => {
+            Ok(Some(reply_sender)) => {
                 self.abort().await;
-                done.send(()).ok();
+                reply_sender.send(()).ok();
             }
             Ok(None) => {}
             Err(error) => {
@@ -211,12 +212,12 @@ impl FileTask {
     /// that stalls for that long, which would hide the cause.
     async fn root_cause(&mut self, fault: Fault) -> Fault {
         if matches!(fault, Fault::PipelineLost { .. }) {
-            let confirmed = tokio::time::timeout(
+            let result = tokio::time::timeout(
                 SESSION_CHECK_TIMEOUT,
                 self.client.0.metadata.confirm_session(self.settings.session),
             )
             .await;
-            if matches!(confirmed, Ok(Err(Fault::SessionLost))) {
+            if matches!(result, Ok(Err(Fault::SessionLost))) {
                 return Fault::SessionLost;
             }
         }
@@ -229,20 +230,20 @@ impl FileTask {
         commands: &mut mpsc::Receiver<WriterCommand>,
     ) -> Result<Option<oneshot::Sender<()>>, Fault> {
         loop {
-            match self.next(commands).await? {
+            match self.next_command(commands).await? {
                 Some(WriterCommand::Write(bytes)) => self.write(bytes).await?,
-                Some(WriterCommand::Flush { sync, may_defer, done }) => {
+                Some(WriterCommand::Flush { sync, may_defer, done: reply_sender }) => {
                     if !(may_defer && self.flush_replicas(sync).await?) {
                         self.flush(sync).await?;
                     }
-                    done.send(()).ok();
+                    reply_sender.send(()).ok();
                 }
-                Some(WriterCommand::Close { finish, done }) => {
-                    let closed = self.close(finish).await?;
-                    done.send(closed).ok();
+                Some(WriterCommand::Close { finish, done: reply_sender }) => {
+                    let closed_file = self.close(finish).await?;
+                    reply_sender.send(closed_file).ok();
                     return Ok(None);
                 }
-                Some(WriterCommand::Abort { done }) => return Ok(Some(done)),
+                Some(WriterCommand::Abort { done: reply_sender }) => return Ok(Some(reply_sender)),
                 // The handle was dropped.
                 None => return Ok(Some(oneshot::channel().0)),
             }
@@ -251,15 +252,18 @@ impl FileTask {
 
     /// Drives the pipeline, and returns the next command once there is room for its data. Returns `None` if the handle
     /// is dropped.
-    async fn next(&mut self, commands: &mut mpsc::Receiver<WriterCommand>) -> Result<Option<WriterCommand>, Fault> {
+    async fn next_command(
+        &mut self,
+        commands: &mut mpsc::Receiver<WriterCommand>,
+    ) -> Result<Option<WriterCommand>, Fault> {
         loop {
             let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
             let has_capacity = pipeline.has_capacity();
-            let due = self.deferral.as_ref().and_then(|deferral| deferral.due);
+            let commit_deadline = self.deferral.as_ref().and_then(|deferral| deferral.commit_deadline);
             tokio::select! {
-                stepped = pipeline.step() => stepped.map_err(fault)?,
+                result = pipeline.step() => result.map_err(fault)?,
                 command = commands.recv(), if has_capacity => return Ok(command),
-                () = async { tokio::time::sleep_until(due.expect("checked by the guard")).await }, if due.is_some() => {
+                () = async { tokio::time::sleep_until(commit_deadline.expect("checked by the guard")).await }, if commit_deadline.is_some() => {
                     self.flush(true).await?;
                 }
             }
@@ -271,7 +275,7 @@ impl FileTask {
             // A block that has lost a hop ends early, so that its repair can start. The next block has all its replicas
             // again, and survives the loss of another hop.
             if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.remaining() == 0 || pipeline.is_degraded()) {
-                self.end_block().await?;
+                self.finish_block().await?;
             }
             let pipeline = self.open_block().await?;
             let part = bytes.split_to(pipeline.remaining().min(bytes.len() as u64) as usize);
@@ -283,12 +287,12 @@ impl FileTask {
     /// Flushes a relayed stream and defers the commit. Returns `false` if the commit is needed now.
     async fn flush_replicas(&mut self, sync: bool) -> Result<bool, Fault> {
         let (Some(pipeline), Some(deferral)) = (&mut self.pipeline, &mut self.deferral) else { return Ok(false) };
-        if self.awaits_repair || self.committed_length <= deferral.repeated {
+        if self.awaits_repair || self.committed_length <= deferral.inline_length {
             return Ok(false);
         }
         pipeline.flush(sync).await.map_err(fault)?;
         if pipeline.length().get() > self.committed_length {
-            deferral.due.get_or_insert_with(|| Instant::now() + COMMIT_DELAY);
+            deferral.commit_deadline.get_or_insert_with(|| Instant::now() + COMMIT_DELAY);
         }
         Ok(!pipeline.is_below_min_replicas())
     }
@@ -298,12 +302,12 @@ impl FileTask {
         if let Some(deferral) = &mut self.deferral {
             // Recovery waits for a replica with the committed length, so that length has to survive a power cut.
             sync |= pipeline.length().get() > self.committed_length;
-            deferral.due = None;
+            deferral.commit_deadline = None;
         }
         pipeline.flush(sync).await.map_err(fault)?;
         if pipeline.is_below_min_replicas() {
             // Too few replicas are not durable. End the block so that it is repaired, and continue in a new one.
-            self.end_block().await?;
+            self.finish_block().await?;
             self.open_block().await?;
         }
         let pipeline = self.pipeline.as_ref().expect("a block is open");
@@ -318,20 +322,20 @@ impl FileTask {
         Ok(())
     }
 
-    async fn close(&mut self, finish: CloseMode) -> Result<ClosedFile, Fault> {
-        self.end_unused();
-        self.end_block().await?;
+    async fn close(&mut self, mode: CloseMode) -> Result<ClosedFile, Fault> {
+        self.discard_unused_block();
+        self.finish_block().await?;
         self.commit_under_replicated().await?;
-        let last = self.previous.clone();
-        let closed = match finish {
-            CloseMode::Object(publish) => self.publish(*publish, last).await?,
-            CloseMode::Part(put) => self.put_part(*put, last).await?,
-            CloseMode::File => ClosedFile::File(self.complete(last).await?),
+        let last_block = self.previous.clone();
+        let closed_file = match mode {
+            CloseMode::Object(publish) => self.publish(*publish, last_block).await?,
+            CloseMode::Part(put) => self.put_part(*put, last_block).await?,
+            CloseMode::File => ClosedFile::File(self.complete(last_block).await?),
         };
         self.previous = None;
         // A completed file must not be abandoned.
         self.naming = FileNaming::Named;
-        Ok(closed)
+        Ok(closed_file)
     }
 
     async fn publish(&mut self, mut publish: v1::Publish, last: Option<v1::BlockDone>) -> Result<ClosedFile, Fault> {
@@ -377,45 +381,49 @@ impl FileTask {
     /// drops.
     async fn commit_under_replicated(&mut self) -> Result<(), Fault> {
         let is_under_replicated =
-            |done: &v1::BlockDone| done.length > 0 && (1..self.settings.min_replicas).contains(&done.replicas.len());
+            |block: &v1::BlockDone| block.length > 0 && (1..self.settings.min_replicas).contains(&block.replicas.len());
         if self.previous.as_ref().is_some_and(is_under_replicated) {
             self.awaits_repair = true;
-            self.first = Some(self.add_block().await?);
-            self.end_unused();
+            self.first_block = Some(self.add_block().await?);
+            self.discard_unused_block();
         }
         Ok(())
     }
 
     /// Marks an allocated block that was never written as empty, so that the namenode drops it.
-    fn end_unused(&mut self) {
-        if let Some(unused) = self.first.take() {
-            self.previous = Some(wire::block_done(unused.block, unused.generation, ByteSize::ZERO, &[]));
+    fn discard_unused_block(&mut self) {
+        if let Some(unused_block) = self.first_block.take() {
+            self.previous = Some(wire::block_done(unused_block.block, unused_block.generation, ByteSize::ZERO, &[]));
         }
     }
 
     /// Finishes the current block, if there is one.
-    async fn end_block(&mut self) -> Result<(), Fault> {
+    async fn finish_block(&mut self) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
-        if let Some(failed) = &self.end_fault {
-            return Err(failed.clone());
+        if let Some(end_fault) = &self.end_fault {
+            return Err(end_fault.clone());
         }
-        let finished = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
-        let lost = pipeline.lost_nodes().to_vec();
+        let finished_block = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
+        let lost_nodes = pipeline.lost_nodes().to_vec();
         self.settings.slow_hop = pipeline.slow_hop();
-        for (node, code) in lost {
+        for (node, code) in lost_nodes {
             self.exclude(node, code);
         }
-        if finished.replicas.len() < self.settings.min_replicas {
-            warn!(block = %finished.block, replicas = finished.replicas.len(), "a block was finished with too few replicas; it will be repaired");
+        if finished_block.replicas.len() < self.settings.min_replicas {
+            warn!(block = %finished_block.block, replicas = finished_block.replicas.len(), "a block was finished with too few replicas; it will be repaired");
             self.awaits_repair = true;
         }
-        self.previous =
-            Some(wire::block_done(finished.block, finished.generation, finished.length, &finished.replicas));
+        self.previous = Some(wire::block_done(
+            finished_block.block,
+            finished_block.generation,
+            finished_block.length,
+            &finished_block.replicas,
+        ));
         self.pipeline = None;
         self.has_finished_block = true;
         self.committed_length = 0;
         if let Some(deferral) = &mut self.deferral {
-            *deferral = CommitDeferral { repeated: 0, due: None };
+            *deferral = CommitDeferral { inline_length: 0, commit_deadline: None };
         }
         Ok(())
     }
@@ -429,42 +437,42 @@ impl FileTask {
     }
 
     async fn new_pipeline(&mut self) -> Result<Pipeline, Fault> {
-        let mut setups = 0;
-        let started = Instant::now();
+        let mut failed_setups = 0;
+        let started_at = Instant::now();
         loop {
-            let new = match self.first.take() {
-                Some(first) => first,
+            let new_block = match self.first_block.take() {
+                Some(first_block) => first_block,
                 None => self.add_block().await?,
             };
-            let block = new.block;
-            let targets = new.targets.len();
+            let block = new_block.block;
+            let target_count = new_block.targets.len();
             let attempt = async {
-                let mut pipeline = Pipeline::start(self.client.clone(), self.settings.clone(), new)?;
+                let mut pipeline = Pipeline::start(self.client.clone(), self.settings.clone(), new_block)?;
                 pipeline.ready().await?;
                 Ok(pipeline)
             };
             match attempt.await {
                 Ok(pipeline) => return Ok(pipeline),
                 Err(PipelineError::Fault(fault)) => return Err(fault),
-                Err(PipelineError::Setup { node, failed }) => {
-                    info!(%block, reason = %failed, "cannot set up a pipeline; trying other datanodes");
+                Err(PipelineError::Setup { node, failed: failure }) => {
+                    info!(%block, reason = %failure, "cannot set up a pipeline; trying other datanodes");
                     self.abandon_block(block).await?;
-                    setups += 1;
+                    failed_setups += 1;
                     let timeout =
                         if self.has_finished_block { REPLACEMENT_TIMEOUT } else { setup_timeout(&self.client) };
-                    if setups >= SETUPS_BEFORE_BACKOFF && started.elapsed() >= timeout {
-                        let required = self.settings.min_replicas;
+                    if failed_setups >= SETUPS_BEFORE_BACKOFF && started_at.elapsed() >= timeout {
+                        let min_replicas = self.settings.min_replicas;
                         return Err(Fault::PipelineLost {
                             block,
-                            left: targets.saturating_sub(1),
-                            wanted: required,
-                            failed: Box::new(failed),
+                            left: target_count.saturating_sub(1),
+                            wanted: min_replicas,
+                            failed: Box::new(failure),
                         });
                     }
                     if let Some(node) = node {
-                        self.exclude(node, failed.code);
+                        self.exclude(node, failure.code);
                     }
-                    if setups >= SETUPS_BEFORE_BACKOFF {
+                    if failed_setups >= SETUPS_BEFORE_BACKOFF {
                         tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                     }
                 }
@@ -500,8 +508,8 @@ impl FileTask {
     }
 
     fn exclude(&mut self, node: NodeId, code: Code) {
-        let time = if code == Code::TimedOut { SLOW_EXCLUSION_TIME } else { EXCLUSION_TIME };
-        self.excluded.push((node, Instant::now() + time));
+        let duration = if code == Code::TimedOut { SLOW_EXCLUSION_TIME } else { EXCLUSION_TIME };
+        self.excluded.push((node, Instant::now() + duration));
     }
 
     async fn abandon_block(&mut self, block: types::BlockId) -> Result<(), Fault> {
@@ -525,24 +533,24 @@ impl FileTask {
     }
 
     async fn close_early(&mut self) -> Result<(), Fault> {
-        self.end_unused();
+        self.discard_unused_block();
         let block = self.pipeline.as_ref().map(Pipeline::block);
-        if let Err(failed) = self.end_block().await {
+        if let Err(fault) = self.finish_block().await {
             self.pipeline = None;
             // A block with bytes that are visible to readers must not be abandoned.
-            let Some(block) = block.filter(|_| self.committed_length == 0) else { return Err(failed) };
+            let Some(block) = block.filter(|_| self.committed_length == 0) else { return Err(fault) };
             self.abandon_block(block).await?;
         }
         self.commit_under_replicated().await?;
         match self.complete(self.previous.clone()).await {
             Err(fault) if fault.code() == Code::QuotaExceeded => self.close_without_last_block(fault).await,
-            closed => closed.map(drop),
+            result => result.map(drop),
         }
     }
 
     /// Releases the lease of a file whose last block exceeds a quota. The file would otherwise stay open until the session ends.
     async fn close_without_last_block(&mut self, refusal: Fault) -> Result<(), Fault> {
-        let Some(block) = self.previous.take().and_then(|done| done.block) else { return Err(refusal) };
+        let Some(block) = self.previous.take().and_then(|last_block| last_block.block) else { return Err(refusal) };
         let abandon = v1::AbandonBlock { inode: self.settings.inode.get(), block: Some(block) };
         match self.call(Op::AbandonBlock(abandon)).await {
             Ok(_) => self.complete(None).await.map(drop),

@@ -84,7 +84,7 @@ pub(super) struct Pipeline {
     block: BlockId,
     hops: Vec<Hop>,
     machine: WriteMachine,
-    started: Instant,
+    started_at: Instant,
     connection: Option<DataConnection>,
     /// Whether the connection is from the pool and has not answered yet. The datanode may have closed it while it was idle.
     unconfirmed: bool,
@@ -95,26 +95,30 @@ pub(super) struct Pipeline {
     unflushed: bool,
     /// Whether sending to the first hop has failed.
     write_closed: bool,
-    dialing: Option<BoxFuture<'static, Result<DataConnection, LinkError>>>,
+    pending_dial: Option<BoxFuture<'static, Result<DataConnection, LinkError>>>,
     /// The reachability check of the first hop, which starts with the connection attempt.
-    first: Option<PeerWatch>,
-    renewing: Option<BoxFuture<'static, Result<NextGeneration, Fault>>>,
+    first_hop_watch: Option<PeerWatch>,
+    pending_generation: Option<BoxFuture<'static, Result<NextGeneration, Fault>>>,
     survivors: Vec<Hop>,
     /// The datanodes that the pipeline has lost, each with its error code.
-    lost: Vec<(NodeId, Code)>,
+    lost_nodes: Vec<(NodeId, Code)>,
     /// Whether a setup has ever succeeded. From then on the state machine holds bytes that only this block can take.
     ready: bool,
     /// The time of the first failure of the last hop since it acknowledged a packet.
-    waiting_since: Option<Instant>,
+    last_hop_failed_at: Option<Instant>,
     next_ticket: u64,
-    flushed: Option<u64>,
-    finished: Option<(ByteSize, Vec<StorageId>)>,
+    flushed_ticket: Option<u64>,
+    finished_block: Option<(ByteSize, Vec<StorageId>)>,
 }
 
 impl Pipeline {
     /// Starts setting up the pipeline of a new block.
-    pub(super) fn start(client: Client, settings: PipelineSettings, new: NewBlock) -> Result<Self, PipelineError> {
-        let NewBlock { block, generation, targets, token, .. } = new;
+    pub(super) fn start(
+        client: Client,
+        settings: PipelineSettings,
+        new_block: NewBlock,
+    ) -> Result<Self, PipelineError> {
+        let NewBlock { block, generation, targets, token, .. } = new_block;
         let memory = client.0.write_memory.join();
         let packet = memory.piece();
         let wanted = settings.replicas;
@@ -143,25 +147,25 @@ impl Pipeline {
             block,
             hops: targets,
             machine,
-            started: Instant::now(),
+            started_at: Instant::now(),
             connection: None,
             unconfirmed: false,
             reconnected: false,
             outgoing: VecDeque::new(),
             unflushed: false,
             write_closed: false,
-            dialing: None,
-            first: None,
-            renewing: None,
+            pending_dial: None,
+            first_hop_watch: None,
+            pending_generation: None,
             survivors: Vec::new(),
-            lost: Vec::new(),
+            lost_nodes: Vec::new(),
             ready: false,
-            waiting_since: None,
+            last_hop_failed_at: None,
             next_ticket: 0,
-            flushed: None,
-            finished: None,
+            flushed_ticket: None,
+            finished_block: None,
         };
-        pipeline.feed(Input::Start)?;
+        pipeline.handle_input(Input::Start)?;
         Ok(pipeline)
     }
 
@@ -188,7 +192,7 @@ impl Pipeline {
 
     /// Returns whether the block has data and has lost a hop.
     pub(super) fn is_degraded(&self) -> bool {
-        !self.lost.is_empty() && self.ready && self.length() > ByteSize::ZERO
+        !self.lost_nodes.is_empty() && self.ready && self.length() > ByteSize::ZERO
     }
 
     /// Returns whether fewer hops remain than the file's minimum of replicas.
@@ -198,7 +202,7 @@ impl Pipeline {
 
     /// Returns the datanodes that the pipeline has lost, each with its error code.
     pub(super) fn lost_nodes(&self) -> &[(NodeId, Code)] {
-        &self.lost
+        &self.lost_nodes
     }
 
     /// Returns the slow hop to track in the next block. An earlier slow hop that is not in this pipeline is carried
@@ -226,15 +230,15 @@ impl Pipeline {
     /// Appends bytes, which must fit in the block.
     pub(super) fn write(&mut self, bytes: Bytes) -> Result<(), PipelineError> {
         self.machine.set_packet(self.memory.piece());
-        self.feed(Input::Write(bytes))
+        self.handle_input(Input::Write(bytes))
     }
 
     /// Waits until every byte so far is acknowledged by every hop, on disk if `sync`.
     pub(super) async fn flush(&mut self, sync: bool) -> Result<(), PipelineError> {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
-        self.feed(Input::Flush { ticket, sync })?;
-        while self.flushed != Some(ticket) {
+        self.handle_input(Input::Flush { ticket, sync })?;
+        while self.flushed_ticket != Some(ticket) {
             self.step().await?;
         }
         Ok(())
@@ -242,9 +246,9 @@ impl Pipeline {
 
     /// Ends the block and waits until it is complete on every hop.
     pub(super) async fn finish(&mut self) -> Result<FinishedBlock, PipelineError> {
-        self.feed(Input::Finish)?;
+        self.handle_input(Input::Finish)?;
         loop {
-            if let Some((length, replicas)) = self.finished.take() {
+            if let Some((length, replicas)) = self.finished_block.take() {
                 return Ok(FinishedBlock { block: self.block, generation: self.generation(), length, replicas });
             }
             self.step().await?;
@@ -253,48 +257,48 @@ impl Pipeline {
 
     /// Waits for one event and applies it. This method is cancel safe.
     pub(super) async fn step(&mut self) -> Result<(), PipelineError> {
-        let deadline = self.machine.deadline().map(|deadline| self.started + deadline);
-        let silent_since = self.machine.silent_since().map(|since| self.started + since);
+        let deadline = self.machine.deadline().map(|deadline| self.started_at + deadline);
+        let silent_since = self.machine.silent_since().map(|since| self.started_at + since);
         tokio::select! {
             biased;
-            dialled = async { self.dialing.as_mut().expect("checked by the guard").await }, if self.dialing.is_some() => {
-                self.dialing = None;
-                self.handle_dial(dialled)
+            result = async { self.pending_dial.as_mut().expect("checked by the guard").await }, if self.pending_dial.is_some() => {
+                self.pending_dial = None;
+                self.handle_dial(result)
             }
-            renewed = async { self.renewing.as_mut().expect("checked by the guard").await }, if self.renewing.is_some() => {
-                self.renewing = None;
-                let NextGeneration { generation, token, survivors } = renewed?;
+            result = async { self.pending_generation.as_mut().expect("checked by the guard").await }, if self.pending_generation.is_some() => {
+                self.pending_generation = None;
+                let NextGeneration { generation, token, survivors } = result?;
                 let mut chain = std::mem::take(&mut self.survivors);
                 for hop in &mut chain {
-                    if let Some(renewed) = survivors.iter().find(|renewed| renewed.storage == hop.storage) {
-                        hop.clone_from(renewed);
+                    if let Some(survivor) = survivors.iter().find(|survivor| survivor.storage == hop.storage) {
+                        hop.clone_from(survivor);
                     }
                 }
-                self.feed(Input::Resume { generation, token, hops: chain })
+                self.handle_input(Input::Resume { generation, token, hops: chain })
             }
-            exchanged = exchange(self.connection.as_mut(), &self.outgoing, &mut self.unflushed) => {
-                match exchanged {
+            progress = exchange(self.connection.as_mut(), &self.outgoing, &mut self.unflushed) => {
+                match progress {
                     StreamProgress::Received(result) => self.receive(result),
                     StreamProgress::Sent(result) => self.handle_sent(result),
                 }
             }
-            () = async { self.first.as_mut().expect("checked by the guard").gone(silent_since).await },
-                if self.first.is_some() => self.disconnected(Code::TimedOut, "its host is unreachable"),
+            () = async { self.first_hop_watch.as_mut().expect("checked by the guard").gone(silent_since).await },
+                if self.first_hop_watch.is_some() => self.handle_disconnect(Code::TimedOut, "its host is unreachable"),
             () = async { tokio::time::sleep_until(deadline.expect("checked by the guard")).await },
-                if deadline.is_some() => self.feed(Input::Tick),
+                if deadline.is_some() => self.handle_input(Input::Tick),
         }
     }
 
-    fn handle_dial(&mut self, dialled: Result<DataConnection, LinkError>) -> Result<(), PipelineError> {
-        match dialled {
+    fn handle_dial(&mut self, result: Result<DataConnection, LinkError>) -> Result<(), PipelineError> {
+        match result {
             Ok(connection) => {
                 self.unconfirmed = connection.reused;
                 self.connection = Some(connection);
                 self.write_closed = false;
                 self.unflushed = false;
-                self.feed(Input::Connected)
+                self.handle_input(Input::Connected)
             }
-            Err(error) => self.feed(Input::Disconnected { code: error.code(), reason: error.to_string() }),
+            Err(error) => self.handle_input(Input::Disconnected { code: error.code(), reason: error.to_string() }),
         }
     }
 
@@ -303,43 +307,45 @@ impl Pipeline {
         match result {
             Ok(0) | Err(_) if self.unconfirmed => {
                 self.reconnected = true;
-                return self.feed(Input::Reconnect);
+                return self.handle_input(Input::Reconnect);
             }
-            Ok(0) => return self.disconnected(Code::Io, "closed by the datanode"),
+            Ok(0) => return self.handle_disconnect(Code::Io, "closed by the datanode"),
             Ok(_) => self.unconfirmed = false,
             // The data was damaged in transit, so the pipeline resumes with the same datanodes.
-            Err(error) if tls::is_damage(&error) => return self.disconnected(Code::Corrupt, error),
-            Err(error) => return self.disconnected(Code::Io, error),
+            Err(error) if tls::is_damage(&error) => return self.handle_disconnect(Code::Corrupt, error),
+            Err(error) => return self.handle_disconnect(Code::Io, error),
         }
         while let Some(connection) = &mut self.connection {
             match transfer::frame::decode(connection.parts().1) {
                 Ok(None) => break,
                 Ok(Some(Frame::Control(control))) => {
                     self.ready |= control == Control::Ready;
-                    self.feed(Input::Frame(control))?;
+                    self.handle_input(Input::Frame(control))?;
                 }
                 Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => {
-                    self.disconnected(Code::Io, "it sent data upstream in the pipeline")?;
+                    self.handle_disconnect(Code::Io, "it sent data upstream in the pipeline")?;
                 }
-                Err(error) => self.feed(Input::Disconnected { code: error.code(), reason: error.to_string() })?,
+                Err(error) => {
+                    self.handle_input(Input::Disconnected { code: error.code(), reason: error.to_string() })?
+                }
             }
         }
         Ok(())
     }
 
-    fn disconnected(&mut self, code: Code, reason: impl ToString) -> Result<(), PipelineError> {
-        self.feed(Input::Disconnected { code, reason: reason.to_string() })
+    fn handle_disconnect(&mut self, code: Code, reason: impl ToString) -> Result<(), PipelineError> {
+        self.handle_input(Input::Disconnected { code, reason: reason.to_string() })
     }
 
     fn handle_sent(&mut self, result: io::Result<usize>) -> Result<(), PipelineError> {
         match result {
-            Ok(mut sent) => {
-                while sent > 0 {
-                    let first = self.outgoing.front_mut().expect("only queued bytes are sent");
-                    let part = sent.min(first.len());
-                    first.advance(part);
-                    sent -= part;
-                    if first.is_empty() {
+            Ok(mut bytes_sent) => {
+                while bytes_sent > 0 {
+                    let buffer = self.outgoing.front_mut().expect("only queued bytes are sent");
+                    let length = bytes_sent.min(buffer.len());
+                    buffer.advance(length);
+                    bytes_sent -= length;
+                    if buffer.is_empty() {
                         self.outgoing.pop_front();
                     }
                 }
@@ -356,31 +362,31 @@ impl Pipeline {
         }
     }
 
-    fn feed(&mut self, input: Input) -> Result<(), PipelineError> {
-        for output in self.machine.handle(self.started.elapsed(), input) {
+    fn handle_input(&mut self, input: Input) -> Result<(), PipelineError> {
+        for output in self.machine.handle(self.started_at.elapsed(), input) {
             match output {
                 Output::Connect(hop) => {
-                    self.first = Some(PeerWatch::new(hop.address, PROBE_AFTER));
+                    self.first_hop_watch = Some(PeerWatch::new(hop.address, PROBE_AFTER));
                     let client = self.client.clone();
                     // Only the first setup may be repeated: if that fails, another block can take the bytes.
                     let may_reuse = !self.ready && !self.reconnected;
-                    self.dialing = Some(Box::pin(async move {
+                    self.pending_dial = Some(Box::pin(async move {
                         let pool = &client.0.datanodes;
                         if may_reuse { pool.connection(&hop).await } else { pool.connect_new(&hop).await }
                     }));
                 }
                 Output::Disconnect => {
-                    self.dialing = None;
-                    self.first = None;
+                    self.pending_dial = None;
+                    self.first_hop_watch = None;
                     self.connection = None;
                     self.outgoing.clear();
                 }
-                Output::Send(frame) => self.queue(frame),
-                Output::Acked { .. } => self.waiting_since = None,
-                Output::Flushed { ticket, .. } => self.flushed = Some(ticket),
+                Output::Send(frame) => self.queue_frame(frame),
+                Output::Acked { .. } => self.last_hop_failed_at = None,
+                Output::Flushed { ticket, .. } => self.flushed_ticket = Some(ticket),
                 Output::Finished { length, replicas } => {
-                    self.finished = Some((length, replicas));
-                    self.keep_connection();
+                    self.finished_block = Some((length, replicas));
+                    self.release_connection();
                 }
                 Output::Lost { failed, survivors, .. } => self.handle_loss(failed, &survivors)?,
                 Output::Broken { failed } => return Err(self.handle_broken(failed)),
@@ -390,13 +396,13 @@ impl Pipeline {
     }
 
     /// Returns the connection of a finished block to the pool.
-    fn keep_connection(&mut self) {
+    fn release_connection(&mut self) {
         if let Some(connection) = self.connection.take().filter(|_| !self.write_closed && self.outgoing.is_empty()) {
             self.client.0.datanodes.release(connection);
         }
     }
 
-    fn queue(&mut self, frame: Frame) {
+    fn queue_frame(&mut self, frame: Frame) {
         if self.write_closed {
             return;
         }
@@ -411,26 +417,26 @@ impl Pipeline {
     }
 
     /// Handles a pipeline failure by requesting a new generation for the surviving hops.
-    fn handle_loss(&mut self, failed: Failed, survivors: &[StorageId]) -> Result<(), PipelineError> {
-        let node = self.suspect(&failed);
+    fn handle_loss(&mut self, failure: Failed, survivors: &[StorageId]) -> Result<(), PipelineError> {
+        let node = self.suspect(&failure);
         if !self.ready || self.settings.single_generation {
-            return Err(PipelineError::Setup { node, failed });
+            return Err(PipelineError::Setup { node, failed: failure });
         }
         let mut pause = None;
-        if survivors.contains(&failed.storage) && failed.code != Code::Corrupt {
+        if survivors.contains(&failure.storage) && failure.code != Code::Corrupt {
             // No other datanode can take over. The first attempt follows at once, because only the connection may be lost.
-            pause = self.waiting_since.map(|_| LAST_HOP_PAUSE);
-            if self.waiting_since.get_or_insert_with(Instant::now).elapsed()
+            pause = self.last_hop_failed_at.map(|_| LAST_HOP_PAUSE);
+            if self.last_hop_failed_at.get_or_insert_with(Instant::now).elapsed()
                 >= LAST_HOP_TIMEOUT.min(self.client.0.config.op_timeout)
             {
-                return Err(self.lost_fault(0, &failed).into());
+                return Err(self.pipeline_lost_fault(0, &failure).into());
             }
-            warn!(block = %self.block, storage = %failed.storage, reason = %failed, "waiting for the last datanode of a pipeline");
-        } else if survivors.contains(&failed.storage) {
-            info!(block = %self.block, reason = %failed, "resending data that was corrupted in transit");
+            warn!(block = %self.block, storage = %failure.storage, reason = %failure, "waiting for the last datanode of a pipeline");
+        } else if survivors.contains(&failure.storage) {
+            info!(block = %self.block, reason = %failure, "resending data that was corrupted in transit");
         } else {
-            self.lost.extend(node.map(|node| (node, failed.code)));
-            warn!(block = %self.block, storage = %failed.storage, reason = %failed, "a pipeline lost a datanode");
+            self.lost_nodes.extend(node.map(|node| (node, failure.code)));
+            warn!(block = %self.block, storage = %failure.storage, reason = %failure, "a pipeline lost a datanode");
         }
         // One survivor is enough to finish the block, because it has all acknowledged bytes.
         self.survivors = self.hops.iter().filter(|hop| survivors.contains(&hop.storage)).cloned().collect();
@@ -443,7 +449,7 @@ impl Pipeline {
         };
         let client = self.client.clone();
         let scope = Scope::Lease(self.settings.session);
-        self.renewing = Some(Box::pin(async move {
+        self.pending_generation = Some(Box::pin(async move {
             if let Some(pause) = pause {
                 tokio::time::sleep(pause).await;
             }
@@ -455,32 +461,32 @@ impl Pipeline {
         Ok(())
     }
 
-    fn handle_broken(&mut self, failed: Failed) -> PipelineError {
-        let is_fenced = failed.code.kind() == Kind::Fenced;
+    fn handle_broken(&mut self, failure: Failed) -> PipelineError {
+        let is_fenced = failure.code.kind() == Kind::Fenced;
         if is_fenced && self.reconnected && !self.ready {
             // The first setup may have arrived after all. A real fence also refuses the next block.
-            return PipelineError::Setup { node: None, failed };
+            return PipelineError::Setup { node: None, failed: failure };
         }
-        let node = self.suspect(&failed);
+        let node = self.suspect(&failure);
         if is_fenced {
-            return Fault::refused(failed.code, failed).into();
+            return Fault::refused(failure.code, failure).into();
         }
         if !self.ready || self.settings.single_generation {
-            return PipelineError::Setup { node, failed };
+            return PipelineError::Setup { node, failed: failure };
         }
-        self.lost_fault(0, &failed).into()
+        self.pipeline_lost_fault(0, &failure).into()
     }
 
-    fn lost_fault(&self, remaining: usize, failed: &Failed) -> Fault {
+    fn pipeline_lost_fault(&self, remaining: usize, failure: &Failed) -> Fault {
         let block = self.block;
-        let required = self.settings.min_replicas;
-        Fault::PipelineLost { block, left: remaining, wanted: required, failed: Box::new(failed.clone()) }
+        let min_replicas = self.settings.min_replicas;
+        Fault::PipelineLost { block, left: remaining, wanted: min_replicas, failed: Box::new(failure.clone()) }
     }
 
     /// Marks the failed hop as suspect, so that reads prefer others. Returns its node, if it is in the pipeline.
-    fn suspect(&self, failed: &Failed) -> Option<NodeId> {
-        let hop = self.hops.iter().find(|hop| hop.storage == failed.storage)?;
-        info!(block = %self.block, node = %hop.node, reason = %failed, "a datanode failed in a pipeline");
+    fn suspect(&self, failure: &Failed) -> Option<NodeId> {
+        let hop = self.hops.iter().find(|hop| hop.storage == failure.storage)?;
+        info!(block = %self.block, node = %hop.node, reason = %failure, "a datanode failed in a pipeline");
         self.client.0.datanodes.suspect(hop.address);
         Some(hop.node)
     }
@@ -505,23 +511,25 @@ async fn exchange(
     outgoing: &VecDeque<Bytes>,
     unflushed: &mut bool,
 ) -> StreamProgress {
-    let Some((stream, received)) = connection.map(DataConnection::parts) else { return std::future::pending().await };
+    let Some((stream, receive_buffer)) = connection.map(DataConnection::parts) else {
+        return std::future::pending().await;
+    };
     poll_fn(|cx| {
-        received.reserve(RECEIVE_BYTES);
-        if let Poll::Ready(result) = poll_read_buf(Pin::new(&mut *stream), cx, received) {
+        receive_buffer.reserve(RECEIVE_BYTES);
+        if let Poll::Ready(result) = poll_read_buf(Pin::new(&mut *stream), cx, receive_buffer) {
             return Poll::Ready(StreamProgress::Received(result));
         }
         if !outgoing.is_empty() {
             let slices: Vec<IoSlice<'_>> =
                 outgoing.iter().take(MAX_IO_SLICES).map(|bytes| IoSlice::new(bytes)).collect();
-            let sent = ready!(Pin::new(&mut *stream).poll_write_vectored(cx, &slices));
+            let result = ready!(Pin::new(&mut *stream).poll_write_vectored(cx, &slices));
             *unflushed = true;
-            return Poll::Ready(StreamProgress::Sent(sent));
+            return Poll::Ready(StreamProgress::Sent(result));
         }
         if *unflushed {
-            let flushed = ready!(Pin::new(&mut *stream).poll_flush(cx));
+            let result = ready!(Pin::new(&mut *stream).poll_flush(cx));
             *unflushed = false;
-            return Poll::Ready(StreamProgress::Sent(flushed.map(|()| 0)));
+            return Poll::Ready(StreamProgress::Sent(result.map(|()| 0)));
         }
         Poll::Pending
     })

@@ -100,12 +100,12 @@ impl SpareBlockPool {
         }
         let count = {
             let mut state = self.state();
-            let available = MAX_POOLED.saturating_sub(state.ready.len() + state.requested).max(1);
-            state.batch = (state.batch * 2).clamp(1, MAX_BATCH).min(available);
+            let free_slots = MAX_POOLED.saturating_sub(state.ready.len() + state.requested).max(1);
+            state.batch = (state.batch * 2).clamp(1, MAX_BATCH).min(free_slots);
             state.requested += state.batch;
             state.batch
         };
-        let (sender, first) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let client = client.clone();
         let exclude = exclude.to_vec();
         // A separate task adds the blocks to the pool even if the caller is cancelled.
@@ -116,7 +116,7 @@ impl SpareBlockPool {
                 client.0.spares.add_batch(&client, reply, count, sender);
             }
         });
-        first.await.unwrap_or(Err(Fault::Closed))
+        receiver.await.unwrap_or(Err(Fault::Closed))
     }
 
     fn add_batch(
@@ -124,7 +124,7 @@ impl SpareBlockPool {
         client: &Client,
         reply: Result<Vec<SpareBlock>, Fault>,
         count: usize,
-        first: oneshot::Sender<Result<AllocatedBlock, Fault>>,
+        sender: oneshot::Sender<Result<AllocatedBlock, Fault>>,
     ) {
         let mut state = self.state();
         state.requested -= count;
@@ -141,7 +141,7 @@ impl SpareBlockPool {
             schedule_release(client);
         }
         // If the caller was cancelled, dropping the block releases it.
-        drop(first.send(block.map(|spare| spare.take(client))));
+        drop(sender.send(block.map(|spare| spare.take(client))));
     }
 
     /// Drops the blocks of an ended session, which the namenode has already released.
@@ -152,38 +152,38 @@ impl SpareBlockPool {
     /// Releases the blocks that are too old (invariant 2).
     fn release_expired(&self, client: &Client) {
         let mut state = self.state();
-        let (stale, fresh) =
+        let (stale_blocks, fresh_blocks) =
             std::mem::take(&mut state.ready).into_iter().partition(|spare| spare.since.elapsed() >= MAX_AGE);
-        state.ready = fresh;
+        state.ready = fresh_blocks;
         drop(state);
-        let stale: VecDeque<SpareBlock> = stale;
-        stale.into_iter().for_each(|spare| drop(spare.take(client)));
+        let stale_blocks: VecDeque<SpareBlock> = stale_blocks;
+        stale_blocks.into_iter().for_each(|spare| drop(spare.take(client)));
     }
 
     /// Takes a matching block from the pool, and releases the unusable blocks that it passes (invariant 2).
     fn take_pooled(&self, client: &Client, copies: Copies, exclude: &[NodeId]) -> Option<AllocatedBlock> {
-        let mut stale = Vec::new();
+        let mut stale_blocks = Vec::new();
         let mut state = self.state();
-        let mut found = None;
+        let mut matching_block = None;
         let mut index = 0;
-        while found.is_none() && index < state.ready.len() {
+        while matching_block.is_none() && index < state.ready.len() {
             let SpareBlock { new, copies: spare_copies, storage_class, since, session } = &state.ready[index];
-            let is_bad =
+            let has_unusable_target =
                 new.targets.iter().any(|hop| exclude.contains(&hop.node) || client.0.datanodes.is_suspect(hop.address));
-            if since.elapsed() >= MAX_AGE || is_bad {
-                stale.extend(state.ready.remove(index));
+            if since.elapsed() >= MAX_AGE || has_unusable_target {
+                stale_blocks.extend(state.ready.remove(index));
                 state.batch = 0;
             } else if (*spare_copies, storage_class) == (copies, &client.0.storage_class)
                 && client.0.metadata.may_use(*session)
             {
-                found = state.ready.remove(index);
+                matching_block = state.ready.remove(index);
             } else {
                 index += 1;
             }
         }
         drop(state);
-        stale.into_iter().for_each(|spare: SpareBlock| drop(spare.take(client)));
-        found.map(|spare| spare.take(client))
+        stale_blocks.into_iter().for_each(|spare: SpareBlock| drop(spare.take(client)));
+        matching_block.map(|spare| spare.take(client))
     }
 }
 
@@ -206,7 +206,7 @@ pub(super) async fn allocate_one(
     others: &[NodeId],
 ) -> Result<Option<AllocatedBlock>, Fault> {
     let exclude = wire::excluded(others.iter().copied());
-    let spares = request(client, 1, Copies { replication: 1, spread: None }, &exclude, Some(node)).await?;
+    let spares = request_blocks(client, 1, Copies { replication: 1, spread: None }, &exclude, Some(node)).await?;
     Ok(spares.into_iter().next().map(|spare| spare.take(client)))
 }
 
@@ -220,7 +220,7 @@ async fn allocate(
     let deadline = Instant::now() + PLACEMENT_TIMEOUT;
     let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
-        match request(client, count, copies, &exclude, None).await {
+        match request_blocks(client, count, copies, &exclude, None).await {
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
                 // Too few other datanodes are available, so retry without the exclusions.
                 exclude.clear();
@@ -233,7 +233,7 @@ async fn allocate(
     }
 }
 
-async fn request(
+async fn request_blocks(
     client: &Client,
     count: usize,
     copies: Copies,

@@ -56,16 +56,16 @@ pub(crate) async fn store(
     copies: Copies,
     level: DurabilityLevel,
 ) -> Result<StoredBlock, Fault> {
-    let length = data.iter().map(|piece| piece.len() as u64).sum::<u64>();
+    let length = data.iter().map(|chunk| chunk.len() as u64).sum::<u64>();
     if !(1..=MAX_BLOCK.get()).contains(&length) {
         return Err(Fault::Broken(format!("invalid block length {length}: a block holds from 1 byte to {MAX_BLOCK}")));
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
-    let mut excluded: Vec<NodeId> = Vec::new();
+    let mut excluded_nodes: Vec<NodeId> = Vec::new();
     let mut failures = 0;
     let mut first_failure = None;
     loop {
-        let allocation = client.0.spares.take(client, copies, &excluded).await?;
+        let allocation = client.0.spares.take(client, copies, &excluded_nodes).await?;
         let settings = PipelineSettings {
             inode: allocation.new.block.inode(),
             session: allocation.session,
@@ -77,19 +77,24 @@ pub(crate) async fn store(
             slow_hop: None,
         };
         let block = allocation.new.block;
-        let targets = allocation.new.targets.len();
+        let target_count = allocation.new.targets.len();
         match write(Pipeline::start(client.clone(), settings, allocation.new.clone()), data.clone()).await {
             Ok(finished) => return Ok(StoredBlock { allocation, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
-            Err(PipelineError::Setup { node, failed }) => {
-                info!(%block, reason = %failed, "a pipeline failed; writing another block");
+            Err(PipelineError::Setup { node, failed: failure }) => {
+                info!(%block, reason = %failure, "a pipeline failed; writing another block");
                 failures += 1;
                 let first_failure = *first_failure.get_or_insert_with(Instant::now);
                 if failures >= SETUPS_BEFORE_BACKOFF && first_failure.elapsed() >= setup_timeout(client) {
-                    let left = targets.saturating_sub(1);
-                    return Err(Fault::PipelineLost { block, left, wanted: min_replicas, failed: Box::new(failed) });
+                    let survivors = target_count.saturating_sub(1);
+                    return Err(Fault::PipelineLost {
+                        block,
+                        left: survivors,
+                        wanted: min_replicas,
+                        failed: Box::new(failure),
+                    });
                 }
-                excluded.extend(node);
+                excluded_nodes.extend(node);
                 if failures >= SETUPS_BEFORE_BACKOFF {
                     tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                 }
@@ -138,11 +143,11 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
 }
 
 /// Reads the test block and compares its content. Does nothing if the leader is too old to issue a read token.
-async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), String> {
-    let (Some(token), [hop]) = (written.read_token.clone(), &written.targets[..]) else { return Ok(()) };
+async fn read_back(client: &Client, new_block: &wire::NewBlock) -> Result<(), String> {
+    let (Some(token), [hop]) = (new_block.read_token.clone(), &new_block.targets[..]) else { return Ok(()) };
     let replica = wire::ReplicaSource { hop: hop.clone(), distance: 0, silent: false, socket: None, decodes: false };
-    let block = written.block;
-    let generation = written.generation;
+    let block = new_block.block;
+    let generation = new_block.generation;
     let length = PROBE_LENGTH as u64;
     let block = wire::LocatedExtent {
         block,
@@ -158,9 +163,9 @@ async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), Stri
     if content == vec![PROBE_BYTE; PROBE_LENGTH] { Ok(()) } else { Err("its content differs".to_owned()) }
 }
 
-async fn write(pipeline: Result<Pipeline, PipelineError>, pieces: Vec<Bytes>) -> Result<FinishedBlock, PipelineError> {
+async fn write(pipeline: Result<Pipeline, PipelineError>, chunks: Vec<Bytes>) -> Result<FinishedBlock, PipelineError> {
     let mut pipeline = pipeline?;
-    for mut data in pieces {
+    for mut data in chunks {
         while !data.is_empty() {
             while !pipeline.has_capacity() {
                 pipeline.step().await?;

@@ -14,14 +14,14 @@ impl Assessment {
     /// Reports clocks that differ from the median, which finds the outlier even if it is the leader.
     pub(super) fn check_clocks(&self, findings: &mut Vec<HealthFinding>) {
         let members = self.facts.namenodes.iter().filter_map(|namenode| {
-            let examined = self.examined.get(&namenode.address)?;
-            Some((format!("namenode {}", namenode.address), examined.skew, examined.took / 2))
+            let diagnostics = self.examined.get(&namenode.address)?;
+            Some((format!("namenode {}", namenode.address), diagnostics.skew, diagnostics.took / 2))
         });
-        let observed = self.observer().map(|observer| observer.skew);
+        let observer_skew = self.observer().map(|observer| observer.skew);
         let datanodes =
             self.datanodes().filter(|datanode| datanode.liveness != Liveness::Dead).filter_map(|datanode| {
                 let skew = self.observations(datanode.node)?.skew?;
-                Some((name(datanode), skew.saturating_add(observed?), Duration::ZERO))
+                Some((name(datanode), skew.saturating_add(observer_skew?), Duration::ZERO))
             });
         let mut clocks: Vec<(String, i64, Duration)> = members.collect();
         let namenodes = clocks.len();
@@ -52,8 +52,8 @@ impl Assessment {
 
     pub(super) fn check_versions(&self, findings: &mut Vec<HealthFinding>) {
         let members = self.facts.namenodes.iter().filter_map(|namenode| {
-            let examined = self.examined.get(&namenode.address)?;
-            Some((format!("namenode {}", namenode.address), examined.version.clone()))
+            let diagnostics = self.examined.get(&namenode.address)?;
+            Some((format!("namenode {}", namenode.address), diagnostics.version.clone()))
         });
         let datanodes = self
             .datanodes()
@@ -63,15 +63,16 @@ impl Assessment {
         for (node, version) in members.chain(datanodes) {
             versions.entry(version).or_default().push(node);
         }
-        let Some((prevalent, _)) = versions.iter().max_by_key(|(version, nodes)| (nodes.len(), (*version).clone()))
+        let Some((majority_version, _)) =
+            versions.iter().max_by_key(|(version, nodes)| (nodes.len(), (*version).clone()))
         else {
             return;
         };
-        let prevalent = prevalent.clone();
-        for (version, nodes) in versions.iter().filter(|(version, _)| **version != prevalent) {
+        let majority_version = majority_version.clone();
+        for (version, nodes) in versions.iter().filter(|(version, _)| **version != majority_version) {
             let version = if version.is_empty() { "an unknown version" } else { version };
             let description = format!(
-                "{} {} {version}, the others {prevalent}",
+                "{} {} {version}, the others {majority_version}",
                 super::list(nodes),
                 if nodes.len() == 1 { "runs" } else { "run" }
             );

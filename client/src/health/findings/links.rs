@@ -21,11 +21,13 @@ impl Assessment {
         for (address, report) in &self.network {
             let members = self.network.iter().filter(|(_, other)| other.unreachable_members.contains(address));
             let is_missed = |node| report.silent_datanodes.contains(&node) && self.is_blocked(node);
-            let serves = |datanode: &&crate::DatanodeReport| datanode.service != crate::Service::Decommissioned;
-            let datanodes = self.datanodes().filter(serves).filter(|datanode| is_missed(datanode.node)).map(name);
-            let from: Vec<_> = members.map(|(other, _)| format!("namenode {other}")).chain(datanodes).collect();
-            if !from.is_empty() {
-                let description = format!("namenode {address} runs, but is not reached by {}", list(&from));
+            let is_in_cluster = |datanode: &&crate::DatanodeReport| datanode.service != crate::Service::Decommissioned;
+            let datanodes =
+                self.datanodes().filter(is_in_cluster).filter(|datanode| is_missed(datanode.node)).map(name);
+            let blocked_nodes: Vec<_> =
+                members.map(|(other, _)| format!("namenode {other}")).chain(datanodes).collect();
+            if !blocked_nodes.is_empty() {
+                let description = format!("namenode {address} runs, but is not reached by {}", list(&blocked_nodes));
                 let remedy =
                     "open that port in the firewalls between them, and check that its address is right on their hosts";
                 let mut finding = HealthFinding::degraded(Cause::BlockedConnection, description, remedy);
@@ -55,10 +57,10 @@ impl Assessment {
                     .find(|datanode| datanode.node == node)
                     .map_or_else(|| format!("datanode {}", node.get()), name),
             };
-            let from = list(&links.iter().map(sender).collect::<Vec<_>>());
+            let senders = list(&links.iter().map(sender).collect::<Vec<_>>());
             let target = name(datanode);
             let reason = &links[0].reason;
-            let description = format!("{target} is alive, but {address} does not answer {from}: {reason}");
+            let description = format!("{target} is alive, but {address} does not answer {senders}: {reason}");
             let remedy = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \
                            set `advertise` in its configuration and restart it";
             let mut finding = HealthFinding::degraded(Cause::BlockedConnection, description, remedy);

@@ -11,24 +11,26 @@ const MAX_LAG: u64 = 10_000;
 
 impl Assessment {
     pub(super) fn check_namenodes(&self, findings: &mut Vec<HealthFinding>) {
-        let total = self.facts.namenodes.len();
-        let responding = self.members().count();
-        if responding == 0 {
-            return findings.push(self.no_answer());
+        let namenode_count = self.facts.namenodes.len();
+        let responding_count = self.members().count();
+        if responding_count == 0 {
+            return findings.push(self.no_answer_finding());
         }
         let has_leader = self.facts.leader().is_some();
         for namenode in &self.facts.namenodes {
             if let Err(reason) = &namenode.status {
-                let mut finding = self.lost_namenode(&namenode.address, reason);
-                finding.explains.extend(has_leader.then(|| match responding.saturating_sub(total / 2 + 1) {
-                    0 => "one more lost namenode stops the cluster".to_owned(),
-                    spare => format!("the cluster survives the loss of {spare} more"),
-                }));
+                let mut finding = self.lost_namenode_finding(&namenode.address, reason);
+                finding.explains.extend(has_leader.then(
+                    || match responding_count.saturating_sub(namenode_count / 2 + 1) {
+                        0 => "one more lost namenode stops the cluster".to_owned(),
+                        margin => format!("the cluster survives the loss of {margin} more"),
+                    },
+                ));
                 findings.push(finding);
             }
         }
         if !has_leader {
-            findings.push(self.no_majority(responding));
+            findings.push(self.no_majority_finding(responding_count));
         }
         if let Err(reason) = &self.facts.datanodes {
             let description = format!("the state of the datanodes is unknown: {reason}");
@@ -52,12 +54,14 @@ impl Assessment {
         findings.extend(self.members().filter_map(|(address, member)| self.raft_problem(address, member)));
     }
 
-    fn no_majority(&self, responding: usize) -> HealthFinding {
+    fn no_majority_finding(&self, responding_count: usize) -> HealthFinding {
         const REMEDY: &str = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata \
                                that is left: copy BACKUP to the host of a lost namenode, run the second command there with its \
                                configuration FILE, and do what it prints";
-        let responses =
-            format!("{responding} of {} answer", count(self.facts.namenodes.len() as u64, "namenode", "namenodes"));
+        let responses = format!(
+            "{responding_count} of {} answer",
+            count(self.facts.namenodes.len() as u64, "namenode", "namenodes")
+        );
         let finding = match self.facts.claimed_leader() {
             Some(leader) => {
                 let description = format!(
@@ -114,7 +118,7 @@ impl Assessment {
     }
 
     /// Returns the finding for a cluster where no namenode replies: all are down, or the addresses are wrong.
-    fn no_answer(&self) -> HealthFinding {
+    fn no_answer_finding(&self) -> HealthFinding {
         let failures = self.facts.namenodes.iter().map(|Answer { address, status }| {
             let reason = status.as_ref().err().map_or("", String::as_str);
             format!("{address}: {reason}")
@@ -128,7 +132,7 @@ impl Assessment {
         HealthFinding::unavailable(Cause::NoAnswer, description, remedy)
     }
 
-    fn lost_namenode(&self, address: &str, reason: &str) -> HealthFinding {
+    fn lost_namenode_finding(&self, address: &str, reason: &str) -> HealthFinding {
         let mut description = format!("namenode {address} does not answer: {reason}");
         if let Some(notice) = self.stop_notice(address) {
             description = format!("{description}; {notice}");

@@ -22,9 +22,9 @@ impl Assessment {
                 ));
             }
         }
-        let crowded: u64 = self.namenodes.values().map(|details| details.crowded_blocks).sum();
-        if crowded > 0 {
-            let blocks = count(crowded, "block is", "blocks are");
+        let crowded_blocks: u64 = self.namenodes.values().map(|details| details.crowded_blocks).sum();
+        if crowded_blocks > 0 {
+            let blocks = count(crowded_blocks, "block is", "blocks are");
             let description = format!("{blocks} in fewer racks than their policy requires");
             let remedy = "add datanodes in other racks, and replicas move there automatically; new files below a directory need \
                            fewer racks after this command";
@@ -37,8 +37,8 @@ impl Assessment {
             racks.entry(&datanode.rack).or_default().push(datanode);
             hosts.entry(&datanode.host).or_default().push(datanode);
         }
-        if let Some(unassigned) = racks.get(NO_RACK).filter(|_| racks.len() > 1) {
-            let names: Vec<String> = unassigned.iter().map(|datanode| name(datanode)).collect();
+        if let Some(rackless_nodes) = racks.get(NO_RACK).filter(|_| racks.len() > 1) {
+            let names: Vec<String> = rackless_nodes.iter().map(|datanode| name(datanode)).collect();
             let verb = if names.len() == 1 { "stands" } else { "stand" };
             let description = format!("{} {verb} in no rack ({NO_RACK}), while others have one", names.join(", "));
             let mut finding =

@@ -22,26 +22,26 @@ fn healthy_diagnostics(facts: &Facts) -> DiagnosticsByAddress {
         pause: Duration::from_millis(1100),
         returns: 0,
     });
-    let examined = Examined {
+    let diagnostics = Examined {
         skew: -2_000_000,
         took: Duration::from_millis(3),
         version: "ashlar-1".to_owned(),
         datanodes: observations.collect(),
         stuck: Vec::new(),
     };
-    facts.namenodes.iter().map(|namenode| (namenode.address.clone(), examined.clone())).collect()
+    facts.namenodes.iter().map(|namenode| (namenode.address.clone(), diagnostics.clone())).collect()
 }
 
 /// Returns the findings after `change` is applied to a healthy cluster.
 fn findings_after(change: impl Fn(&mut Facts, &mut DiagnosticsByAddress)) -> Vec<HealthFinding> {
     let mut facts = healthy();
-    let mut examined = healthy_diagnostics(&facts);
-    change(&mut facts, &mut examined);
-    Assessment { examined, ..facts.into() }.findings()
+    let mut diagnostics = healthy_diagnostics(&facts);
+    change(&mut facts, &mut diagnostics);
+    Assessment { examined: diagnostics, ..facts.into() }.findings()
 }
 
-fn change_all(examined: &mut DiagnosticsByAddress, change: impl Fn(&mut Examined)) {
-    examined.values_mut().for_each(change);
+fn change_all(diagnostics: &mut DiagnosticsByAddress, change: impl Fn(&mut Examined)) {
+    diagnostics.values_mut().for_each(change);
 }
 
 fn datanode(facts: &mut Facts, index: usize) -> &mut DatanodeReport {
@@ -67,8 +67,11 @@ fn symptom_is_attached_to_its_cause() {
     let [HealthFinding { cause: Cause::DeadDisk, what, explains, .. }] = &findings[..] else { panic!("{findings:?}") };
     assert!(what.contains("of datanode 1 (dn1) is out of service"), "{what}");
     assert_eq!(explains[..], ["4 blocks with too few replicas"]);
-    let alone = findings_after(|facts, _| under_replicate(facts));
-    assert!(matches!(&alone[..], [HealthFinding { cause: Cause::TooFewReplicas, .. }]), "{alone:?}");
+    let symptom_findings = findings_after(|facts, _| under_replicate(facts));
+    assert!(
+        matches!(&symptom_findings[..], [HealthFinding { cause: Cause::TooFewReplicas, .. }]),
+        "{symptom_findings:?}"
+    );
 }
 
 #[test]
@@ -98,9 +101,9 @@ fn each_fault_maps_to_its_cause() {
         findings_after(change).into_iter().map(|finding| finding.cause).collect()
     };
     assert_eq!(
-        causes(&|facts, examined| {
+        causes(&|facts, diagnostics| {
             facts.namenodes[2].status = Err("refused".to_owned());
-            examined.remove(&facts.namenodes[2].address);
+            diagnostics.remove(&facts.namenodes[2].address);
         }),
         [Cause::LostNamenode]
     );
@@ -134,22 +137,22 @@ fn each_fault_maps_to_its_cause() {
         [Cause::StalledNamenode]
     );
     assert_eq!(
-        causes(&|_, examined| change_all(examined, |view| view.datanodes[2].returns = 3)),
+        causes(&|_, diagnostics| change_all(diagnostics, |view| view.datanodes[2].returns = 3)),
         [Cause::FlappingDatanode]
     );
     assert_eq!(causes(&|facts, _| datanode(facts, 2).liveness = Liveness::Dead), [Cause::LostDatanode]);
-    let returns = |facts: &mut Facts, examined: &mut BTreeMap<_, _>| {
+    let make_flapping = |facts: &mut Facts, diagnostics: &mut BTreeMap<_, _>| {
         datanode(facts, 2).liveness = Liveness::Suspect;
-        change_all(examined, |view| view.datanodes[2].returns = 9);
+        change_all(diagnostics, |view| view.datanodes[2].returns = 9);
     };
-    assert_eq!(causes(&returns), [Cause::LostDatanode, Cause::FlappingDatanode]);
+    assert_eq!(causes(&make_flapping), [Cause::LostDatanode, Cause::FlappingDatanode]);
     assert_eq!(
-        causes(&|_, examined| change_all(examined, |view| view.datanodes[1].pause = Duration::from_secs(4))),
+        causes(&|_, diagnostics| change_all(diagnostics, |view| view.datanodes[1].pause = Duration::from_secs(4))),
         [Cause::SlowDatanode]
     );
     assert_eq!(causes(&|facts, _| datanode(facts, 0).storages[0].free = ByteSize::gib(4)), [Cause::FullVolume]);
-    let bad = ScrubPass { pass: 1, checked: ByteSize::ZERO, bytes: ByteSize::ZERO, bad: 2, ended: true };
-    assert_eq!(causes(&|facts, _| datanode(facts, 0).storages[0].scrub = Some(bad)), [Cause::DamagedReplicas]);
+    let scrub_pass = ScrubPass { pass: 1, checked: ByteSize::ZERO, bytes: ByteSize::ZERO, bad: 2, ended: true };
+    assert_eq!(causes(&|facts, _| datanode(facts, 0).storages[0].scrub = Some(scrub_pass)), [Cause::DamagedReplicas]);
     assert_eq!(causes(&|facts, _| datanode(facts, 1).rack = "/default".to_owned()), [Cause::WrongRackMap]);
     assert_eq!(
         causes(&|facts, _| {
@@ -162,17 +165,17 @@ fn each_fault_maps_to_its_cause() {
 
 #[test]
 fn skewed_clock_is_found_even_on_leader() {
-    let datanode = findings_after(|_, examined| change_all(examined, |view| view.datanodes[0].skew = Some(HOUR)));
+    let datanode = findings_after(|_, diagnostics| change_all(diagnostics, |view| view.datanodes[0].skew = Some(HOUR)));
     assert!(
         matches!(&datanode[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
         if what == "the clock of datanode 1 (dn1) is 1h ahead of the others"),
         "{datanode:?}"
     );
     // If the leader's clock is wrong, it measures a skew for every datanode.
-    let leader = findings_after(|_, examined| {
-        let view = examined.get_mut("127.0.0.1:8021").expect("the namenode exists");
+    let leader = findings_after(|_, diagnostics| {
+        let view = diagnostics.get_mut("127.0.0.1:8021").expect("the namenode exists");
         view.skew += HOUR;
-        view.datanodes.iter_mut().for_each(|observed| observed.skew = Some(-HOUR));
+        view.datanodes.iter_mut().for_each(|observation| observation.skew = Some(-HOUR));
     });
     assert!(
         matches!(&leader[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
@@ -183,13 +186,14 @@ fn skewed_clock_is_found_even_on_leader() {
 
 #[test]
 fn minority_version_is_reported() {
-    let older =
-        findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = "ashlar-0".to_owned()));
-    assert_eq!(older[0].cause, Cause::VersionSkew);
-    assert_eq!(older[0].what, "datanode 2 (dn2) runs ashlar-0, the others ashlar-1");
-    let unreported =
-        findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = String::new()));
-    assert!(unreported[0].what.contains("an unknown version"), "{unreported:?}");
+    let old_version_findings = findings_after(|_, diagnostics| {
+        change_all(diagnostics, |view| view.datanodes[1].version = "ashlar-0".to_owned())
+    });
+    assert_eq!(old_version_findings[0].cause, Cause::VersionSkew);
+    assert_eq!(old_version_findings[0].what, "datanode 2 (dn2) runs ashlar-0, the others ashlar-1");
+    let no_version_findings =
+        findings_after(|_, diagnostics| change_all(diagnostics, |view| view.datanodes[1].version = String::new()));
+    assert!(no_version_findings[0].what.contains("an unknown version"), "{no_version_findings:?}");
 }
 
 #[test]
@@ -202,11 +206,13 @@ fn stuck_files_are_reported() {
         recovering,
         nodes: vec![NodeId::new(1), NodeId::new(2)],
     };
-    let held = findings_after(|_, examined| change_all(examined, |view| view.stuck = vec![file(false)]));
-    assert_eq!(held[0].what, "/a/b is held by a writer that has been silent for 40s: host:1");
-    assert_eq!(held[0].commands, ["ashlar fs recover -f /a/b"]);
-    let lost = findings_after(|_, examined| change_all(examined, |view| view.stuck = vec![file(true)]));
-    assert!(lost[0].what.contains("is on datanodes 1, 2 only"), "{lost:?}");
+    let lease_findings =
+        findings_after(|_, diagnostics| change_all(diagnostics, |view| view.stuck = vec![file(false)]));
+    assert_eq!(lease_findings[0].what, "/a/b is held by a writer that has been silent for 40s: host:1");
+    assert_eq!(lease_findings[0].commands, ["ashlar fs recover -f /a/b"]);
+    let recovery_findings =
+        findings_after(|_, diagnostics| change_all(diagnostics, |view| view.stuck = vec![file(true)]));
+    assert!(recovery_findings[0].what.contains("is on datanodes 1, 2 only"), "{recovery_findings:?}");
 }
 
 #[test]
@@ -257,9 +263,9 @@ fn blocked_decommission_is_reported_with_reason() {
         &decommission(Tally { waiting: 9, ..Tally::default() })[..],
         [HealthFinding { cause: Cause::TooFewDatanodes, .. }]
     ));
-    let stuck = decommission(Tally { no_target: 2, ..Tally::default() });
-    assert_eq!(stuck[0].what, "datanode 2 (dn2) cannot leave: 2 blocks that no other datanode in service can take");
-    assert_eq!(stuck[0].commands, ["ashlar admin job ls", "ashlar admin recommission 2"]);
+    let findings = decommission(Tally { no_target: 2, ..Tally::default() });
+    assert_eq!(findings[0].what, "datanode 2 (dn2) cannot leave: 2 blocks that no other datanode in service can take");
+    assert_eq!(findings[0].commands, ["ashlar admin job ls", "ashlar admin recommission 2"]);
 }
 
 pub(super) fn paused(name: &str) -> BackgroundTask {
@@ -275,7 +281,7 @@ pub(super) fn paused(name: &str) -> BackgroundTask {
     }
 }
 
-fn refusing(is_full: bool) -> Writable {
+fn refused_writes(is_full: bool) -> Writable {
     let refusal = Some(WriteRefusal { is_full, reason: "no host".to_owned() });
     Writable {
         replication: 3,
@@ -303,7 +309,7 @@ fn only_a_paused_repair_explains_too_few_replicas() {
 
 #[test]
 fn blocking_maintenance_is_reported_with_remedy() {
-    let mut cluster = Assessment { writable: Some(refusing(false)), ..healthy().into() };
+    let mut cluster = Assessment { writable: Some(refused_writes(false)), ..healthy().into() };
     for index in [0, 1] {
         datanode(&mut cluster.facts, index).service = Service::Maintenance { until: types::Timestamp::EPOCH };
     }
@@ -355,14 +361,14 @@ fn isolated_namenode_does_not_count_toward_majority() {
 }
 
 /// Injects a fault, and returns whether it reduces availability or redundancy.
-fn inject(cluster: &mut Assessment, fault: u8, index: usize) -> bool {
+fn inject_fault(cluster: &mut Assessment, fault: u8, index: usize) -> bool {
     match fault {
         0 => cluster.facts.namenodes[index].status = Err("refused".to_owned()),
         1 => datanode(&mut cluster.facts, index).liveness = Liveness::Dead,
         2 => datanode(&mut cluster.facts, index).storages[0].failed = true,
         3 => datanode(&mut cluster.facts, index).storages[0].free = ByteSize::ZERO,
         4 => datanode(&mut cluster.facts, index).service = Service::Maintenance { until: types::Timestamp::EPOCH },
-        5 => cluster.writable = Some(refusing(index == 0)),
+        5 => cluster.writable = Some(refused_writes(index == 0)),
         6 if cluster.facts.namenodes[1].status.is_ok() => under_replicate(&mut cluster.facts),
         _ => {
             cluster.tasks.push(paused(["repair", "trash", "compaction"][index]));
@@ -378,10 +384,10 @@ proptest! {
     #[test]
     fn health_matches_worst_finding(faults in prop::collection::vec((0_u8..8, 0_usize..3), 0..6)) {
         let mut cluster = Assessment::from(healthy());
-        let harmful = faults.into_iter().filter(|(fault, index)| inject(&mut cluster, *fault, *index)).count();
+        let harmful_count = faults.into_iter().filter(|(fault, index)| inject_fault(&mut cluster, *fault, *index)).count();
         let (health, reasons) = cluster.health();
         let findings = cluster.findings();
-        prop_assert_eq!(health == Health::Healthy, harmful == 0);
+        prop_assert_eq!(health == Health::Healthy, harmful_count == 0);
         prop_assert_eq!(health, findings.iter().map(|finding| finding.severity.into()).max().unwrap_or(Health::Healthy));
         for reason in reasons {
             prop_assert!(findings.iter().any(|finding| finding.what == reason || finding.explains.contains(&reason)), "{reason}");
@@ -391,13 +397,13 @@ proptest! {
 
 #[test]
 fn failed_probe_blames_network_unless_disk_is_full() {
-    let way_out = |code: types::Code| {
+    let remedy = |code: types::Code| {
         let mut cluster = Assessment::from(healthy());
         cluster.failed_writes.insert(NodeId::new(3), types::Rejection::new(code, "it failed"));
         cluster.findings().into_iter().find(|finding| finding.cause == Cause::FailedWrite).expect("a finding").way_out
     };
-    assert!(way_out(types::Code::TimedOut).contains("MTU"));
-    assert!(way_out(types::Code::NoSpace).starts_with("free space"));
+    assert!(remedy(types::Code::TimedOut).contains("MTU"));
+    assert!(remedy(types::Code::NoSpace).starts_with("free space"));
 }
 
 /// Returns a healthy cluster with further datanodes, which are dead.
@@ -417,16 +423,16 @@ fn with_dead_datanodes(count: u64, per_rack: u64) -> Assessment {
 
 #[test]
 fn many_lost_datanodes_are_grouped_by_rack_and_abridged() {
-    let lost = |count, per_rack| {
+    let descriptions = |count, per_rack| {
         let findings = with_dead_datanodes(count, per_rack).findings().into_iter();
         findings.filter(|finding| finding.cause == Cause::LostDatanode).map(|finding| finding.what).collect::<Vec<_>>()
     };
-    assert_eq!(lost(6, 20).len(), 6);
+    assert_eq!(descriptions(6, 20).len(), 6);
     assert_eq!(
-        lost(7, 20),
+        descriptions(7, 20),
         ["7 of the 7 datanodes in rack /lost0 are dead: datanode 100 (dn1), datanode 101 (dn1) and 5 more"]
     );
-    assert_eq!(lost(50, 1).len(), 50);
+    assert_eq!(descriptions(50, 1).len(), 50);
     let (_, reasons) = with_dead_datanodes(50, 1).health();
     assert_eq!(reasons[2..], ["48 more findings of the kind \"lost datanode\"", "4 blocks with too few replicas"]);
 }

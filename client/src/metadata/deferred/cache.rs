@@ -169,24 +169,28 @@ impl DelegationCache {
     }
 
     /// Caches a namenode's reply about a target. Cached state is kept, because it may be newer.
-    pub(super) fn record_reply(&mut self, target: &CacheTarget, found: Option<&v1::Attributes>) {
+    pub(super) fn record_reply(&mut self, target: &CacheTarget, attributes: Option<&v1::Attributes>) {
         let Some(node) = self.nodes.get_mut(&target.base()) else { return };
-        let is_covered =
-            |found: &v1::Attributes| found.kind() != v1::Kind::Directory && found.links == 1 && !found.writing;
+        let is_covered = |attributes: &v1::Attributes| {
+            attributes.kind() != v1::Kind::Directory && attributes.links == 1 && !attributes.writing
+        };
         match (target, &node.body) {
             (CacheTarget::Inode(_), body) => {
-                let found = found.filter(|found| matches!(body, CachedContent::Directory(_)) || is_covered(found));
-                node.attributes = node.attributes.take().or_else(|| found.cloned().map(Box::new));
+                let attributes = attributes
+                    .filter(|attributes| matches!(body, CachedContent::Directory(_)) || is_covered(attributes));
+                node.attributes = node.attributes.take().or_else(|| attributes.cloned().map(Box::new));
             }
             (CacheTarget::Name(inode, name), CachedContent::Directory(directory))
                 if directory.get(name) == Dentry::Unknown =>
             {
                 let root = node.root;
-                let dentry = match found {
+                let dentry = match attributes {
                     None => Dentry::Absent,
-                    Some(found) if is_covered(found) && !self.nodes.contains_key(&InodeId::new(found.inode)) => {
-                        self.insert(root, found.clone(), CachedContent::Unknown);
-                        Dentry::Inode(InodeId::new(found.inode))
+                    Some(attributes)
+                        if is_covered(attributes) && !self.nodes.contains_key(&InodeId::new(attributes.inode)) =>
+                    {
+                        self.insert(root, attributes.clone(), CachedContent::Unknown);
+                        Dentry::Inode(InodeId::new(attributes.inode))
                     }
                     Some(_) => Dentry::Unknown,
                 };
@@ -197,14 +201,13 @@ impl DelegationCache {
     }
 
     /// Caches the content from the reply to an `Open` at `offset`.
-    pub(super) fn cache_content(&mut self, inode: InodeId, offset: u64, opened: &v1::Opened) {
+    pub(super) fn cache_content(&mut self, inode: InodeId, offset: u64, reply: &v1::Opened) {
         if let Some(CachedInode { attributes: Some(file), body: body @ CachedContent::Unknown, .. }) =
             self.nodes.get_mut(&inode)
         {
-            let is_short =
-                offset == 0 && opened.known_to >= file.length && opened.blocks.len() <= MAX_TRUNCATED_EXTENTS;
-            *body = opened.inline.clone().map_or(CachedContent::Blocks { is_short }, CachedContent::Inline);
-            self.charge(inode, opened.inline.as_ref().map_or(0, Vec::len));
+            let is_short = offset == 0 && reply.known_to >= file.length && reply.blocks.len() <= MAX_TRUNCATED_EXTENTS;
+            *body = reply.inline.clone().map_or(CachedContent::Blocks { is_short }, CachedContent::Inline);
+            self.charge(inode, reply.inline.as_ref().map_or(0, Vec::len));
         }
     }
 
@@ -236,8 +239,8 @@ impl DelegationCache {
         match (target, &mut node.body) {
             (CacheTarget::Inode(inode), CachedContent::Directory(_)) => self.evict(root, *inode),
             (CacheTarget::Name(inode, name), CachedContent::Directory(directory)) => {
-                if let Dentry::Inode(named) = directory.get(name) {
-                    self.evict(root, named);
+                if let Dentry::Inode(child) = directory.get(name) {
+                    self.evict(root, child);
                 }
                 self.evictions.any = true;
                 self.set_name(*inode, name, Dentry::Unknown);
@@ -247,9 +250,9 @@ impl DelegationCache {
     }
 
     pub(super) fn end_delegations(&mut self, should_end: impl Fn(&Delegation) -> bool) {
-        let ending: Vec<_> =
+        let roots: Vec<_> =
             self.delegations.iter().filter(|(_, delegation)| should_end(delegation)).map(|(root, _)| *root).collect();
-        ending.into_iter().for_each(|root| self.evict(root, root));
+        roots.into_iter().for_each(|root| self.evict(root, root));
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -257,24 +260,24 @@ impl DelegationCache {
     }
 
     /// Evicts everything but directories.
-    pub(super) fn trim(&mut self, now: CommandTicket) {
+    pub(super) fn trim(&mut self, ticket: CommandTicket) {
         self.evictions.any = true;
         self.nodes.retain(|_, node| matches!(node.body, CachedContent::Directory(_)));
-        self.delegations.values_mut().for_each(|delegation| (delegation.bytes, delegation.since) = (0, now));
-        let kept = self.nodes.keys().copied().collect();
+        self.delegations.values_mut().for_each(|delegation| (delegation.bytes, delegation.since) = (0, ticket));
+        let directories = self.nodes.keys().copied().collect();
         for node in self.nodes.values_mut() {
             if let (CachedContent::Directory(directory), Some(delegation)) =
                 (&mut node.body, self.delegations.get_mut(&node.root))
             {
-                delegation.bytes += directory.trim(&kept);
+                delegation.bytes += directory.trim(&directories);
             }
         }
     }
 
     /// Evicts an inode and its descendants from the delegation of `root`.
-    fn evict(&mut self, root: InodeId, top: InodeId) {
+    fn evict(&mut self, root: InodeId, subtree: InodeId) {
         self.evictions.any = true;
-        let mut stack = vec![top];
+        let mut stack = vec![subtree];
         while let Some(inode) = stack.pop() {
             if self.nodes.get(&inode).is_some_and(|node| node.root == root)
                 && let Some(CachedInode { body: CachedContent::Directory(directory), .. }) = self.nodes.remove(&inode)
@@ -282,8 +285,10 @@ impl DelegationCache {
                 stack.extend(directory.inodes());
             }
         }
-        if top == root {
-            self.evictions.delegations.extend(self.delegations.remove(&root).map(|ended| (root, ended.session)));
+        if subtree == root {
+            self.evictions
+                .delegations
+                .extend(self.delegations.remove(&root).map(|delegation| (root, delegation.session)));
         }
         if self.nodes.is_empty() {
             self.nodes.shrink_to_fit();

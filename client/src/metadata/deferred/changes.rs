@@ -79,49 +79,51 @@ impl LocalChange<'_> {
 
     fn mkdir(&mut self, op: &v1::Mkdir) -> Result<InodeId, CacheMiss> {
         let entry = self.entry(op.place.as_ref())?;
-        let mut new = self.new_inode(&entry, v1::Kind::Directory, op.ownership)?;
-        require(self.stays_covered(&new))?;
-        new.mode |= self.attributes(entry.directory)?.mode & SETGID;
-        let new = v1::Attributes { links: 2, usage: Some(v1::Usage::default()), ..new };
+        let mut new_attributes = self.new_inode(&entry, v1::Kind::Directory, op.ownership)?;
+        require(self.stays_covered(&new_attributes))?;
+        new_attributes.mode |= self.attributes(entry.directory)?.mode & SETGID;
+        let new_attributes = v1::Attributes { links: 2, usage: Some(v1::Usage::default()), ..new_attributes };
         let directory = CachedDirectory::new(Some(entry.directory), Some(0));
-        Ok(self.create(&entry, new, CachedContent::Directory(directory)))
+        Ok(self.create(&entry, new_attributes, CachedContent::Directory(directory)))
     }
 
     fn symlink(&mut self, op: &v1::MakeSymlink) -> Result<InodeId, CacheMiss> {
         require((1..=MAX_SYMLINK_TARGET).contains(&op.target.len()) && !op.target.contains(&0))?;
         let entry = self.entry(op.place.as_ref())?;
-        let new = self.new_inode(&entry, v1::Kind::Symlink, op.ownership)?;
-        let new = v1::Attributes { mode: 0o777, length: op.target.len() as u64, target: op.target.clone(), ..new };
+        let new_attributes = self.new_inode(&entry, v1::Kind::Symlink, op.ownership)?;
+        let new_attributes =
+            v1::Attributes { mode: 0o777, length: op.target.len() as u64, target: op.target.clone(), ..new_attributes };
         self.cache.charge(self.root, op.target.len());
-        Ok(self.create(&entry, new, CachedContent::Unknown))
+        Ok(self.create(&entry, new_attributes, CachedContent::Unknown))
     }
 
     fn open_handle(&mut self, op: &v1::OpenHandle) -> Result<InodeId, CacheMiss> {
         let inode = if let Some(create) = &op.create {
             require(create.layout.as_ref().is_none_or(|layout| *layout == v1::Layout::default()))?;
             let entry = self.entry(op.place.as_ref())?;
-            let new = self.new_inode(&entry, v1::Kind::File, create.ownership)?;
+            let new_attributes = self.new_inode(&entry, v1::Kind::File, create.ownership)?;
             let grant = &self.delegation().grant;
             let &v1::Layout { replication, block_size, .. } = grant.layout.as_ref().ok_or(CacheMiss::Unsupported)?;
             let spread = grant.spread;
             let storage_class = grant.storage_class.clone();
-            let new = v1::Attributes { replication, block_size, spread, storage_class, ..new };
-            self.create(&entry, new, CachedContent::Inline(Vec::new()))
+            let new_attributes = v1::Attributes { replication, block_size, spread, storage_class, ..new_attributes };
+            self.create(&entry, new_attributes, CachedContent::Inline(Vec::new()))
         } else {
             let place = op.place.as_ref();
-            let (inode, attributes) = if op.is_writer { self.writable(place)? } else { self.existing(place)? };
+            let (inode, attributes) =
+                if op.is_writer { self.writable_file(place)? } else { self.existing_inode(place)? };
             require(attributes.kind() == v1::Kind::File && !op.read && !op.write)?;
             inode
         };
-        self.node(inode).is_open = true;
+        self.cached_inode(inode).is_open = true;
         Ok(inode)
     }
 
     fn link(&mut self, op: &v1::Link) -> Result<InodeId, CacheMiss> {
-        let (inode, attributes) = self.existing(op.from.as_ref())?;
+        let (inode, attributes) = self.existing_inode(op.from.as_ref())?;
         let to = self.entry(op.to.as_ref())?;
         require(attributes.kind() != v1::Kind::Directory && attributes.links < WATCHED_NAMES && to.inode.is_none())?;
-        self.change(inode).links += 1;
+        self.mark_changed(inode).links += 1;
         self.attach(&to, inode);
         Ok(inode)
     }
@@ -138,11 +140,11 @@ impl LocalChange<'_> {
             )?;
             self.effects.moved_directory = Some(inode);
         }
-        if let Some(replaced) = to.inode {
-            require(op.overwrite && replaced != inode && !self.is_directory(replaced))?;
-            self.unlink(replaced);
+        if let Some(replaced_inode) = to.inode {
+            require(op.overwrite && replaced_inode != inode && !self.is_directory(replaced_inode))?;
+            self.unlink(replaced_inode);
         }
-        self.change(inode);
+        self.mark_changed(inode);
         self.detach(&from, inode);
         self.attach(&to, inode);
         Ok(inode)
@@ -163,7 +165,7 @@ impl LocalChange<'_> {
     }
 
     fn set_attr(&mut self, op: &v1::SetAttr) -> Result<InodeId, CacheMiss> {
-        let (inode, old) = self.existing(op.place.as_ref())?;
+        let (inode, old) = self.existing_inode(op.place.as_ref())?;
         require(self.caller.may(old, 0) && op.replication.is_none())?;
         let now = |requested: bool| (requested || op.touch).then_some(self.time);
         let new = v1::Attributes {
@@ -179,19 +181,20 @@ impl LocalChange<'_> {
         require(match old.kind() {
             _ if (op.mode, op.uid, op.gid) == (None, None, None) => true,
             v1::Kind::Directory => {
-                let settable = if self.may_own(new.uid, new.gid) { BASIC_MODE_BITS | SETGID } else { BASIC_MODE_BITS };
+                let settable_bits =
+                    if self.may_own(new.uid, new.gid) { BASIC_MODE_BITS | SETGID } else { BASIC_MODE_BITS };
                 // Other sessions may hold delegations below a directory that was not created locally, unless it has no
                 // subdirectories.
                 let is_private =
                     (inode != self.root || old.links == 2 && !old.access_acl) && !self.has_delegations_below(inode);
-                is_private && op.mode.is_none_or(|mode| mode & !settable == 0) && self.stays_covered(&new)
+                is_private && op.mode.is_none_or(|mode| mode & !settable_bits == 0) && self.stays_covered(&new)
             }
             v1::Kind::Symlink if op.mode.is_some() => false,
             _ => has_basic_permissions(old) && has_basic_permissions(&new),
         })?;
         self.effects.changes_rights =
             new.kind() == v1::Kind::Directory && (new.mode, new.uid, new.gid) != (old.mode, old.uid, old.gid);
-        *self.change(inode) = new;
+        *self.mark_changed(inode) = new;
         Ok(inode)
     }
 
@@ -200,7 +203,7 @@ impl LocalChange<'_> {
         require(op.name == b"system.posix_acl_access" && op.mode() == v1::XattrMode::Any)?;
         let acl =
             Acl::of_xattr(&op.value).ok().flatten().filter(|acl| !acl.is_extended()).ok_or(CacheMiss::Unsupported)?;
-        let (_, old) = self.existing(op.place.as_ref())?;
+        let (_, old) = self.existing_inode(op.place.as_ref())?;
         let chmod =
             v1::SetAttr { place: op.place.clone(), mode: Some(old.mode & !0o777 | acl.mode()), ..Default::default() };
         self.replace_with_set_attr(chmod)
@@ -208,7 +211,9 @@ impl LocalChange<'_> {
 
     /// Applies the removal of a default ACL, which `cp -p` sends for each directory. Covered directories have none.
     fn remove_default_acl(&mut self, op: &v1::RemoveXattr) -> Result<InodeId, CacheMiss> {
-        require(op.name == b"system.posix_acl_default" && self.is_directory(self.existing(op.place.as_ref())?.0))?;
+        require(
+            op.name == b"system.posix_acl_default" && self.is_directory(self.existing_inode(op.place.as_ref())?.0),
+        )?;
         self.replace_with_set_attr(v1::SetAttr { place: op.place.clone(), ..Default::default() })
     }
 
@@ -224,13 +229,13 @@ impl LocalChange<'_> {
         if let [block] = &op.blocks[..] {
             require((edit.offset, edit.block_offset, edit.block, edit.length) == (0, 0, block.block, block.length))?;
             require((1..=MAX_DEFERRED_BLOCK).contains(&block.length))?;
-            let (inode, file) = self.writable(op.place.as_ref())?;
+            let (inode, file) = self.writable_file(op.place.as_ref())?;
             require((file.length, file.holes) == (0, 0) && block.length <= file.block_size)?;
             self.effects.raw_bytes = BLOCK_COST;
             return Ok(self.finish_write(inode, (CachedContent::Blocks { is_short: true }, block.length), op.terms, 0));
         }
         require(op.blocks.is_empty() && !edit.content.is_empty())?;
-        let (inode, _) = self.writable(op.place.as_ref())?;
+        let (inode, _) = self.writable_file(op.place.as_ref())?;
         let mut content = self.inline_content(inode)?;
         let start = edit.offset.saturating_add(if op.append { content.len() as u64 } else { 0 });
         let length = start.saturating_add(edit.content.len() as u64).max(content.len() as u64);
@@ -243,7 +248,7 @@ impl LocalChange<'_> {
     /// Sets the length of an inline file, or empties a short file in blocks.
     fn truncate(&mut self, op: &v1::Truncate) -> Result<Reply, CacheMiss> {
         require(op.length <= self.delegation().grant.inline_max)?;
-        let (inode, file) = self.writable(op.place.as_ref())?;
+        let (inode, file) = self.writable_file(op.place.as_ref())?;
         if (op.length, file.holes) == (0, 0) {
             match self.cache.nodes[&inode].body {
                 // Only the namenodes know whether such a file accepts inline content afterwards.
@@ -304,15 +309,15 @@ impl LocalChange<'_> {
         (self.attributes(directory).ok()?.links > 2).then_some(CoveredEntry { directory, name, inode: Some(inode) })
     }
 
-    fn existing(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
+    fn existing_inode(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
         let target = place.and_then(CacheTarget::from_place).ok_or(CacheMiss::Unsupported)?;
         let attributes = self.cache.lookup(self.root, &target)?.ok_or(CacheMiss::Unsupported)?;
         Ok((InodeId::new(attributes.inode), attributes))
     }
 
     /// Returns a file whose content the caller may change.
-    fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
-        let (inode, attributes) = self.existing(place)?;
+    fn writable_file(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
+        let (inode, attributes) = self.existing_inode(place)?;
         let required_bits = if self.cache.nodes[&inode].is_open { 0 } else { 0o200 };
         require(
             attributes.kind() == v1::Kind::File
@@ -356,15 +361,15 @@ impl LocalChange<'_> {
         })
     }
 
-    fn node(&mut self, inode: InodeId) -> &mut CachedInode {
+    fn cached_inode(&mut self, inode: InodeId) -> &mut CachedInode {
         self.cache.nodes.get_mut(&inode).expect("the inode is cached")
     }
 
     /// Records an inode as changed, updates its ctime, and returns its attributes for modification.
-    fn change(&mut self, inode: InodeId) -> &mut v1::Attributes {
+    fn mark_changed(&mut self, inode: InodeId) -> &mut v1::Attributes {
         self.effects.changed.push(inode);
         let time = self.time;
-        let attributes = self.node(inode).attributes.as_deref_mut().expect("the attributes are cached");
+        let attributes = self.cached_inode(inode).attributes.as_deref_mut().expect("the attributes are cached");
         attributes.ctime = time;
         attributes
     }
@@ -392,14 +397,14 @@ impl LocalChange<'_> {
     /// Sets an entry, updates the times of its directory, and returns the directory's attributes.
     fn set_name(&mut self, entry: &CoveredEntry, dentry: Dentry) -> &mut v1::Attributes {
         self.cache.set_name(entry.directory, &entry.name, dentry);
-        let directory = self.change(entry.directory);
+        let directory = self.mark_changed(entry.directory);
         directory.mtime = directory.ctime;
         directory
     }
 
     /// Decrements the link count. An inode without names is evicted, because no delegation covers it.
     fn unlink(&mut self, inode: InodeId) {
-        let attributes = self.change(inode);
+        let attributes = self.mark_changed(inode);
         attributes.links -= 1;
         if attributes.links == 0 || self.is_directory(inode) {
             self.cache.nodes.remove(&inode);
@@ -417,8 +422,8 @@ impl LocalChange<'_> {
         if let CachedContent::Inline(content) = &body {
             self.cache.charge(inode, content.len());
         }
-        self.node(inode).body = body;
-        let attributes = self.change(inode);
+        self.cached_inode(inode).body = body;
+        let attributes = self.mark_changed(inode);
         attributes.length = length;
         attributes.mtime = terms.and_then(|terms| terms.mtime).unwrap_or(attributes.ctime);
         let attributes = attributes.clone();

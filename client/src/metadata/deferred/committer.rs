@@ -45,23 +45,25 @@ impl Deferral {
     async fn commit_all(&self, metadata: &Metadata) {
         loop {
             let now = clock::now();
-            let (batch, next) = {
+            let (batch, next_wakeup) = {
                 let mut state = self.state();
                 let expiry = state.expire(now);
-                let due = state.queue.due();
-                let batch = due.filter(|due| *due <= now).and_then(|_| state.queue.batch(state.reservation.unused()));
-                (batch, expiry.into_iter().chain(due).min())
+                let deadline = state.queue.due();
+                let batch = deadline
+                    .filter(|deadline| *deadline <= now)
+                    .and_then(|_| state.queue.batch(state.reservation.unused()));
+                (batch, expiry.into_iter().chain(deadline).min())
             };
-            match (batch, next) {
+            match (batch, next_wakeup) {
                 (Some(batch), _) => self.commit(metadata, batch).await,
-                (None, Some(next)) => drop(tokio::time::timeout(next - now, self.wake.notified()).await),
+                (None, Some(next_wakeup)) => drop(tokio::time::timeout(next_wakeup - now, self.wake.notified()).await),
                 (None, None) => self.wake.notified().await,
             }
         }
     }
 
     async fn commit(&self, metadata: &Metadata, DeferredBatch { session, commit, items }: DeferredBatch) {
-        let sent = clock::now();
+        let sent_at = clock::now();
         let changes = commit.changes.len();
         let result = if changes == 0 && commit.returned.is_empty() {
             Ok((Reply::Committed(v1::Committed::default()), session))
@@ -76,10 +78,10 @@ impl Deferral {
         let mut watches = Vec::new();
         let (loss, completed) = {
             let mut state = self.state();
-            state.reservation.update(reply.reservation, sent..clock::now());
+            state.reservation.update(reply.reservation, sent_at..clock::now());
             for item in state.queue.pop(items, reply.applied as usize) {
                 match item {
-                    DeferredItem::Change(change) => state.confirm(InodeId::new(change.0.directory), sent),
+                    DeferredItem::Change(change) => state.confirm(InodeId::new(change.0.directory), sent_at),
                     DeferredItem::Watch(inode, principal) => watches.push(watch(metadata, inode, principal)),
                     DeferredItem::Return(_) => {}
                 }

@@ -29,7 +29,7 @@ pub(super) struct CachedDirectory {
     pub(super) parent: Option<InodeId>,
     names: BTreeMap<Vec<u8>, Dentry>,
     /// Hashes of names that were dropped to save memory. With them, a new name needs no lookup however large the directory gets.
-    trimmed: HashSet<u64>,
+    trimmed_hashes: HashSet<u64>,
     /// Whether all other names are known to be absent.
     is_complete: bool,
     /// While the directory is read in pages, `names` has all entries up to this one.
@@ -42,7 +42,7 @@ impl CachedDirectory {
     pub(super) fn new(parent: Option<InodeId>, entries: Option<u64>) -> Self {
         let cursor = entries.filter(|entries| (1..=MAX_LISTED).contains(entries)).map(|_| Vec::new());
         let is_complete = entries == Some(0);
-        Self { parent, names: BTreeMap::new(), trimmed: HashSet::new(), is_complete, cursor, misses: 0 }
+        Self { parent, names: BTreeMap::new(), trimmed_hashes: HashSet::new(), is_complete, cursor, misses: 0 }
     }
 
     pub(super) const fn is_listing(&self) -> bool {
@@ -70,16 +70,16 @@ impl CachedDirectory {
     }
 
     pub(super) fn get(&self, name: &[u8]) -> Dentry {
-        self.names.get(name).copied().unwrap_or_else(|| self.default_of(name))
+        self.names.get(name).copied().unwrap_or_else(|| self.default_dentry(name))
     }
 
-    fn default_of(&self, name: &[u8]) -> Dentry {
-        if self.is_complete && !self.trimmed.contains(&hash(name)) { Dentry::Absent } else { Dentry::Unknown }
+    fn default_dentry(&self, name: &[u8]) -> Dentry {
+        if self.is_complete && !self.trimmed_hashes.contains(&hash(name)) { Dentry::Absent } else { Dentry::Unknown }
     }
 
     /// Sets the entry of a name, and returns whether the map has grown.
     pub(super) fn set(&mut self, name: &[u8], dentry: Dentry) -> bool {
-        if dentry == Dentry::Absent && self.default_of(name) == Dentry::Absent {
+        if dentry == Dentry::Absent && self.default_dentry(name) == Dentry::Absent {
             self.names.remove(name);
             return false;
         }
@@ -88,7 +88,7 @@ impl CachedDirectory {
 
     /// Returns all names, or `None` if the directory may have others.
     pub(super) fn all_names(&self) -> Option<&BTreeMap<Vec<u8>, Dentry>> {
-        (self.is_complete && self.trimmed.is_empty()).then_some(&self.names)
+        (self.is_complete && self.trimmed_hashes.is_empty()).then_some(&self.names)
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -99,17 +99,17 @@ impl CachedDirectory {
         self.names.values().filter_map(|dentry| if let Dentry::Inode(inode) = dentry { Some(*inode) } else { None })
     }
 
-    /// Drops all names except those of the inodes in `kept`. Returns the remaining memory in bytes.
-    pub(super) fn trim(&mut self, kept: &HashSet<InodeId>) -> usize {
+    /// Drops all names except those of `retained_inodes`. Returns the remaining memory in bytes.
+    pub(super) fn trim(&mut self, retained_inodes: &HashSet<InodeId>) -> usize {
         self.cursor = None;
         self.names.retain(|name, dentry| {
-            let is_kept = matches!(dentry, Dentry::Inode(inode) if kept.contains(inode));
+            let is_kept = matches!(dentry, Dentry::Inode(inode) if retained_inodes.contains(inode));
             if !is_kept && self.is_complete {
-                self.trimmed.insert(hash(name));
+                self.trimmed_hashes.insert(hash(name));
             }
             is_kept
         });
-        self.names.len() * ENTRY_BYTES + self.trimmed.len() * HASH_BYTES
+        self.names.len() * ENTRY_BYTES + self.trimmed_hashes.len() * HASH_BYTES
     }
 }
 
@@ -129,8 +129,8 @@ mod tests {
         directory.set(b"file", Dentry::Inode(file));
         directory.set(b"kept", Dentry::Inode(subdirectory));
         assert_eq!(directory.trim(&[subdirectory].into()), ENTRY_BYTES + HASH_BYTES);
-        let found = [b"file", b"kept", b"none"].map(|name| directory.get(name));
-        assert_eq!(found, [Dentry::Unknown, Dentry::Inode(subdirectory), Dentry::Absent]);
+        let dentries = [b"file", b"kept", b"none"].map(|name| directory.get(name));
+        assert_eq!(dentries, [Dentry::Unknown, Dentry::Inode(subdirectory), Dentry::Absent]);
         directory.set(b"kept", Dentry::Absent);
         assert!(!directory.is_empty() && directory.all_names().is_none());
         directory.set(b"file", Dentry::Absent);
@@ -140,14 +140,14 @@ mod tests {
     #[test]
     fn only_contiguous_pages_complete_a_directory() {
         let mut directory = CachedDirectory::new(None, Some(2500));
-        let due =
+        let due_pages =
             |directory: &mut CachedDirectory| (0..MISSES_PER_PAGE).filter_map(|_| directory.count_miss()).collect();
         directory.record_page(b"", b"f", true);
         directory.record_page(b"g", b"z", false);
-        let pages: Vec<_> = due(&mut directory);
+        let pages: Vec<_> = due_pages(&mut directory);
         assert_eq!((pages, directory.get(b"x")), (vec![b"f".to_vec()], Dentry::Unknown));
         directory.record_page(b"f", b"z", false);
-        assert_eq!((due(&mut directory), directory.get(b"x")), (Vec::new(), Dentry::Absent));
+        assert_eq!((due_pages(&mut directory), directory.get(b"x")), (Vec::new(), Dentry::Absent));
     }
 
     #[test]

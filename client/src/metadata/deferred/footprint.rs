@@ -123,11 +123,11 @@ pub(super) struct CommandTicket(u64);
 pub(super) struct CommandLog {
     clock: CommandTicket,
     /// The commands in flight, keyed by the ticket of their start.
-    running: BTreeMap<CommandTicket, Vec<Touch>>,
+    running_commands: BTreeMap<CommandTicket, Vec<Touch>>,
     /// The ended commands with the ticket of their end, oldest first.
-    ended: VecDeque<(CommandTicket, Vec<Touch>)>,
-    /// The end of the newest command that was dropped from `ended`.
-    forgotten: CommandTicket,
+    ended_commands: VecDeque<(CommandTicket, Vec<Touch>)>,
+    /// The end of the newest command that was dropped from `ended_commands`.
+    evicted_up_to: CommandTicket,
 }
 
 impl CommandLog {
@@ -136,24 +136,29 @@ impl CommandLog {
         self.clock
     }
 
-    pub(super) fn begin(&mut self, touched: Vec<Touch>) -> CommandTicket {
+    pub(super) fn begin(&mut self, touches: Vec<Touch>) -> CommandTicket {
         let ticket = self.ticket();
-        self.running.insert(ticket, touched);
+        self.running_commands.insert(ticket, touches);
         ticket
     }
 
-    pub(super) fn end(&mut self, started: CommandTicket) {
+    pub(super) fn end(&mut self, start_ticket: CommandTicket) {
         let ticket = self.ticket();
-        let touched = self.running.remove(&started).expect("the command is running");
-        self.ended.push_back((ticket, touched));
-        if self.ended.len() > MAX_ENDED_COMMANDS {
-            (self.forgotten, _) = self.ended.pop_front().expect("the log is not empty");
+        let touches = self.running_commands.remove(&start_ticket).expect("the command is running");
+        self.ended_commands.push_back((ticket, touches));
+        if self.ended_commands.len() > MAX_ENDED_COMMANDS {
+            (self.evicted_up_to, _) = self.ended_commands.pop_front().expect("the log is not empty");
         }
     }
 
     /// Returns what may have changed since a ticket, or may still change.
     pub(super) fn touched_since(&self, ticket: CommandTicket) -> impl Iterator<Item = &Touch> {
-        let ended = self.ended.iter().rev().take_while(move |(end, _)| *end > ticket).map(|(_, touched)| touched);
-        self.running.values().chain(ended).flatten().chain((self.forgotten > ticket).then_some(&Touch::Everything))
+        let ended_commands =
+            self.ended_commands.iter().rev().take_while(move |(end, _)| *end > ticket).map(|(_, touches)| touches);
+        self.running_commands
+            .values()
+            .chain(ended_commands)
+            .flatten()
+            .chain((self.evicted_up_to > ticket).then_some(&Touch::Everything))
     }
 }

@@ -21,12 +21,12 @@ pub(super) fn serve_locally(
     query: &Op,
     target: &CacheTarget,
 ) -> Result<Result<Reply, Fault>, CacheMiss> {
-    let refused = |code: Code| Ok(Err(Fault::refused(code, code)));
+    let refusal = |code: Code| Ok(Err(Fault::refused(code, code)));
     let attributes = cache.lookup(root, target).or_else(|miss| {
         let child_root = cache.root_at(target).filter(|_| matches!(query, Op::Stat(_))).ok_or(miss)?;
         cache.attributes(child_root, child_root).map(Some)
     })?;
-    let Some(attributes) = attributes else { return refused(Code::NotFound) };
+    let Some(attributes) = attributes else { return refusal(Code::NotFound) };
     let inode = InodeId::new(attributes.inode);
     let has_no_xattrs = attributes.no_xattrs && !attributes.access_acl && attributes.kind() != v1::Kind::Symlink;
     Ok(Ok(match (query, &cache.nodes[&inode].body) {
@@ -53,7 +53,7 @@ pub(super) fn serve_locally(
             Reply::Listing(v1::Listing { entries, more: names.next().is_some() })
         }
         (Op::GetXattr(get), _) if has_no_xattrs && PUBLIC_XATTRS.contains(&&get.name[..]) => {
-            return refused(Code::NoAttribute);
+            return refusal(Code::NoAttribute);
         }
         (Op::ListXattrs(_), _) if has_no_xattrs => Reply::XattrNames(v1::XattrNames::default()),
         _ => return Err(CacheMiss::Unsupported),

@@ -30,8 +30,8 @@ pub(super) enum DeferredItem {
 
 #[derive(Debug)]
 struct QueuedItem {
-    number: u64,
-    since: Instant,
+    sequence: u64,
+    queued_at: Instant,
     session: SessionId,
     item: DeferredItem,
 }
@@ -53,33 +53,33 @@ pub(super) struct DeferredBatch {
 #[derive(Debug, Default)]
 pub(super) struct DeferredQueue {
     items: VecDeque<QueuedItem>,
-    /// The number of the newest item.
+    /// The sequence number of the newest item.
     last: u64,
-    /// The number of the newest change.
+    /// The sequence number of the newest change.
     last_change: u64,
-    /// The number of the newest item that a caller waits for.
-    awaited: u64,
+    /// The sequence number of the newest item that a caller waits for.
+    awaited_sequence: u64,
     raw_bytes: u64,
     /// Inodes whose removal is queued.
     removed: HashSet<InodeId>,
     losses: BTreeMap<InodeId, Arc<Fault>>,
     /// The last loss, until a sync of any inode has reported it.
-    unreported: Option<Arc<Fault>>,
+    unreported_loss: Option<Arc<Fault>>,
     /// The numbers of lost changes by delegated directory, until they are taken.
-    untaken: BTreeMap<InodeId, usize>,
-    lost: usize,
+    losses_by_directory: BTreeMap<InodeId, usize>,
+    lost_count: usize,
 }
 
 impl DeferredQueue {
     pub(super) fn push(&mut self, session: SessionId, item: DeferredItem) {
         self.last += 1;
-        let queued = QueuedItem { number: self.last, since: super::clock::now(), session, item };
-        if let Some((_, effects)) = queued.change() {
+        let entry = QueuedItem { sequence: self.last, queued_at: super::clock::now(), session, item };
+        if let Some((_, effects)) = entry.change() {
             self.last_change = self.last;
             self.raw_bytes += effects.raw_bytes;
             self.removed.extend(effects.removed);
         }
-        self.items.push_back(queued);
+        self.items.push_back(entry);
     }
 
     pub(super) const fn last(&self) -> u64 {
@@ -90,9 +90,9 @@ impl DeferredQueue {
         self.last_change
     }
 
-    /// Returns the number up to which nothing is queued.
+    /// Returns the sequence number up to which all items have left the queue.
     pub(super) fn completed(&self) -> u64 {
-        self.items.front().map_or(self.last, |oldest| oldest.number - 1)
+        self.items.front().map_or(self.last, |oldest| oldest.sequence - 1)
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -103,29 +103,29 @@ impl DeferredQueue {
         self.removed.contains(&inode)
     }
 
-    /// Makes the items up to `number` due immediately.
-    pub(super) fn expedite(&mut self, number: u64) {
-        self.awaited = self.awaited.max(number);
+    /// Makes the items up to `sequence` due immediately.
+    pub(super) fn expedite(&mut self, sequence: u64) {
+        self.awaited_sequence = self.awaited_sequence.max(sequence);
     }
 
     /// Returns when the next batch is to be sent.
     pub(super) fn due(&self) -> Option<Instant> {
         let oldest = self.items.front()?;
-        let is_urgent = oldest.number <= self.awaited || self.items.len() >= BATCH_CHANGES;
-        Some(if is_urgent { oldest.since } else { oldest.since + BATCH_DELAY })
+        let is_urgent = oldest.sequence <= self.awaited_sequence || self.items.len() >= BATCH_CHANGES;
+        Some(if is_urgent { oldest.queued_at } else { oldest.queued_at + BATCH_DELAY })
     }
 
-    /// Builds the next batch, or returns `None` if the queue is empty. `unused` is the lowest inode number that later
-    /// changes may get.
-    pub(super) fn batch(&self, unused: u64) -> Option<DeferredBatch> {
+    /// Builds the next batch, or returns `None` if the queue is empty. `first_unused_inode` is the lowest inode number
+    /// that later changes may get.
+    pub(super) fn batch(&self, first_unused_inode: u64) -> Option<DeferredBatch> {
         let session = self.items.front()?.session;
-        let next_inode = self.items.iter().find_map(|queued| queued.change()?.0.inode).unwrap_or(unused);
+        let next_inode = self.items.iter().find_map(|entry| entry.change()?.0.inode).unwrap_or(first_unused_inode);
         let mut commit = v1::CommitDeferred { next_inode, ..Default::default() };
         let mut items = 0;
         let mut bytes = 0;
         let mut has_watches = false;
-        for queued in self.items.iter().take(BATCH_CHANGES).take_while(|queued| queued.session == session) {
-            match &queued.item {
+        for entry in self.items.iter().take(BATCH_CHANGES).take_while(|entry| entry.session == session) {
+            match &entry.item {
                 // A refusal would also undo the return.
                 DeferredItem::Change(_) if bytes >= BATCH_BYTES || !commit.returned.is_empty() => break,
                 DeferredItem::Change(change) => {
@@ -144,42 +144,42 @@ impl DeferredQueue {
 
     /// Removes and returns up to `items` items, stopping at the first change that was not applied.
     pub(super) fn pop(&mut self, items: usize, applied: usize) -> Vec<DeferredItem> {
-        let mut changes = self.items.iter().take(items).enumerate().filter(|(_, queued)| queued.change().is_some());
+        let mut changes = self.items.iter().take(items).enumerate().filter(|(_, entry)| entry.change().is_some());
         let end = changes.nth(applied).map_or(items, |(index, _)| index);
-        let popped: Vec<_> = self.items.drain(..end).collect();
-        popped.iter().for_each(|queued| self.release(queued));
-        popped.into_iter().map(|queued| queued.item).collect()
+        let entries: Vec<_> = self.items.drain(..end).collect();
+        entries.iter().for_each(|entry| self.release(entry));
+        entries.into_iter().map(|entry| entry.item).collect()
     }
 
     /// Drops the change at the front and all others of its delegation. Returns the directory and the number of lost
     /// changes.
     pub(super) fn fail(&mut self, fault: Fault) -> Option<(InodeId, usize)> {
         let directory = self.items.front()?.change()?.0.directory;
-        let is_lost = |queued: &QueuedItem| queued.change().is_some_and(|(change, _)| change.directory == directory);
-        let (lost, kept): (VecDeque<_>, _) = self.items.drain(..).partition(is_lost);
-        self.items = kept;
-        lost.iter().for_each(|queued| self.release(queued));
+        let is_lost = |entry: &QueuedItem| entry.change().is_some_and(|(change, _)| change.directory == directory);
+        let (lost_items, remaining_items): (VecDeque<_>, _) = self.items.drain(..).partition(is_lost);
+        self.items = remaining_items;
+        lost_items.iter().for_each(|entry| self.release(entry));
         // Opening a file changes nothing that programs could miss.
-        let changed =
-            lost.iter().filter_map(|queued| Some(&queued.change()?.1.changed)).filter(|inodes| !inodes.is_empty());
-        let count = changed.clone().count();
+        let changed_inodes =
+            lost_items.iter().filter_map(|entry| Some(&entry.change()?.1.changed)).filter(|inodes| !inodes.is_empty());
+        let count = changed_inodes.clone().count();
         let fault = Arc::new(fault);
         while self.losses.len() > MAX_LOSSES {
             self.losses.pop_first();
         }
-        self.losses.extend(changed.flatten().map(|inode| (*inode, fault.clone())));
-        self.lost += count;
+        self.losses.extend(changed_inodes.flatten().map(|inode| (*inode, fault.clone())));
+        self.lost_count += count;
         if count > 0 {
-            self.unreported = Some(fault);
-            if self.untaken.len() < MAX_LOSSES {
-                *self.untaken.entry(InodeId::new(directory)).or_default() += count;
+            self.unreported_loss = Some(fault);
+            if self.losses_by_directory.len() < MAX_LOSSES {
+                *self.losses_by_directory.entry(InodeId::new(directory)).or_default() += count;
             }
         }
         Some((InodeId::new(directory), count))
     }
 
-    fn release(&mut self, queued: &QueuedItem) {
-        let Some((_, effects)) = queued.change() else { return };
+    fn release(&mut self, entry: &QueuedItem) {
+        let Some((_, effects)) = entry.change() else { return };
         self.raw_bytes -= effects.raw_bytes;
         if let Some(inode) = effects.removed {
             self.removed.remove(&inode);
@@ -188,15 +188,15 @@ impl DeferredQueue {
 
     /// Returns a loss of this inode, or else any loss that no sync has reported.
     pub(super) fn take_loss(&mut self, inode: InodeId) -> Option<Fault> {
-        let unreported = self.unreported.take();
-        self.losses.remove(&inode).or(unreported).map(Fault::ChangeLost)
+        let unreported_loss = self.unreported_loss.take();
+        self.losses.remove(&inode).or(unreported_loss).map(Fault::ChangeLost)
     }
 
     pub(super) fn take_lost_changes(&mut self) -> Vec<(InodeId, usize)> {
-        std::mem::take(&mut self.untaken).into_iter().collect()
+        std::mem::take(&mut self.losses_by_directory).into_iter().collect()
     }
 
     pub(super) fn uncommitted(&self) -> usize {
-        self.lost + self.items.iter().filter_map(QueuedItem::change).count()
+        self.lost_count + self.items.iter().filter_map(QueuedItem::change).count()
     }
 }

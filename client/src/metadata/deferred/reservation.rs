@@ -12,9 +12,9 @@ pub(super) struct InodeReservation {
     /// The lowest inode number that has not been used.
     unused: u64,
     /// A time of the cluster, and the round trip during which it was read.
-    reading: Option<(Timestamp, Range<Instant>)>,
+    clock_sample: Option<(Timestamp, Range<Instant>)>,
     /// The latest time so far, which is a lower bound for later changes.
-    latest: Timestamp,
+    latest_time: Timestamp,
 }
 
 impl InodeReservation {
@@ -24,7 +24,7 @@ impl InodeReservation {
         if inodes.last().map(|range| range.end) >= self.ranges.last().map(|range| range.end) {
             self.ranges = inodes;
         }
-        self.reading = Some((Timestamp::from_signed_nanos(time), round_trip));
+        self.clock_sample = Some((Timestamp::from_signed_nanos(time), round_trip));
     }
 
     pub(super) fn next_inode(&self) -> Option<InodeId> {
@@ -42,23 +42,26 @@ impl InodeReservation {
 
     /// Records a lower bound of the cluster's clock.
     pub(super) fn observe(&mut self, time: i64) {
-        self.latest = self.latest.max(Timestamp::from_signed_nanos(time));
+        self.latest_time = self.latest_time.max(Timestamp::from_signed_nanos(time));
     }
 
     /// Returns a lower bound of the cluster's clock, or `None` if it has not been read yet.
     pub(super) fn clock_floor(&self) -> Option<i64> {
-        let (read, trip) = self.reading.as_ref()?;
-        Some(read.saturating_add(super::clock::now() - trip.end).signed_nanos())
+        let (cluster_time, round_trip) = self.clock_sample.as_ref()?;
+        Some(cluster_time.saturating_add(super::clock::now() - round_trip.end).signed_nanos())
     }
 
     /// Returns the time of a change in nanoseconds: the local time, clamped to the possible range of the cluster's
     /// clock. It never decreases.
-    pub(super) fn time(&mut self, (now, local): (Instant, Timestamp)) -> i64 {
-        let time = self.reading.as_ref().map_or(local, |(read, trip)| {
-            local.clamp(read.saturating_add(now - trip.end), read.saturating_add(now - trip.start))
+    pub(super) fn time(&mut self, (now, local_time): (Instant, Timestamp)) -> i64 {
+        let time = self.clock_sample.as_ref().map_or(local_time, |(cluster_time, round_trip)| {
+            local_time.clamp(
+                cluster_time.saturating_add(now - round_trip.end),
+                cluster_time.saturating_add(now - round_trip.start),
+            )
         });
         self.observe(time.signed_nanos());
-        self.latest.signed_nanos()
+        self.latest_time.signed_nanos()
     }
 }
 
@@ -81,7 +84,7 @@ mod tests {
         let start = Instant::now();
         let at = |nanos| start + Duration::from_nanos(nanos);
         reservation.update(reply(5000, &[]), at(0)..at(10));
-        let times = [0, 5095, 9999, 0].map(|local| reservation.time((at(100), Timestamp::from_nanos(local))));
+        let times = [0, 5095, 9999, 0].map(|local_time| reservation.time((at(100), Timestamp::from_nanos(local_time))));
         assert_eq!(times, [5090, 5095, 5100, 5100]);
     }
 
@@ -89,11 +92,11 @@ mod tests {
     fn reordered_replies_never_reuse_an_inode() {
         let mut reservation = InodeReservation::default();
         let now = Instant::now();
-        let mut taken = Vec::new();
+        let mut inodes = Vec::new();
         for ranges in [&[(5, 7)][..], &[(5, 7), (20, 21)], &[(5, 7)], &[]] {
             reservation.update(reply(0, ranges), now..now);
-            taken.extend(reservation.next_inode().inspect(|inode| reservation.take(*inode)));
+            inodes.extend(reservation.next_inode().inspect(|inode| reservation.take(*inode)));
         }
-        assert_eq!(taken, [5, 6, 20].map(InodeId::new));
+        assert_eq!(inodes, [5, 6, 20].map(InodeId::new));
     }
 }

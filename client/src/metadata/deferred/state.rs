@@ -37,12 +37,12 @@ pub(super) struct DeferralState {
     pub(super) reservation: InodeReservation,
     commands: CommandLog,
     /// The number up to which queued items may concern inodes that are not cached.
-    evicted: u64,
+    eviction_barrier: u64,
     /// The queue number of the latest change of directory permissions, keyed by the uid of the delegation holder, whom
     /// it does not affect.
-    changed_rights: HashMap<u32, u64>,
+    permission_barriers: HashMap<u32, u64>,
     /// The time of the last request for each delegation that has not been granted.
-    requested: HashMap<InodeId, Instant>,
+    request_times: HashMap<InodeId, Instant>,
     /// Whether the client may act as the superuser.
     is_root: bool,
 }
@@ -114,18 +114,18 @@ impl DeferralState {
         let kind = effects.replacement.take().or_else(|| Some(op.clone()));
         let op = Some(v1::Op { principal: Some(principal.clone()), kind, ..Default::default() });
         let change = v1::DeferredChange { directory: root.get(), time, inode, op };
-        let moved = effects.moved_directory;
-        let number = self.queue.last() + 1;
+        let moved_directory = effects.moved_directory;
+        let sequence = self.queue.last() + 1;
         for inode in &effects.changed {
-            self.cache.nodes.entry(*inode).and_modify(|node| node.last_change = number);
+            self.cache.nodes.entry(*inode).and_modify(|node| node.last_change = sequence);
         }
         if effects.changes_rights {
-            self.changed_rights.retain(|_, number| *number > self.queue.completed());
-            self.changed_rights.insert(self.cache.delegations[&root].principal.uid, number);
+            self.permission_barriers.retain(|_, sequence| *sequence > self.queue.completed());
+            self.permission_barriers.insert(self.cache.delegations[&root].principal.uid, sequence);
         }
         self.queue.push(session, DeferredItem::Change(Box::new((change, effects))));
         self.queue_returns();
-        if let Some(directory) = moved {
+        if let Some(directory) = moved_directory {
             // A grant in flight may have the old path.
             self.touch(Touch::Path(directory));
         }
@@ -139,16 +139,17 @@ impl DeferralState {
         target: Option<&CacheTarget>,
         principal: &v1::Principal,
     ) -> (u64, CommandTicket) {
-        let visible = match target.map(|target| (target, self.cache.nodes.get(&target.base()))) {
+        let visibility_barrier = match target.map(|target| (target, self.cache.nodes.get(&target.base()))) {
             Some((CacheTarget::Inode(_), Some(node))) if !matches!(node.body, CachedContent::Directory(_)) => {
                 node.last_change
             }
-            Some((target, _)) if !self.sees_queue(query, target) => 0,
+            Some((target, _)) if !self.depends_on_queue(query, target) => 0,
             _ => self.queue.last(),
         };
         let is_affected = |holder: u32| principal.uid != holder && !(principal.uid == 0 && self.is_root);
-        let rights = self.changed_rights.iter().filter(|(holder, _)| is_affected(**holder)).map(|(_, number)| *number);
-        (rights.fold(visible.max(self.evicted), u64::max), self.commands.ticket())
+        let barriers =
+            self.permission_barriers.iter().filter(|(holder, _)| is_affected(**holder)).map(|(_, sequence)| *sequence);
+        (barriers.fold(visibility_barrier.max(self.eviction_barrier), u64::max), self.commands.ticket())
     }
 
     /// Returns whether a target is a name in a covered directory, of which the cache knows nothing.
@@ -167,10 +168,10 @@ impl DeferralState {
         self.cache.directory_mut(directory)?.count_miss()
     }
 
-    fn sees_queue(&self, query: &Op, target: &CacheTarget) -> bool {
+    fn depends_on_queue(&self, query: &Op, target: &CacheTarget) -> bool {
         let base = target.base();
         let is_listing = matches!(query, Op::List(_));
-        let shows = |entry: &v1::Where| match target {
+        let is_visible = |entry: &v1::Where| match target {
             CacheTarget::Inode(_) => is_listing && entry.base == base.get(),
             CacheTarget::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,
         };
@@ -178,29 +179,31 @@ impl DeferralState {
             if directory.parent.is_none() && directory.get(name) == Dentry::Unknown);
         self.cache.nodes.contains_key(&base) && !is_untouched
             || self.queue.removes(base)
-            || self.cache.delegations.values().filter_map(|delegation| delegation.grant.path.first()).any(shows)
+            || self.cache.delegations.values().filter_map(|delegation| delegation.grant.path.first()).any(is_visible)
     }
 
     /// Fills the cache from the answer to a direct query.
     pub(super) fn record_reply(
         &mut self,
-        started: CommandTicket,
+        start_ticket: CommandTicket,
         query: &Op,
         target: &CacheTarget,
         result: &Result<SessionReply, Fault>,
     ) {
         let Some(node) = self.cache.nodes.get(&target.base()) else { return };
-        if self.cache.delegations[&node.root].since > started {
+        if self.cache.delegations[&node.root].since > start_ticket {
             return;
         }
-        let uncertain = &access_times::uncertain_access_times(self.commands.touched_since(started));
+        let uncertain_inodes = &access_times::uncertain_access_times(self.commands.touched_since(start_ticket));
         match (query, target, result.as_ref().map(|(reply, _)| reply)) {
-            (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.record_lookup(target, Some(found), uncertain),
+            (Op::Stat(_), _, Ok(Reply::Attributes(attributes))) => {
+                self.record_lookup(target, Some(attributes), uncertain_inodes)
+            }
             (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => {
-                self.record_lookup(target, None, uncertain)
+                self.record_lookup(target, None, uncertain_inodes)
             }
             (Op::Open(open), CacheTarget::Inode(inode), Ok(Reply::Opened(opened))) => {
-                self.record_lookup(target, opened.attributes.as_ref(), uncertain);
+                self.record_lookup(target, opened.attributes.as_ref(), uncertain_inodes);
                 self.cache.cache_content(*inode, open.offset, opened);
             }
             (Op::List(list), CacheTarget::Inode(inode), Ok(Reply::Listing(page))) => {
@@ -208,7 +211,7 @@ impl DeferralState {
                     self.record_lookup(
                         &CacheTarget::Name(*inode, entry.name.clone()),
                         entry.attributes.as_ref(),
-                        uncertain,
+                        uncertain_inodes,
                     );
                 }
                 if let Some(directory) = self.cache.directory_mut(*inode) {
@@ -218,23 +221,29 @@ impl DeferralState {
             }
             _ => return,
         }
-        self.forget_since(started);
+        self.forget_since(start_ticket);
     }
 
-    /// Caches the result of a lookup. The access times of the inodes in `uncertain` may be outdated.
-    fn record_lookup(&mut self, target: &CacheTarget, found: Option<&v1::Attributes>, uncertain: &HashSet<InodeId>) {
-        self.reservation.observe(found.map_or(0, |found| found.ctime));
+    /// Caches the result of a lookup. The access times of `uncertain_inodes` may be outdated.
+    fn record_lookup(
+        &mut self,
+        target: &CacheTarget,
+        attributes: Option<&v1::Attributes>,
+        uncertain_inodes: &HashSet<InodeId>,
+    ) {
+        self.reservation.observe(attributes.map_or(0, |attributes| attributes.ctime));
         let is_unknown = |inode: &InodeId| self.cache.nodes.get(inode).is_none_or(|node| node.attributes.is_none());
-        let outdated =
-            found.map(|found| InodeId::new(found.inode)).filter(|inode| uncertain.contains(inode) && is_unknown(inode));
-        self.cache.record_reply(target, found);
-        if let Some(inode) = outdated {
+        let stale_inode = attributes
+            .map(|attributes| InodeId::new(attributes.inode))
+            .filter(|inode| uncertain_inodes.contains(inode) && is_unknown(inode));
+        self.cache.record_reply(target, attributes);
+        if let Some(inode) = stale_inode {
             self.cache.forget(&Touch::Times(inode));
         }
     }
 
     /// Applies a completed `NoteReads` command. `reader` is its principal, if it succeeded. `barrier` is the queue
-    /// number that it waited for, and `passed` a lower bound of the cluster's clock when it was sent.
+    /// number that it waited for, and `clock_floor` a lower bound of the cluster's clock when it was sent.
     pub(super) fn note_reads(
         &mut self,
         reads: &[v1::NotedRead],
@@ -260,15 +269,15 @@ impl DeferralState {
             self.queue.push(session, DeferredItem::Return(directory));
         }
         if evictions.any {
-            self.evicted = self.queue.last();
+            self.eviction_barrier = self.queue.last();
         }
     }
 
     /// Invalidates what a direct command touches. Returns the queue number that it must wait for, and its ticket.
-    pub(super) fn begin_command(&mut self, touched: Vec<Touch>) -> (u64, CommandTicket) {
-        touched.iter().for_each(|touch| self.cache.forget(touch));
+    pub(super) fn begin_command(&mut self, touches: Vec<Touch>) -> (u64, CommandTicket) {
+        touches.iter().for_each(|touch| self.cache.forget(touch));
         self.queue_returns();
-        (self.queue.last(), self.commands.begin(touched))
+        (self.queue.last(), self.commands.begin(touches))
     }
 
     /// Ends a direct command. An undecided one may still take effect later, so it invalidates everything.
@@ -287,37 +296,38 @@ impl DeferralState {
 
     /// Starts a request for a delegation like [`Self::begin_query`]. Returns `None` if it should not be requested now.
     pub(super) fn begin_acquire(&mut self, directory: InodeId, now: Instant) -> Option<(u64, CommandTicket)> {
-        self.requested.retain(|_, requested| now < *requested + RETRY_INTERVAL);
-        let is_known = self.requested.contains_key(&directory) || self.cache.nodes.contains_key(&directory);
+        self.request_times.retain(|_, requested_at| now < *requested_at + RETRY_INTERVAL);
+        let is_known = self.request_times.contains_key(&directory) || self.cache.nodes.contains_key(&directory);
         if directory == InodeId::ROOT
             || is_known
             || self.queue.removes(directory)
-            || self.requested.len() >= MAX_DELEGATIONS
+            || self.request_times.len() >= MAX_DELEGATIONS
         {
             return None;
         }
-        self.requested.insert(directory, now);
+        self.request_times.insert(directory, now);
         // A late reply to an earlier request must be ignored.
         self.touch(Touch::Delegation(directory));
-        Some((self.evicted, self.commands.ticket()))
+        Some((self.eviction_barrier, self.commands.ticket()))
     }
 
     pub(super) fn record_grant(
         &mut self,
-        started: CommandTicket,
+        start_ticket: CommandTicket,
         directory: InodeId,
         mut grant: v1::Grant,
         (session, principal): (SessionId, Arc<v1::Principal>),
         round_trip: Range<Instant>,
     ) {
         // Ignoring a grant is safe: the leader recalls it as soon as another client needs the directory.
-        let ends = [Touch::Delegation(directory), Touch::Everything];
-        let is_overtaken = self.commands.touched_since(started).any(|touch| ends.contains(touch));
-        let Some(attributes) = grant.attributes.take().filter(|found| found.inode == directory.get() && !is_overtaken)
+        let ending_touches = [Touch::Delegation(directory), Touch::Everything];
+        let is_overtaken = self.commands.touched_since(start_ticket).any(|touch| ending_touches.contains(touch));
+        let Some(attributes) =
+            grant.attributes.take().filter(|attributes| attributes.inode == directory.get() && !is_overtaken)
         else {
             return;
         };
-        self.requested.remove(&directory);
+        self.request_times.remove(&directory);
         let expires = round_trip.start + LIFETIME;
         self.reservation.update(grant.reservation.take(), round_trip);
         self.cache.end_delegations(|delegation| delegation.session != session);
@@ -325,25 +335,26 @@ impl DeferralState {
         self.cache.delegations.insert(directory, delegation);
         let body = CachedContent::Directory(CachedDirectory::new(None, attributes.usage.map(|usage| usage.entries)));
         self.cache.insert(directory, attributes, body);
-        if access_times::uncertain_access_times(self.commands.touched_since(started)).contains(&directory) {
+        if access_times::uncertain_access_times(self.commands.touched_since(start_ticket)).contains(&directory) {
             self.cache.forget(&Touch::Times(directory));
         }
-        self.forget_since(started);
+        self.forget_since(start_ticket);
     }
 
     /// Queues the immediate return of a delegation, whether or not its grant has arrived.
     pub(super) fn recall(&mut self, directory: InodeId, session: SessionId) {
         if !self.cache.delegations.contains_key(&directory) {
             self.queue.push(session, DeferredItem::Return(directory));
-            self.evicted = self.queue.last();
+            self.eviction_barrier = self.queue.last();
         }
         self.touch(Touch::Delegation(directory));
         self.queue.expedite(self.queue.last());
     }
 
-    /// Extends a delegation that the cluster has confirmed. Its lifetime counts from `sent`, the start of the request.
-    pub(super) fn confirm(&mut self, directory: InodeId, sent: Instant) {
-        self.cache.delegations.entry(directory).and_modify(|delegation| delegation.expires = sent + LIFETIME);
+    /// Extends a delegation that the cluster has confirmed. Its lifetime counts from `sent_at`, the start of the
+    /// request.
+    pub(super) fn confirm(&mut self, directory: InodeId, sent_at: Instant) {
+        self.cache.delegations.entry(directory).and_modify(|delegation| delegation.expires = sent_at + LIFETIME);
     }
 
     /// Ends the delegations that have expired or exceed a limit. Returns the time at which the next one expires.

@@ -43,7 +43,7 @@ fn deliver(operations: &mut OperationTracker, tag: u64, applied: u64, result: v1
     operations.reply(v1::Reply { tag, applied, result: Some(result) }, Instant::now())
 }
 
-fn done() -> v1::reply::Result {
+fn done_reply() -> v1::reply::Result {
     v1::reply::Result::Done(v1::Done {})
 }
 
@@ -51,7 +51,7 @@ fn refusal(code: Code) -> v1::reply::Result {
     v1::reply::Result::Error(proto::error(code, "no"))
 }
 
-fn open(operations: &mut OperationTracker, session: u64) {
+fn open_session(operations: &mut OperationTracker, session: u64) {
     let [(tag, 0)] = send(operations)[..] else { panic!("expected only an OpenSession request") };
     deliver(operations, tag, 1, v1::reply::Result::Session(v1::Session { session }));
 }
@@ -59,7 +59,7 @@ fn open(operations: &mut OperationTracker, session: u64) {
 fn with_session() -> (OperationTracker, ReplyReceiver) {
     let mut operations = OperationTracker::new(Arc::default());
     let first = submit(&mut operations, Scope::Update, 60);
-    open(&mut operations, 5);
+    open_session(&mut operations, 5);
     (operations, first)
 }
 
@@ -79,9 +79,9 @@ fn sequence_window_limits_updates_but_not_reads() {
     let _read = submit(&mut operations, Scope::Read, 60);
     assert_eq!(send(&mut operations).len(), 1);
     // The window does not advance while the oldest reply is missing.
-    deliver(&mut operations, tags[1].0, 2, done());
+    deliver(&mut operations, tags[1].0, 2, done_reply());
     assert!(!operations.has_sendable());
-    deliver(&mut operations, tags[0].0, 2, done());
+    deliver(&mut operations, tags[0].0, 2, done_reply());
     assert_eq!(send(&mut operations).len(), 2);
 }
 
@@ -90,12 +90,12 @@ fn sequence_window_limits_updates_but_not_reads() {
 fn lost_stream_resends_in_order_with_same_sequences() {
     let (mut operations, _first) = with_session();
     let _second = submit(&mut operations, Scope::Update, 60);
-    let before = send(&mut operations);
+    let first_batch = send(&mut operations);
     operations.stream_lost();
     let _third = submit(&mut operations, Scope::Update, 60);
-    let after = send(&mut operations);
-    assert_eq!(before.iter().map(|(_, sequence)| *sequence).collect::<Vec<_>>(), [1, 2]);
-    assert_eq!(after.iter().map(|(_, sequence)| *sequence).collect::<Vec<_>>(), [1, 2, 3]);
+    let second_batch = send(&mut operations);
+    assert_eq!(first_batch.iter().map(|(_, sequence)| *sequence).collect::<Vec<_>>(), [1, 2]);
+    assert_eq!(second_batch.iter().map(|(_, sequence)| *sequence).collect::<Vec<_>>(), [1, 2, 3]);
 }
 
 /// Checks invariant 1: an operation that may have been applied is not repeated in another session.
@@ -105,19 +105,19 @@ fn only_unapplied_updates_are_retried_in_new_session() {
     send(&mut operations);
     operations.stream_lost();
     let mut sent_once = submit(&mut operations, Scope::Update, 60);
-    let mut leased = submit(&mut operations, Scope::Lease(SessionId::new(5)), 60);
+    let mut lease_update = submit(&mut operations, Scope::Lease(SessionId::new(5)), 60);
     let tags = send(&mut operations);
     for (tag, _) in &tags {
         deliver(&mut operations, *tag, 1, refusal(Code::SessionExpired));
     }
     assert_eq!(sent_twice.code(), Some(Code::Unknown));
-    assert_eq!(leased.code(), Some(Code::SessionExpired));
-    open(&mut operations, 6);
+    assert_eq!(lease_update.code(), Some(Code::SessionExpired));
+    open_session(&mut operations, 6);
     let [(tag, 1)] = send(&mut operations)[..] else { panic!("expected sequence number 1 in the new session") };
-    deliver(&mut operations, tag, 2, done());
+    deliver(&mut operations, tag, 2, done_reply());
     assert!(sent_once.is_done());
-    let mut late = submit(&mut operations, Scope::Lease(SessionId::new(5)), 60);
-    assert_eq!(late.code(), Some(Code::SessionExpired));
+    let mut late_update = submit(&mut operations, Scope::Lease(SessionId::new(5)), 60);
+    assert_eq!(late_update.code(), Some(Code::SessionExpired));
 }
 
 /// Checks invariant 5.
@@ -126,14 +126,14 @@ fn stale_reply_is_retried() {
     let mut operations = OperationTracker::new(Arc::default());
     let mut first = submit(&mut operations, Scope::Read, 60);
     let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one read") };
-    assert_eq!(deliver(&mut operations, tag, 100, done()), MemberFreshness::Current);
+    assert_eq!(deliver(&mut operations, tag, 100, done_reply()), MemberFreshness::Current);
     assert!(first.is_done());
     let mut second = submit(&mut operations, Scope::Read, 60);
     let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one read") };
-    assert_eq!(deliver(&mut operations, tag, 99, done()), MemberFreshness::Behind);
+    assert_eq!(deliver(&mut operations, tag, 99, done_reply()), MemberFreshness::Behind);
     operations.stream_lost();
     let [(tag, _)] = send(&mut operations)[..] else { panic!("expected the read to be resent") };
-    assert_eq!(deliver(&mut operations, tag, 100, done()), MemberFreshness::Current);
+    assert_eq!(deliver(&mut operations, tag, 100, done_reply()), MemberFreshness::Current);
     assert!(second.is_done());
 }
 
@@ -159,40 +159,43 @@ fn stale_refusal_is_retried() {
 fn reads_are_monotonic_across_streams() {
     let latest_index = Arc::<LatestIndex>::default();
     let mut leader = OperationTracker::new(latest_index.clone());
-    let mut any = OperationTracker::new(latest_index);
-    let mut before = submit(&mut any, Scope::Read, 60);
-    let [(early, _)] = send(&mut any)[..] else { panic!("expected one read") };
+    let mut follower = OperationTracker::new(latest_index);
+    let mut early_read = submit(&mut follower, Scope::Read, 60);
+    let [(early_tag, _)] = send(&mut follower)[..] else { panic!("expected one read") };
     let mut update = submit(&mut leader, Scope::Update, 60);
-    open(&mut leader, 5);
+    open_session(&mut leader, 5);
     let [(tag, 1)] = send(&mut leader)[..] else { panic!("expected one update") };
-    deliver(&mut leader, tag, 70, done());
+    deliver(&mut leader, tag, 70, done_reply());
     assert!(update.is_done());
-    let mut after = submit(&mut any, Scope::Read, 60);
-    let [(late, _)] = send(&mut any)[..] else { panic!("expected one read") };
-    assert_eq!(deliver(&mut any, early, 60, done()), MemberFreshness::Current);
-    assert!(before.is_done(), "the read preceded the update");
-    assert_eq!(deliver(&mut any, late, 69, done()), MemberFreshness::Behind);
-    any.stream_lost();
-    assert!(!after.is_done());
-    let [(late, _)] = send(&mut any)[..] else { panic!("expected the read to be resent") };
-    assert_eq!(deliver(&mut any, late, 70, done()), MemberFreshness::Current);
-    assert!(after.is_done());
+    let mut late_read = submit(&mut follower, Scope::Read, 60);
+    let [(late_tag, _)] = send(&mut follower)[..] else { panic!("expected one read") };
+    assert_eq!(deliver(&mut follower, early_tag, 60, done_reply()), MemberFreshness::Current);
+    assert!(early_read.is_done(), "the read preceded the update");
+    assert_eq!(deliver(&mut follower, late_tag, 69, done_reply()), MemberFreshness::Behind);
+    follower.stream_lost();
+    assert!(!late_read.is_done());
+    let [(late_tag, _)] = send(&mut follower)[..] else { panic!("expected the read to be resent") };
+    assert_eq!(deliver(&mut follower, late_tag, 70, done_reply()), MemberFreshness::Current);
+    assert!(late_read.is_done());
 }
 
 /// Checks invariant 2.
 #[test]
 fn operations_time_out_in_every_state() {
-    let (mut operations, mut delayed) = with_session();
+    let (mut operations, mut delayed_update) = with_session();
     let [(tag, _)] = send(&mut operations)[..] else { panic!("expected one update") };
     deliver(&mut operations, tag, 1, refusal(Code::Busy));
-    let mut sent = submit(&mut operations, Scope::Read, 1);
+    let mut sent_read = submit(&mut operations, Scope::Read, 1);
     send(&mut operations);
-    let mut queued = submit(&mut operations, Scope::Update, 1);
+    let mut queued_update = submit(&mut operations, Scope::Update, 1);
     operations.sweep(Instant::now(), || unreachable!("no operation has timed out"));
     operations.sweep(Instant::now() + Duration::from_secs(2), || "a test".to_owned());
-    assert_eq!((sent.code(), queued.code(), delayed.code()), (Some(Code::TimedOut), Some(Code::TimedOut), None));
+    assert_eq!(
+        (sent_read.code(), queued_update.code(), delayed_update.code()),
+        (Some(Code::TimedOut), Some(Code::TimedOut), None)
+    );
     operations.sweep(Instant::now() + Duration::from_secs(61), || "a test".to_owned());
-    assert_eq!(delayed.code(), Some(Code::TimedOut));
+    assert_eq!(delayed_update.code(), Some(Code::TimedOut));
     assert_eq!(operations.len(), 0);
 }
 
@@ -202,20 +205,20 @@ fn lock_wait_blocks_nothing_and_survives_reconnect() {
     let (mut operations, mut first) = with_session();
     let [(tag, 1)] = send(&mut operations)[..] else { panic!("expected one update") };
     let mut wait = submit(&mut operations, Scope::Wait, 60);
-    let [(waiting, 0)] = send(&mut operations)[..] else { panic!("expected a wait without a sequence number") };
+    let [(original_tag, 0)] = send(&mut operations)[..] else { panic!("expected a wait without a sequence number") };
     assert!(operations.awaits_reply());
-    deliver(&mut operations, tag, 2, done());
+    deliver(&mut operations, tag, 2, done_reply());
     assert!(first.is_done() && !operations.awaits_reply());
     operations.stream_lost();
-    let [(resent, 0)] = send(&mut operations)[..] else { panic!("expected the wait to be resent") };
-    assert_ne!(resent, waiting);
-    deliver(&mut operations, resent, 3, done());
+    let [(resent_tag, 0)] = send(&mut operations)[..] else { panic!("expected the wait to be resent") };
+    assert_ne!(resent_tag, original_tag);
+    deliver(&mut operations, resent_tag, 3, done_reply());
     assert!(wait.is_done());
 
     // A wait whose caller was cancelled is not resent.
-    let cancelled = submit(&mut operations, Scope::Wait, 60);
+    let cancelled_wait = submit(&mut operations, Scope::Wait, 60);
     send(&mut operations);
-    drop(cancelled);
+    drop(cancelled_wait);
     operations.stream_lost();
     assert_eq!(send(&mut operations), []);
 }
@@ -233,12 +236,12 @@ fn lock_wait_ends_with_its_session() {
 #[test]
 fn cancelled_operations_are_dropped_during_outage() {
     let mut operations = OperationTracker::new(Arc::default());
-    let kept = submit(&mut operations, Scope::Read, 60);
+    let live_read = submit(&mut operations, Scope::Read, 60);
     for _ in 0..1000 {
         drop(submit(&mut operations, Scope::Read, 60));
         drop(submit(&mut operations, Scope::Update, 60));
     }
     operations.sweep(Instant::now(), String::new);
     assert_eq!(operations.len(), 1);
-    drop(kept);
+    drop(live_read);
 }
