@@ -15,13 +15,13 @@ pub struct Buffers {
 struct BufferFreeList {
     capacity: usize,
     max_idle: usize,
-    free: Mutex<Vec<Vec<u8>>>,
+    free_list: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Buffers {
     /// Creates a pool for buffers of `capacity` bytes that retains at most `max_idle` unused ones.
     pub fn new(capacity: usize, max_idle: usize) -> Self {
-        Self { pool: Arc::new(BufferFreeList { capacity, max_idle, free: Mutex::default() }) }
+        Self { pool: Arc::new(BufferFreeList { capacity, max_idle, free_list: Mutex::default() }) }
     }
 
     /// Returns an empty buffer.
@@ -48,8 +48,8 @@ impl Buffers {
     }
 
     fn take_used(&self) -> Buffer {
-        let recycled = self.pool.free.lock().pop();
-        let bytes = recycled.unwrap_or_else(|| Vec::with_capacity(self.pool.capacity));
+        let pooled_buffer = self.pool.free_list.lock().pop();
+        let bytes = pooled_buffer.unwrap_or_else(|| Vec::with_capacity(self.pool.capacity));
         Buffer { bytes, pool: Arc::clone(&self.pool) }
     }
 }
@@ -96,9 +96,9 @@ impl AsMut<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
-        let mut free = self.pool.free.lock();
-        if free.len() < self.pool.max_idle && bytes.capacity() == self.pool.capacity {
-            free.push(bytes);
+        let mut free_list = self.pool.free_list.lock();
+        if free_list.len() < self.pool.max_idle && bytes.capacity() == self.pool.capacity {
+            free_list.push(bytes);
         }
     }
 }
@@ -116,17 +116,17 @@ mod tests {
         let bytes = buffer.freeze();
         let part = bytes.slice(1..);
         drop(bytes);
-        assert!(buffers.pool.free.lock().is_empty());
+        assert!(buffers.pool.free_list.lock().is_empty());
         assert_eq!(&part[..], b"bc");
         drop(part);
-        let reused = buffers.take();
-        assert!(reused.is_empty());
-        assert_eq!(reused.as_ref().as_ptr(), address);
-        drop(reused);
+        let reused_buffer = buffers.take();
+        assert!(reused_buffer.is_empty());
+        assert_eq!(reused_buffer.as_ref().as_ptr(), address);
+        drop(reused_buffer);
         assert!(buffers.take_for(5).bytes.capacity() < 64, "a short packet must not use a pooled buffer");
         assert_eq!(buffers.take_for(64).as_ref().as_ptr(), address);
         assert!(buffers.take_filled(5).bytes.capacity() < 64, "a short read must not use a pooled buffer");
-        let filled = buffers.take_filled(40);
-        assert_eq!((filled.as_ref().as_ptr(), filled.len()), (address, 40));
+        let filled_buffer = buffers.take_filled(40);
+        assert_eq!((filled_buffer.as_ref().as_ptr(), filled_buffer.len()), (address, 40));
     }
 }

@@ -304,18 +304,18 @@ mod tests {
             let nodes = nodes.iter().map(|node| (NodeId::new(*node), &key));
             key.sign_for(&subject, Right::Write, Timestamp::EPOCH, nodes)
         };
-        let storage = |number| StorageId::from_bytes([number; 16]);
-        let hop = |number: u8, peers: &[u64]| Hop {
-            node: NodeId::new(number.into()),
-            storage: storage(number),
-            address: SocketAddr::from(([10, 0, 0, number], 9866)),
-            key: Some([number; 32].into()),
+        let storage = |id| StorageId::from_bytes([id; 16]);
+        let hop = |id: u8, peers: &[u64]| Hop {
+            node: NodeId::new(id.into()),
+            storage: storage(id),
+            address: SocketAddr::from(([10, 0, 0, id], 9866)),
+            key: Some([id; 32].into()),
             peer_token: Some(token(peers)),
         };
-        let setup = |number, downstream, nodes: &[u64]| Setup {
+        let setup = |id, downstream, nodes: &[u64]| Setup {
             block: subject.block,
             generation: subject.generation,
-            storage: storage(number),
+            storage: storage(id),
             downstream,
             level: DurabilityLevel::Close,
             max_length: ByteSize::new(1),

@@ -64,10 +64,12 @@ impl ReadMachine {
     /// Handles a frame. Returns the next verified bytes of the requested range, or `None` for a control frame.
     pub fn handle(&mut self, frame: Frame) -> Result<Option<Bytes>, ReadError> {
         match (self.phase, frame) {
-            (ReadPhase::Requested, Frame::Control(Control::ReadReply(reply))) => self.reply(&reply).map(|()| None),
-            (ReadPhase::Pieces { next, end }, Frame::Piece(piece)) => self.piece(next, end, piece).map(Some),
-            (ReadPhase::Requested | ReadPhase::Pieces { .. }, Frame::Control(Control::Failed(failed))) => {
-                Err(ReadError::Failed(failed))
+            (ReadPhase::Requested, Frame::Control(Control::ReadReply(reply))) => {
+                self.handle_reply(&reply).map(|()| None)
+            }
+            (ReadPhase::Pieces { next, end }, Frame::Piece(piece)) => self.handle_piece(next, end, piece).map(Some),
+            (ReadPhase::Requested | ReadPhase::Pieces { .. }, Frame::Control(Control::Failed(failure))) => {
+                Err(ReadError::Failed(failure))
             }
             (ReadPhase::Requested | ReadPhase::Pieces { .. }, Frame::Control(Control::Alive(_))) => Ok(None),
             (ReadPhase::Requested | ReadPhase::Pieces { .. } | ReadPhase::Done, _) => {
@@ -82,35 +84,36 @@ impl ReadMachine {
         (start, start.saturating_add(self.request.length.get()))
     }
 
-    fn reply(&mut self, reply: &ReadReply) -> Result<(), ReadError> {
+    fn handle_reply(&mut self, reply: &ReadReply) -> Result<(), ReadError> {
         let (start, requested_end) = self.requested_range();
         let total = reply.total.get();
         if total < requested_end {
             return Err(ReadError::Short { wanted: requested_end, total });
         }
         let chunk = CHUNK as u64;
-        let first = start - start % chunk;
+        let aligned_start = start - start % chunk;
         let end = requested_end.checked_next_multiple_of(chunk).unwrap_or(u64::MAX).min(total);
-        if reply.offset.get() != first || reply.length.get() != end.saturating_sub(first) {
+        if reply.offset.get() != aligned_start || reply.length.get() != end.saturating_sub(aligned_start) {
             return Err(ReadError::Protocol { problem: "the reply covers another range than the request" });
         }
         self.replica_length = total;
-        self.phase = if first >= end { ReadPhase::Done } else { ReadPhase::Pieces { next: first, end } };
+        self.phase =
+            if aligned_start >= end { ReadPhase::Done } else { ReadPhase::Pieces { next: aligned_start, end } };
         Ok(())
     }
 
-    fn piece(&mut self, next: u64, end: u64, mut piece: ReadPiece) -> Result<Bytes, ReadError> {
-        let from = piece.offset.get();
-        let to = piece.end();
-        let has_valid_end = to == end || (to < end && to.is_multiple_of(CHUNK as u64));
-        if from != next || from == to || !has_valid_end {
+    fn handle_piece(&mut self, next: u64, end: u64, mut piece: ReadPiece) -> Result<Bytes, ReadError> {
+        let piece_start = piece.offset.get();
+        let piece_end = piece.end();
+        let has_valid_end = piece_end == end || (piece_end < end && piece_end.is_multiple_of(CHUNK as u64));
+        if piece_start != next || piece_start == piece_end || !has_valid_end {
             return Err(ReadError::Protocol { problem: "a piece is not the next part of the range" });
         }
         piece.verify(self.request.block).map_err(ReadError::Corrupt)?;
-        self.phase = if to == end { ReadPhase::Done } else { ReadPhase::Pieces { next: to, end } };
+        self.phase = if piece_end == end { ReadPhase::Done } else { ReadPhase::Pieces { next: piece_end, end } };
         let (start, requested_end) = self.requested_range();
-        let skip = start.saturating_sub(from).min(to - from) as usize;
-        let keep = requested_end.min(to).saturating_sub(from) as usize;
+        let skip = start.saturating_sub(piece_start).min(piece_end - piece_start) as usize;
+        let keep = requested_end.min(piece_end).saturating_sub(piece_start) as usize;
         Ok(piece.data.split_to(keep).slice(skip.min(keep)..))
     }
 }
@@ -198,9 +201,11 @@ mod tests {
         assert!(is_protocol_error(start().handle(reply(0, 8192, 8192))));
         assert!(is_protocol_error(read(0, 8192).handle(reply(4096, 4096, 8192))));
         let mut reader = start();
-        let Frame::Piece(mut bad) = piece(&content, 0, 8192) else { unreachable!("expected a piece") };
-        bad.data = [&content[..8191], &[!content[8191]]].concat().into();
-        assert!(matches!(reader.handle(Frame::Piece(bad)), Err(ReadError::Corrupt(mismatch)) if mismatch.chunk == 1));
+        let Frame::Piece(mut corrupt_piece) = piece(&content, 0, 8192) else { unreachable!("expected a piece") };
+        corrupt_piece.data = [&content[..8191], &[!content[8191]]].concat().into();
+        assert!(
+            matches!(reader.handle(Frame::Piece(corrupt_piece)), Err(ReadError::Corrupt(mismatch)) if mismatch.chunk == 1)
+        );
     }
 
     #[test]
@@ -208,7 +213,10 @@ mod tests {
         let mut reader = read(0, 0);
         assert_eq!(reader.handle(reply(0, 0, 10)), Ok(None));
         assert!(reader.is_done());
-        let failed = Failed::new(STORAGE, Code::NoSuchBlock, "gone");
-        assert_eq!(read(0, 1).handle(Frame::Control(Control::Failed(failed.clone()))), Err(ReadError::Failed(failed)));
+        let failure = Failed::new(STORAGE, Code::NoSuchBlock, "gone");
+        assert_eq!(
+            read(0, 1).handle(Frame::Control(Control::Failed(failure.clone()))),
+            Err(ReadError::Failed(failure))
+        );
     }
 }

@@ -70,9 +70,9 @@ pub enum RelayOutput {
 struct RelayedPacket {
     sequence: u64,
     extent: Extent,
-    finish: bool,
-    stored: bool,
-    since: Duration,
+    is_last: bool,
+    is_stored: bool,
+    received_at: Duration,
 }
 
 /// The state machine of one hop, from the moment that its pipeline is ready.
@@ -83,9 +83,9 @@ pub struct RelayMachine {
     next_hop: Option<StorageId>,
     max_length: u64,
     /// The extent of the replica once all received packets are stored.
-    received: Extent,
+    received_extent: Extent,
     next_sequence: u64,
-    finishing: bool,
+    is_finishing: bool,
     has_ended: bool,
     /// The received packets that are not acknowledged upstream yet, oldest first.
     pending: VecDeque<RelayedPacket>,
@@ -96,9 +96,9 @@ pub struct RelayMachine {
     /// The time of the last progress report, or at which the upstream hop began to wait.
     last_report: Duration,
     /// The longest local store time since the last report.
-    slowest: Duration,
+    max_store_time: Duration,
     /// The longest store times that the downstream hops have reported since then, in microseconds.
-    slowest_downstream: Vec<u32>,
+    downstream_store_times: Vec<u32>,
     /// The number of downstream hops.
     downstream: usize,
     /// The latency of the latest downstream acknowledgement, which bounds that of every downstream disk for those packets.
@@ -113,16 +113,16 @@ impl RelayMachine {
             storage: setup.storage,
             next_hop: setup.downstream.first().map(|hop| hop.storage),
             max_length: setup.max_length.get(),
-            received: start,
+            received_extent: start,
             next_sequence: 0,
-            finishing: false,
+            is_finishing: false,
             has_ended: false,
             pending: VecDeque::new(),
             downstream_next: 0,
             last_downstream_contact: Duration::ZERO,
             last_report: Duration::ZERO,
-            slowest: Duration::ZERO,
-            slowest_downstream: Vec::new(),
+            max_store_time: Duration::ZERO,
+            downstream_store_times: Vec::new(),
             downstream: setup.downstream.len(),
             downstream_latency: Duration::ZERO,
         }
@@ -136,8 +136,12 @@ impl RelayMachine {
     /// Returns the time at which [`RelayInput::Tick`] is due, or `None` if no packet is pending.
     pub fn deadline(&self) -> Option<Duration> {
         (!self.has_ended && !self.pending.is_empty()).then(|| {
-            let alive = self.last_report + ALIVE_EVERY;
-            if self.awaits_downstream() { alive.min(self.last_downstream_contact + STALLED_AFTER) } else { alive }
+            let report_deadline = self.last_report + ALIVE_EVERY;
+            if self.awaits_downstream() {
+                report_deadline.min(self.last_downstream_contact + STALLED_AFTER)
+            } else {
+                report_deadline
+            }
         })
     }
 
@@ -156,8 +160,8 @@ impl RelayMachine {
             RelayInput::Stored { sequence } => {
                 let packet = self.pending.iter_mut().find(|pending| pending.sequence == sequence);
                 let packet = packet.expect("a stored packet is pending");
-                packet.stored = true;
-                self.slowest = self.slowest.max(now.saturating_sub(packet.since));
+                packet.is_stored = true;
+                self.max_store_time = self.max_store_time.max(now.saturating_sub(packet.received_at));
                 self.acknowledge(&mut out);
             }
             RelayInput::StoreFailed { code, reason } => self.fail(self.storage, code, &reason, &mut out),
@@ -174,7 +178,7 @@ impl RelayMachine {
     }
 
     fn handle_packet(&mut self, now: Duration, packet: Packet, out: &mut Vec<RelayOutput>) {
-        let extent = match self.check(&packet) {
+        let extent = match self.validate_packet(&packet) {
             Ok(extent) => extent,
             Err((code, reason)) => return self.fail(self.storage, code, &reason, out),
         };
@@ -184,15 +188,15 @@ impl RelayMachine {
         if !self.awaits_downstream() {
             self.last_downstream_contact = now;
         }
-        self.received = extent;
+        self.received_extent = extent;
         self.next_sequence += 1;
-        self.finishing = packet.flags.has(Flags::FINISH);
+        self.is_finishing = packet.flags.has(Flags::FINISH);
         self.pending.push_back(RelayedPacket {
             sequence: packet.sequence,
             extent,
-            finish: self.finishing,
-            stored: false,
-            since: now,
+            is_last: self.is_finishing,
+            is_stored: false,
+            received_at: now,
         });
         if self.next_hop.is_some() {
             out.push(RelayOutput::Forward(packet.clone()));
@@ -201,22 +205,26 @@ impl RelayMachine {
     }
 
     /// Checks that a packet is the next one, is intact, and changes no received bytes. Returns the new extent.
-    fn check(&self, packet: &Packet) -> Result<Extent, (Code, String)> {
-        let invalid = |reason: String| Err((Code::InvalidArgument, reason));
-        if self.finishing {
-            return invalid("a packet after the end of the block".to_owned());
+    fn validate_packet(&self, packet: &Packet) -> Result<Extent, (Code, String)> {
+        let invalid_packet = |reason: String| Err((Code::InvalidArgument, reason));
+        if self.is_finishing {
+            return invalid_packet("a packet after the end of the block".to_owned());
         }
         if packet.sequence != self.next_sequence {
-            return invalid(format!("received packet {}, expected {}", packet.sequence, self.next_sequence));
+            return invalid_packet(format!("received packet {}, expected {}", packet.sequence, self.next_sequence));
         }
-        let Extent { length, partial } = self.received;
+        let Extent { length, partial } = self.received_extent;
         let offset = packet.offset.get();
         if packet.data.is_empty() {
-            return if offset == length { Ok(self.received) } else { invalid(format!("an empty packet at {offset}")) };
+            return if offset == length {
+                Ok(self.received_extent)
+            } else {
+                invalid_packet(format!("an empty packet at {offset}"))
+            };
         }
         let partial_length = (length % CHUNK as u64) as usize;
         if offset != length - partial_length as u64 || packet.data.len() < partial_length {
-            return invalid(format!(
+            return invalid_packet(format!(
                 "a packet of {} bytes at {offset} does not continue the {length} bytes received",
                 packet.data.len()
             ));
@@ -228,7 +236,7 @@ impl RelayMachine {
         if partial
             .is_some_and(|expected| expected != word(self.block, offset / CHUNK as u64, &packet.data[..partial_length]))
         {
-            return invalid(format!("the packet changes bytes below {length}"));
+            return invalid_packet(format!("the packet changes bytes below {length}"));
         }
         let partial = (!packet.data.len().is_multiple_of(CHUNK)).then(|| {
             let last = packet.words.last_chunk().expect("a packet with data has checksums");
@@ -248,15 +256,15 @@ impl RelayMachine {
                     return self.fail_downstream(Code::Incompatible, &format!("{ack:?} matches no packet"), out);
                 }
                 self.last_downstream_contact = now;
-                if let Some(acked) = self.pending.iter().find(|pending| pending.sequence == ack.sequence) {
-                    self.downstream_latency = now.saturating_sub(acked.since);
+                if let Some(acked_packet) = self.pending.iter().find(|pending| pending.sequence == ack.sequence) {
+                    self.downstream_latency = now.saturating_sub(acked_packet.received_at);
                 }
                 self.downstream_next = ack.sequence + 1;
                 self.acknowledge(out);
             }
-            Control::Failed(failed) => {
+            Control::Failed(failure) => {
                 self.has_ended = true;
-                out.extend([RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped]);
+                out.extend([RelayOutput::Reply(Control::Failed(failure)), RelayOutput::Stopped]);
             }
             Control::Hello(_)
             | Control::HelloAck(_)
@@ -273,14 +281,15 @@ impl RelayMachine {
     fn acknowledge(&mut self, out: &mut Vec<RelayOutput>) {
         let downstream_next = if self.next_hop.is_some() { self.downstream_next } else { self.next_sequence };
         let mut last = None;
-        while let Some(packet) = self.pending.pop_front_if(|first| first.stored && first.sequence < downstream_next) {
+        while let Some(packet) = self.pending.pop_front_if(|first| first.is_stored && first.sequence < downstream_next)
+        {
             last = Some(packet);
         }
         let Some(last) = last else { return };
         out.push(RelayOutput::Acked(last.extent));
         let ack = Ack { sequence: last.sequence, length: ByteSize::new(last.extent.length) };
         out.push(RelayOutput::Reply(Control::Ack(ack)));
-        if last.finish {
+        if last.is_last {
             self.has_ended = true;
             out.push(RelayOutput::Finished);
         }
@@ -290,8 +299,8 @@ impl RelayMachine {
         if self.awaits_downstream() && self.last_downstream_contact + STALLED_AFTER <= now {
             return self.fail_downstream(Code::TimedOut, &format!("no reply for {STALLED_AFTER:?}"), out);
         }
-        let stuck = self.pending.iter().find(|pending| !pending.stored);
-        if stuck.is_some_and(|pending| pending.since + DISK_STALLED_AFTER <= now) {
+        let oldest_unstored = self.pending.iter().find(|pending| !pending.is_stored);
+        if oldest_unstored.is_some_and(|pending| pending.received_at + DISK_STALLED_AFTER <= now) {
             let reason = format!("the disk took longer than {DISK_STALLED_AFTER:?}");
             return self.fail(self.storage, Code::TimedOut, &reason, out);
         }
@@ -304,25 +313,25 @@ impl RelayMachine {
     /// Merges a downstream report, keeping the maximum per hop. Several may arrive between two reports of this hop.
     fn merge_report(&mut self, alive: &Alive) {
         for (index, time) in alive.store_times.iter().take(MAX_HOPS - 1).enumerate() {
-            match self.slowest_downstream.get_mut(index) {
-                Some(slowest) => *slowest = (*slowest).max(*time),
-                None => self.slowest_downstream.push(*time),
+            match self.downstream_store_times.get_mut(index) {
+                Some(max_store_time) => *max_store_time = (*max_store_time).max(*time),
+                None => self.downstream_store_times.push(*time),
             }
         }
     }
 
     fn take_report(&mut self, now: Duration) -> Alive {
-        let in_progress = self.pending.iter().find(|pending| !pending.stored);
-        let in_progress = in_progress.map_or(Duration::ZERO, |pending| now.saturating_sub(pending.since));
-        let local = std::mem::take(&mut self.slowest).max(in_progress);
+        let in_progress = self.pending.iter().find(|pending| !pending.is_stored);
+        let in_progress = in_progress.map_or(Duration::ZERO, |pending| now.saturating_sub(pending.received_at));
+        let local_time = std::mem::take(&mut self.max_store_time).max(in_progress);
         let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
         // Hops that have stored everything send no reports. Use their latency, so that a slow hop can be compared with
         // them.
-        if self.slowest_downstream.is_empty() && !self.awaits_downstream() {
-            self.slowest_downstream = vec![micros(self.downstream_latency); self.downstream.min(MAX_HOPS - 1)];
+        if self.downstream_store_times.is_empty() && !self.awaits_downstream() {
+            self.downstream_store_times = vec![micros(self.downstream_latency); self.downstream.min(MAX_HOPS - 1)];
         }
-        let mut store_times = vec![micros(local)];
-        store_times.append(&mut self.slowest_downstream);
+        let mut store_times = vec![micros(local_time)];
+        store_times.append(&mut self.downstream_store_times);
         Alive { store_times }
     }
 

@@ -29,29 +29,29 @@ pub struct SlowHop {
 pub(crate) struct SlowHopDetector {
     /// The time of continuous slowness after which a hop is evicted.
     evict_after: Duration,
-    slow: Option<SlowPeriod>,
+    period: Option<SlowPeriod>,
     /// The slow hop of the previous block, until a report clears it.
-    earlier: Option<SlowHop>,
+    carry_over: Option<SlowHop>,
 }
 
 #[derive(Debug)]
 struct SlowPeriod {
     hop: StorageId,
-    since: Duration,
-    last: Duration,
+    first_report: Duration,
+    last_report: Duration,
 }
 
 impl SlowHopDetector {
-    pub(crate) const fn new(evict_after: Duration, earlier: Option<SlowHop>) -> Self {
-        Self { evict_after, slow: None, earlier }
+    pub(crate) const fn new(evict_after: Duration, carry_over: Option<SlowHop>) -> Self {
+        Self { evict_after, period: None, carry_over }
     }
 
     /// Returns the hop that the latest report showed as slow.
     pub(crate) fn slow_hop(&self) -> Option<SlowHop> {
-        let slow = self.slow.as_ref()?;
-        let earlier = self.earlier.filter(|earlier| earlier.storage == slow.hop);
-        let earlier = earlier.map_or(Duration::ZERO, |earlier| earlier.duration);
-        Some(SlowHop { storage: slow.hop, duration: earlier + (slow.last - slow.since) })
+        let period = self.period.as_ref()?;
+        let carry_over = self.carry_over.filter(|carry_over| carry_over.storage == period.hop);
+        let carry_over = carry_over.map_or(Duration::ZERO, |carry_over| carry_over.duration);
+        Some(SlowHop { storage: period.hop, duration: carry_over + (period.last_report - period.first_report) })
     }
 
     /// Records the longest store time of each hop since the previous report. Returns the hop to evict, if any, with its
@@ -65,23 +65,25 @@ impl SlowHopDetector {
         if times.len() != pipeline.len() || times.len() < 2 {
             return None;
         }
-        self.slow = self.slow.take().filter(|slow| slow.last + MAX_REPORT_GAP >= now);
+        self.period = self.period.take().filter(|period| period.last_report + MAX_REPORT_GAP >= now);
         let hops: Vec<(Duration, StorageId)> = times.iter().copied().zip(pipeline).collect();
-        let (slowest, (time, hop)) = hops
+        let (slowest_index, (time, hop)) = hops
             .iter()
             .copied()
             .enumerate()
             .max_by_key(|(_, (time, _))| *time)
             .expect("the pipeline has at least two hops");
-        let others = hops.iter().enumerate().filter(|(other, _)| *other != slowest).map(|(_, (time, _))| *time);
-        let others = others.max().expect("the pipeline has at least two hops");
-        if time < MIN_SLOW_TIME || time < others.saturating_mul(SLOW_FACTOR) {
-            (self.slow, self.earlier) = (None, None);
+        let others_time =
+            hops.iter().enumerate().filter(|(other, _)| *other != slowest_index).map(|(_, (time, _))| *time);
+        let others_time = others_time.max().expect("the pipeline has at least two hops");
+        if time < MIN_SLOW_TIME || time < others_time.saturating_mul(SLOW_FACTOR) {
+            (self.period, self.carry_over) = (None, None);
             return None;
         }
-        let since = self.slow.take().filter(|slow| slow.hop == hop).map_or(now, |slow| slow.since);
-        self.slow = Some(SlowPeriod { hop, since, last: now });
-        self.slow_hop().filter(|slow| slow.duration >= self.evict_after).map(|_| (hop, time, others))
+        let first_report =
+            self.period.take().filter(|period| period.hop == hop).map_or(now, |period| period.first_report);
+        self.period = Some(SlowPeriod { hop, first_report, last_report: now });
+        self.slow_hop().filter(|slow_hop| slow_hop.duration >= self.evict_after).map(|_| (hop, time, others_time))
     }
 }
 
@@ -111,18 +113,18 @@ mod tests {
     /// Checks invariant 2.
     #[test]
     fn interruption_resets_slow_period() {
-        for (second, between) in [(105, Some([30, 399, 40])), (105, Some([30, 40, 400])), (0, None)] {
+        for (second, interruption) in [(105, Some([30, 399, 40])), (105, Some([30, 40, 400])), (0, None)] {
             let mut detector = SlowHopDetector::new(Duration::from_secs(10), None);
             for second in 100..105 {
                 assert_eq!(report(&mut detector, second, &[30, 400, 40]), None);
             }
-            if let Some(between) = between {
-                assert_eq!(report(&mut detector, second, &between), None);
+            if let Some(interruption) = interruption {
+                assert_eq!(report(&mut detector, second, &interruption), None);
             }
             for second in 109..119 {
-                assert_eq!(report(&mut detector, second, &[30, 400, 40]), None, "{between:?}");
+                assert_eq!(report(&mut detector, second, &[30, 400, 40]), None, "{interruption:?}");
             }
-            assert_eq!(report(&mut detector, 119, &[30, 400, 40]), Some(PIPELINE[1]), "{between:?}");
+            assert_eq!(report(&mut detector, 119, &[30, 400, 40]), Some(PIPELINE[1]), "{interruption:?}");
         }
     }
 
@@ -135,9 +137,9 @@ mod tests {
         assert!((0..3).all(|time| report(&mut second, time, &[30, 400, 40]).is_none()));
         assert_eq!(report(&mut second, 3, &[30, 400, 40]), Some(PIPELINE[1]));
 
-        let mut cleared = SlowHopDetector::new(Duration::from_secs(10), first.slow_hop());
-        assert_eq!(report(&mut cleared, 0, &[30, 40, 40]), None);
-        assert!((1..11).all(|time| report(&mut cleared, time, &[30, 400, 40]).is_none()));
+        let mut cleared_detector = SlowHopDetector::new(Duration::from_secs(10), first.slow_hop());
+        assert_eq!(report(&mut cleared_detector, 0, &[30, 40, 40]), None);
+        assert!((1..11).all(|time| report(&mut cleared_detector, time, &[30, 400, 40]).is_none()));
     }
 
     /// Checks invariant 1.
@@ -155,12 +157,10 @@ mod tests {
             assert_eq!(report(&mut detector, second, &[]), None);
         }
         let mut single_hop = SlowHopDetector::new(Duration::from_secs(10), None);
-        let slow = [Duration::from_secs(9)];
-        assert!(
-            (0..60).all(|time| single_hop
-                .report(Duration::from_secs(time), PIPELINE[..1].iter().copied(), &slow)
-                .is_none())
-        );
+        let store_times = [Duration::from_secs(9)];
+        assert!((0..60).all(|time| {
+            single_hop.report(Duration::from_secs(time), PIPELINE[..1].iter().copied(), &store_times).is_none()
+        }));
     }
 
     proptest! {

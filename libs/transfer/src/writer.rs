@@ -151,9 +151,9 @@ pub struct WriteMachine {
     token: Token,
     hops: Vec<Hop>,
     /// The generation of the last pipeline that became ready.
-    established: GenStamp,
+    ready_generation: GenStamp,
     /// Whether the next setup resumes existing replicas.
-    resumed: bool,
+    is_resumed: bool,
     phase: PipelinePhase,
     /// The unacknowledged packets, oldest first.
     unacked: VecDeque<UnackedPacket>,
@@ -165,7 +165,7 @@ pub struct WriteMachine {
     tail: Buffer,
     tail_start: u64,
     tail_sent: usize,
-    finishing: bool,
+    is_finishing: bool,
     /// The time of the last message from the first hop, or at which a reply became outstanding.
     last_contact: Duration,
     slow_hops: SlowHopDetector,
@@ -193,8 +193,8 @@ impl WriteMachine {
             generation,
             token,
             hops,
-            established: generation,
-            resumed: false,
+            ready_generation: generation,
+            is_resumed: false,
             phase: PipelinePhase::New,
             unacked: VecDeque::new(),
             next_sequence: 0,
@@ -203,7 +203,7 @@ impl WriteMachine {
             buffers,
             tail_start: 0,
             tail_sent: 0,
-            finishing: false,
+            is_finishing: false,
             last_contact: Duration::ZERO,
             slow_hops,
             corrupt_attempts: 0,
@@ -232,8 +232,8 @@ impl WriteMachine {
 
     /// Returns the number of buffered and unacknowledged bytes. The caller limits it to bound its memory.
     pub fn outstanding(&self) -> usize {
-        let waiting: usize = self.unacked.iter().map(|pending| pending.packet.data.len()).sum();
-        waiting + self.tail.len()
+        let unacked_bytes: usize = self.unacked.iter().map(|pending| pending.packet.data.len()).sum();
+        unacked_bytes + self.tail.len()
     }
 
     /// Returns the number of bytes written, whether acknowledged or not.
@@ -280,7 +280,7 @@ impl WriteMachine {
             WriterInput::Write(bytes) => self.write(bytes, &mut out),
             WriterInput::Flush { ticket, sync } => self.flush(ticket, sync, &mut out),
             WriterInput::Finish => self.finish(&mut out),
-            WriterInput::Resume { generation, token, hops: chain } => self.resume(generation, token, chain, &mut out),
+            WriterInput::Resume { generation, token, hops } => self.resume(generation, token, hops, &mut out),
             WriterInput::Tick => {
                 if self.deadline().is_some_and(|deadline| deadline <= now) {
                     self.fail_first_hop(Code::TimedOut, format!("no reply for {STALLED_AFTER:?}"), &mut out);
@@ -325,8 +325,9 @@ impl WriteMachine {
         }
         self.last_contact = now;
         self.phase = PipelinePhase::SettingUp;
-        let resume =
-            self.resumed.then_some(Resume { from_generation: self.established, offset: BlockOffset::new(self.acked) });
+        let resume = self
+            .is_resumed
+            .then_some(Resume { from_generation: self.ready_generation, offset: BlockOffset::new(self.acked) });
         out.push(WriterOutput::Send(Frame::Control(Control::Setup(Setup {
             block: self.options.block,
             generation: self.generation,
@@ -349,7 +350,7 @@ impl WriteMachine {
             Control::Alive(alive) => self.handle_alive(now, &alive, out),
             Control::Ready if self.phase == PipelinePhase::SettingUp => {
                 self.phase = PipelinePhase::Streaming;
-                self.established = self.generation;
+                self.ready_generation = self.generation;
                 out.extend(self.unacked.iter().skip(self.early_packets()).map(UnackedPacket::send));
             }
             Control::Ack(ack) if self.phase == PipelinePhase::Streaming => self.handle_ack(ack, out),
@@ -374,9 +375,9 @@ impl WriteMachine {
             return;
         }
         let times: Vec<_> = alive.store_times.iter().map(|time| Duration::from_micros((*time).into())).collect();
-        let slow = self.slow_hops.report(now, self.hops.iter().map(|hop| hop.storage), &times);
-        if let Some((storage, time, others)) = slow {
-            let reason = format!("it is slow: {time:?} per packet, against at most {others:?} on the other hops");
+        let outlier = self.slow_hops.report(now, self.hops.iter().map(|hop| hop.storage), &times);
+        if let Some((storage, time, others_time)) = outlier {
+            let reason = format!("it is slow: {time:?} per packet, against at most {others_time:?} on the other hops");
             self.fail_pipeline(Failed::new(storage, Code::TimedOut, reason), out);
         }
     }
@@ -389,20 +390,20 @@ impl WriteMachine {
         self.acked = ack.length.get();
         self.corrupt_attempts = 0;
         out.push(WriterOutput::Acked { length: ack.length });
-        let mut finished = false;
+        let mut is_finished = false;
         for pending in self.unacked.drain(..=index) {
-            finished |= pending.packet.flags.has(Flags::FINISH);
+            is_finished |= pending.packet.flags.has(Flags::FINISH);
             let length = ByteSize::new(pending.packet.end());
             out.extend(pending.tickets.into_iter().map(|ticket| WriterOutput::Flushed { ticket, length }));
         }
-        if finished {
+        if is_finished {
             self.phase = PipelinePhase::Finished;
             out.push(WriterOutput::Finished { length: ack.length, replicas: self.replicas() });
         }
     }
 
     fn write(&mut self, mut bytes: Bytes, out: &mut Vec<WriterOutput>) {
-        assert!(!self.finishing, "write after finish");
+        assert!(!self.is_finishing, "write after finish");
         let remaining = self.options.max_length.get() - self.length().get();
         assert!(
             bytes.len() as u64 <= remaining,
@@ -417,8 +418,8 @@ impl WriteMachine {
                 continue;
             }
             // The packet size may have been reduced below the length of the tail.
-            let taken = bytes.split_to(bytes.len().min(self.options.packet.saturating_sub(self.tail.len())));
-            self.tail.bytes_mut().extend_from_slice(&taken);
+            let prefix = bytes.split_to(bytes.len().min(self.options.packet.saturating_sub(self.tail.len())));
+            self.tail.bytes_mut().extend_from_slice(&prefix);
             if self.tail.len() >= self.options.packet {
                 self.emit_tail(Flags::NONE, None, out);
             }
@@ -426,7 +427,7 @@ impl WriteMachine {
     }
 
     fn flush(&mut self, ticket: u64, sync: bool, out: &mut Vec<WriterOutput>) {
-        assert!(!self.finishing, "flush after finish");
+        assert!(!self.is_finishing, "flush after finish");
         let sync = sync || self.options.level == DurabilityLevel::Always;
         let flags = if sync { Flags::FLUSH.with(Flags::SYNC) } else { Flags::FLUSH };
         if self.tail.len() > self.tail_sent || sync {
@@ -439,8 +440,8 @@ impl WriteMachine {
     }
 
     fn finish(&mut self, out: &mut Vec<WriterOutput>) {
-        assert!(!self.finishing, "the block is already finishing");
-        self.finishing = true;
+        assert!(!self.is_finishing, "the block is already finishing");
+        self.is_finishing = true;
         self.emit_tail(Flags::FINISH, None, out);
     }
 
@@ -493,7 +494,7 @@ impl WriteMachine {
         self.token = token;
         self.hops = hops;
         self.slow_hops = SlowHopDetector::new(self.options.slow_hop_after, None);
-        self.resumed = true;
+        self.is_resumed = true;
         self.next_sequence = 0;
         for pending in &mut self.unacked {
             pending.packet.sequence = self.next_sequence;
@@ -504,7 +505,7 @@ impl WriteMachine {
 
     fn fail_first_hop(&mut self, code: Code, reason: String, out: &mut Vec<WriterOutput>) {
         let failed = Failed::new(self.hops[0].storage, code, reason);
-        let was_ready = self.resumed || self.phase == PipelinePhase::Streaming;
+        let was_ready = self.is_resumed || self.phase == PipelinePhase::Streaming;
         let may_recover = self.hops.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
         if self.options.keeps_last_hop && may_recover && was_ready && self.phase != PipelinePhase::Lost {
             self.phase = PipelinePhase::Lost;
@@ -532,8 +533,8 @@ impl WriteMachine {
             survivors.retain(|storage| *storage != failed.storage);
             self.corrupt_attempts = 0;
         }
-        let fenced = failed.code.kind() == types::ErrorKind::Fenced;
-        if survivors.is_empty() || fenced {
+        let is_fenced = failed.code.kind() == types::ErrorKind::Fenced;
+        if survivors.is_empty() || is_fenced {
             self.phase = PipelinePhase::Broken;
             out.push(WriterOutput::Broken { failed });
         } else {

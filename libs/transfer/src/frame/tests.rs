@@ -11,8 +11,8 @@ fn block() -> BlockId {
     BlockId::new(InodeId::new(0x102), 3)
 }
 
-fn storage(number: u8) -> StorageId {
-    StorageId::from_bytes([number; 16])
+fn storage(id: u8) -> StorageId {
+    StorageId::from_bytes([id; 16])
 }
 
 fn packet() -> Packet {
@@ -23,7 +23,7 @@ fn packet() -> Packet {
     Packet { sequence: 5, offset: BlockOffset::new(8192), flags, words: checksums.into(), data }
 }
 
-fn wire(packet: &Packet) -> Vec<u8> {
+fn encode_packet(packet: &Packet) -> Vec<u8> {
     [&packet.head()[..], &packet.words, &packet.data].concat()
 }
 
@@ -126,8 +126,8 @@ const GOLDEN_CONTROLS: [&str; 11] = [
 #[test]
 fn packets_are_stable() {
     let packet = packet();
-    assert_eq!(hex(&wire(&packet)), GOLDEN_PACKET);
-    assert_eq!(decode_all(&wire(&packet)), Ok(Some(Frame::Packet(packet.clone()))));
+    assert_eq!(hex(&encode_packet(&packet)), GOLDEN_PACKET);
+    assert_eq!(decode_all(&encode_packet(&packet)), Ok(Some(Frame::Packet(packet.clone()))));
     assert_eq!(packet.verify(block()), Ok(()));
     let empty = Packet {
         sequence: 0,
@@ -136,7 +136,7 @@ fn packets_are_stable() {
         words: Bytes::new(),
         data: Bytes::new(),
     };
-    assert_eq!(decode_all(&wire(&empty)), Ok(Some(Frame::Packet(empty))));
+    assert_eq!(decode_all(&encode_packet(&empty)), Ok(Some(Frame::Packet(empty))));
 }
 
 const GOLDEN_PACKET: &str =
@@ -154,23 +154,23 @@ const GOLDEN_PIECE: &str = "417302031d000000e06e317b14c9a9f800200000000000000900
 
 #[test]
 fn partial_frame_is_not_consumed() {
-    let bytes = wire(&packet());
+    let bytes = encode_packet(&packet());
     for end in 0..bytes.len() {
         let mut buffer = BytesMut::from(&bytes[..end]);
         assert_eq!(decode(&mut buffer), Ok(None));
         assert_eq!(buffer.len(), end);
     }
-    let mut two = BytesMut::from(&[&bytes[..], &bytes[..]].concat()[..]);
-    assert_eq!(decode(&mut two), Ok(Some(Frame::Packet(packet()))));
-    assert_eq!(decode(&mut two), Ok(Some(Frame::Packet(packet()))));
-    assert_eq!(decode(&mut two), Ok(None));
+    let mut buffer = BytesMut::from(&[&bytes[..], &bytes[..]].concat()[..]);
+    assert_eq!(decode(&mut buffer), Ok(Some(Frame::Packet(packet()))));
+    assert_eq!(decode(&mut buffer), Ok(Some(Frame::Packet(packet()))));
+    assert_eq!(decode(&mut buffer), Ok(None));
 }
 
 #[test]
 fn damaged_frame_reports_its_cause() {
-    let valid = wire(&packet());
+    let valid_frame = encode_packet(&packet());
     let decode_patched = |position: usize, byte: u8| {
-        let mut bytes = valid.clone();
+        let mut bytes = valid_frame.clone();
         bytes[position] = byte;
         decode_all(&bytes).expect_err("must be refused")
     };
@@ -182,12 +182,12 @@ fn damaged_frame_reports_its_cause() {
 
 #[test]
 fn invalid_frame_reports_its_cause() {
-    let valid = wire(&packet());
+    let valid_frame = encode_packet(&packet());
     // Recompute the checksums, as if the peer had sent these bytes.
     let decode_patched = |position: usize, byte: u8| {
-        let mut bytes = valid.clone();
+        let mut bytes = valid_frame.clone();
         bytes[position] = byte;
-        seal(&mut bytes, PACKET_HEAD);
+        update_checksums(&mut bytes, PACKET_HEAD);
         decode_all(&bytes).expect_err("must be refused")
     };
     assert_eq!(decode_patched(3, 0), FrameError::Kind { found: 0 });
@@ -200,7 +200,7 @@ fn invalid_frame_reports_its_cause() {
 }
 
 /// Recomputes the checksums of a frame whose body has a head of `head` bytes.
-fn seal(frame: &mut [u8], head: usize) {
+fn update_checksums(frame: &mut [u8], head: usize) {
     let (header, body) = frame.split_at_mut(HEADER);
     header[8..HEADER_CRC_OFFSET].copy_from_slice(&crc32fast::hash(&body[..head]).to_le_bytes());
     let header_crc = crc32fast::hash(&header[..HEADER_CRC_OFFSET]);
@@ -208,13 +208,13 @@ fn seal(frame: &mut [u8], head: usize) {
 }
 
 /// Wraps arbitrary bytes in a frame. Its checksums are valid if the body is at least as long as its head.
-fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
+fn frame_with_checksums(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; HEADER];
     frame[..4].copy_from_slice(&[b'A', b's', VERSION, kind]);
     frame[4..8].copy_from_slice(&(body.len() as u32).to_le_bytes());
     frame.extend_from_slice(body);
     let head = [body.len(), PACKET_HEAD, PIECE_HEAD][usize::from(kind.saturating_sub(1)).min(2)];
-    seal(&mut frame, head.min(body.len()));
+    update_checksums(&mut frame, head.min(body.len()));
     frame
 }
 
@@ -223,19 +223,20 @@ fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
 fn every_flipped_bit_is_detected() {
     let packet = packet();
     let piece = [&ReadPiece::head(packet.offset, packet.data.len())[..], &packet.words, &packet.data].concat();
-    let frames = controls().into_iter().map(|control| control.to_frame().to_vec()).chain([wire(&packet), piece]);
-    for valid in frames {
-        for bit in 0..8 * valid.len() {
-            let mut corrupted = valid.clone();
-            corrupted[bit / 8] ^= 1 << (bit % 8);
-            let is_detected = match decode_all(&corrupted) {
+    let frames =
+        controls().into_iter().map(|control| control.to_frame().to_vec()).chain([encode_packet(&packet), piece]);
+    for valid_frame in frames {
+        for bit in 0..8 * valid_frame.len() {
+            let mut corrupt_frame = valid_frame.clone();
+            corrupt_frame[bit / 8] ^= 1 << (bit % 8);
+            let is_detected = match decode_all(&corrupt_frame) {
                 Err(_) => true,
                 Ok(None) => false,
                 Ok(Some(Frame::Control(_))) => false,
                 Ok(Some(Frame::Packet(packet))) => packet.verify(block()).is_err(),
                 Ok(Some(Frame::Piece(piece))) => piece.verify(block()).is_err(),
             };
-            assert!(is_detected, "bit {bit} of {}", hex(&valid));
+            assert!(is_detected, "bit {bit} of {}", hex(&valid_frame));
         }
     }
 }
@@ -243,22 +244,22 @@ fn every_flipped_bit_is_detected() {
 #[test]
 fn malformed_or_trailing_control_bytes_are_rejected() {
     for body in [&[0x82, 0x03, 0x80, 0x00], &[0xff, 0x03, 0x80, 0x00]] {
-        assert!(matches!(decode_all(&sealed(1, body)), Err(FrameError::Control { .. })));
+        assert!(matches!(decode_all(&frame_with_checksums(1, body)), Err(FrameError::Control { .. })));
     }
 }
 
 /// Earlier versions send the message without a field.
 #[test]
 fn alive_without_store_times_decodes() {
-    let bytes = sealed(1, &[0x82, 0x06, 0x80]);
+    let bytes = frame_with_checksums(1, &[0x82, 0x06, 0x80]);
     assert_eq!(decode_all(&bytes), Ok(Some(Frame::Control(Control::Alive(Alive::default())))));
 }
 
 #[test]
 fn failure_message_is_truncated_at_char_boundary() {
-    let failed = Failed::new(storage(1), Code::Io, "\u{e4}".repeat(2000));
-    assert_eq!(failed.message.len(), 1024);
-    assert!(Control::Failed(failed).to_frame().len() < MAX_CONTROL);
+    let failure = Failed::new(storage(1), Code::Io, "\u{e4}".repeat(2000));
+    assert_eq!(failure.message.len(), 1024);
+    assert!(Control::Failed(failure).to_frame().len() < MAX_CONTROL);
 }
 
 proptest! {
@@ -271,7 +272,7 @@ proptest! {
     /// Checks invariant 1 behind a valid header.
     #[test]
     fn random_body_never_panics(kind in 1_u8..4, body in proptest::collection::vec(any::<u8>(), 0..256)) {
-        let _ = decode_all(&sealed(kind, &body));
+        let _ = decode_all(&frame_with_checksums(kind, &body));
     }
 
     /// Checks invariant 1 for frames that differ from a valid one in one byte.

@@ -12,8 +12,8 @@ fn block() -> BlockId {
     BlockId::new(InodeId::new(7), 0)
 }
 
-fn storage(number: u8) -> StorageId {
-    StorageId::from_bytes([number; 16])
+fn storage(id: u8) -> StorageId {
+    StorageId::from_bytes([id; 16])
 }
 
 fn relay(has_downstream: bool, start: Extent) -> RelayMachine {
@@ -57,12 +57,12 @@ fn alive(store_times: &[u32]) -> RelayOutput {
 
 fn rejection_code(relay: &mut RelayMachine, packet: Packet) -> Code {
     let out = relay.handle(NOW, RelayInput::Packet(packet));
-    let [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] = &out[..] else {
+    let [RelayOutput::Reply(Control::Failed(failure)), RelayOutput::Stopped] = &out[..] else {
         panic!("expected a failure, got {out:?}");
     };
-    assert_eq!(failed.storage, storage(1));
+    assert_eq!(failure.storage, storage(1));
     assert!(relay.handle(NOW, RelayInput::Tick).is_empty());
-    failed.code
+    failure.code
 }
 
 /// Checks invariant 2.
@@ -78,10 +78,10 @@ fn ack_waits_for_local_and_downstream_store() {
     }
     assert_eq!(relay.handle(NOW, RelayInput::Downstream(ack(1, 8199))), []);
     assert_eq!(relay.handle(NOW, RelayInput::Stored { sequence: 1 }), []);
-    let whole = extent(8199, Some(&bytes[2 * CHUNK..]));
+    let full_extent = extent(8199, Some(&bytes[2 * CHUNK..]));
     assert_eq!(
         relay.handle(NOW, RelayInput::Stored { sequence: 0 }),
-        [RelayOutput::Acked(whole), RelayOutput::Reply(ack(1, 8199)), RelayOutput::Finished]
+        [RelayOutput::Acked(full_extent), RelayOutput::Reply(ack(1, 8199)), RelayOutput::Finished]
     );
 }
 
@@ -101,14 +101,17 @@ fn last_hop_waits_only_for_its_disk() {
 fn partial_chunk_can_be_extended_but_not_changed() {
     let bytes = content(CHUNK + 100);
     let start = extent(4196, Some(&bytes[CHUNK..]));
-    let longer = [&bytes[CHUNK..], b"more"].concat();
-    let out = relay(false, start).handle(NOW, RelayInput::Packet(packet(0, 4096, Flags::NONE, &longer)));
+    let extended_chunk = [&bytes[CHUNK..], b"more"].concat();
+    let out = relay(false, start).handle(NOW, RelayInput::Packet(packet(0, 4096, Flags::NONE, &extended_chunk)));
     assert!(matches!(&out[..], [RelayOutput::Store(_)]));
-    let mut changed = longer.clone();
-    changed[3] ^= 1;
-    assert_eq!(rejection_code(&mut relay(false, start), packet(0, 4096, Flags::NONE, &changed)), Code::InvalidArgument);
+    let mut modified_chunk = extended_chunk.clone();
+    modified_chunk[3] ^= 1;
     assert_eq!(
-        rejection_code(&mut relay(false, start), packet(0, 4096, Flags::NONE, &longer[..99])),
+        rejection_code(&mut relay(false, start), packet(0, 4096, Flags::NONE, &modified_chunk)),
+        Code::InvalidArgument
+    );
+    assert_eq!(
+        rejection_code(&mut relay(false, start), packet(0, 4096, Flags::NONE, &extended_chunk[..99])),
         Code::InvalidArgument
     );
     let out = relay(false, start).handle(NOW, RelayInput::Packet(packet(0, 4196, Flags::FINISH, b"")));
@@ -118,22 +121,22 @@ fn partial_chunk_can_be_extended_but_not_changed() {
 #[test]
 fn invalid_packet_ends_write() {
     let bytes = content(6 * CHUNK);
-    let new = || relay(true, Extent::default());
-    assert_eq!(rejection_code(&mut new(), packet(1, 0, Flags::NONE, &bytes)), Code::InvalidArgument);
-    assert_eq!(rejection_code(&mut new(), packet(0, 4096, Flags::NONE, &bytes)), Code::InvalidArgument);
-    assert_eq!(rejection_code(&mut new(), packet(0, 0, Flags::NONE, &bytes)), Code::TooLarge);
-    assert_eq!(rejection_code(&mut new(), packet(0, 5, Flags::FINISH, b"")), Code::InvalidArgument);
-    let mut damaged = packet(0, 0, Flags::NONE, &bytes[..CHUNK]);
-    damaged.data = Bytes::from(vec![1; CHUNK]);
-    assert_eq!(rejection_code(&mut new(), damaged), Code::Corrupt);
-    let mut ended = relay(false, Extent::default());
-    ended.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::FINISH, &bytes[..10])));
-    assert_eq!(rejection_code(&mut ended, packet(1, 10, Flags::NONE, b"")), Code::InvalidArgument);
+    let new_relay = || relay(true, Extent::default());
+    assert_eq!(rejection_code(&mut new_relay(), packet(1, 0, Flags::NONE, &bytes)), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut new_relay(), packet(0, 4096, Flags::NONE, &bytes)), Code::InvalidArgument);
+    assert_eq!(rejection_code(&mut new_relay(), packet(0, 0, Flags::NONE, &bytes)), Code::TooLarge);
+    assert_eq!(rejection_code(&mut new_relay(), packet(0, 5, Flags::FINISH, b"")), Code::InvalidArgument);
+    let mut corrupt_packet = packet(0, 0, Flags::NONE, &bytes[..CHUNK]);
+    corrupt_packet.data = Bytes::from(vec![1; CHUNK]);
+    assert_eq!(rejection_code(&mut new_relay(), corrupt_packet), Code::Corrupt);
+    let mut finished_relay = relay(false, Extent::default());
+    finished_relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::FINISH, &bytes[..10])));
+    assert_eq!(rejection_code(&mut finished_relay, packet(1, 10, Flags::NONE, b"")), Code::InvalidArgument);
 }
 
 #[test]
 fn failure_identifies_faulty_hop() {
-    let open = || {
+    let active_relay = || {
         let mut relay = relay(true, Extent::default());
         relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
         relay
@@ -141,19 +144,19 @@ fn failure_identifies_faulty_hop() {
     let failure = |storage, code, reason: &str| {
         [RelayOutput::Reply(Control::Failed(Failed::new(storage, code, reason))), RelayOutput::Stopped]
     };
-    let io = || "disk gone".to_owned();
-    let local = RelayInput::StoreFailed { code: Code::NoSpace, reason: io() };
-    assert_eq!(open().handle(NOW, local), failure(storage(1), Code::NoSpace, "disk gone"));
+    let reason = || "disk gone".to_owned();
+    let store_failure = RelayInput::StoreFailed { code: Code::NoSpace, reason: reason() };
+    assert_eq!(active_relay().handle(NOW, store_failure), failure(storage(1), Code::NoSpace, "disk gone"));
     assert_eq!(
-        open().handle(NOW, RelayInput::DownstreamLost { code: Code::Io, reason: io() }),
+        active_relay().handle(NOW, RelayInput::DownstreamLost { code: Code::Io, reason: reason() }),
         failure(storage(2), Code::Io, "disk gone")
     );
-    let third = Failed::new(storage(3), Code::Io, "deep down");
-    let out = open().handle(NOW, RelayInput::Downstream(Control::Failed(third)));
+    let remote_failure = Failed::new(storage(3), Code::Io, "deep down");
+    let out = active_relay().handle(NOW, RelayInput::Downstream(Control::Failed(remote_failure)));
     assert_eq!(out, failure(storage(3), Code::Io, "deep down"));
-    let out = open().handle(NOW, RelayInput::Downstream(ack(1, 1)));
+    let out = active_relay().handle(NOW, RelayInput::Downstream(ack(1, 1)));
     assert!(
-        matches!(&out[..], [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] if failed.storage == storage(2))
+        matches!(&out[..], [RelayOutput::Reply(Control::Failed(failure)), RelayOutput::Stopped] if failure.storage == storage(2))
     );
 }
 
@@ -169,8 +172,8 @@ fn hop_reports_progress_and_times_out_downstream() {
         assert_eq!(relay.handle(now, RelayInput::Tick), [alive(&[0])]);
     }
     let out = relay.handle(NOW + STALLED_AFTER, RelayInput::Tick);
-    let failed = Failed::new(storage(2), Code::TimedOut, "no reply for 5s");
-    assert_eq!(out, [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped]);
+    let failure = Failed::new(storage(2), Code::TimedOut, "no reply for 5s");
+    assert_eq!(out, [RelayOutput::Reply(Control::Failed(failure)), RelayOutput::Stopped]);
 }
 
 /// Store times are reported once a second, even while acknowledgements flow.

@@ -8,13 +8,13 @@ fn block() -> BlockId {
     BlockId::new(InodeId::new(7), 0)
 }
 
-fn hop(number: u8) -> Hop {
-    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 9000 + u16::from(number)));
-    Hop { node: NodeId::new(u64::from(number)), storage: storage(number), address, key: None, peer_token: None }
+fn hop(id: u8) -> Hop {
+    let address = std::net::SocketAddr::from(([127, 0, 0, 1], 9000 + u16::from(id)));
+    Hop { node: NodeId::new(u64::from(id)), storage: storage(id), address, key: None, peer_token: None }
 }
 
-fn storage(number: u8) -> StorageId {
-    StorageId::from_bytes([number; 16])
+fn storage(id: u8) -> StorageId {
+    StorageId::from_bytes([id; 16])
 }
 
 /// Returns a dummy token. The writer forwards tokens without inspecting them.
@@ -42,7 +42,7 @@ fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> WriterOutput {
         block: block(),
         generation: GenStamp::new(generation),
         storage: storage(hops[0]),
-        downstream: hops[1..].iter().map(|number| hop(*number)).collect(),
+        downstream: hops[1..].iter().map(|id| hop(*id)).collect(),
         level: DurabilityLevel::Close,
         max_length: ByteSize::mib(1),
         resume,
@@ -74,7 +74,7 @@ fn write(bytes: &[u8]) -> WriterInput {
 }
 
 /// Returns a writer whose pipeline is ready.
-fn streaming() -> WriteMachine {
+fn streaming_writer() -> WriteMachine {
     let mut writer = writer();
     assert_eq!(writer.handle(NOW, WriterInput::Start), [WriterOutput::Connect(hop(1))]);
     assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(1, &[1, 2, 3], None)]);
@@ -88,7 +88,7 @@ fn content(length: usize) -> Vec<u8> {
 
 #[test]
 fn writes_are_split_into_packets_and_finished() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let bytes = content(3 * CHUNK + 10);
     assert_eq!(writer.handle(NOW, write(&bytes[..100])), []);
     assert_eq!(writer.handle(NOW, write(&bytes[100..])), [send(0, 0, Flags::NONE, &bytes[..2 * CHUNK])]);
@@ -102,7 +102,7 @@ fn writes_are_split_into_packets_and_finished() {
 
 #[test]
 fn whole_packets_are_not_copied() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let bytes = Bytes::from(content(4 * CHUNK));
     let out = writer.handle(NOW, WriterInput::Write(bytes.clone()));
     let [WriterOutput::Send(Frame::Packet(first)), WriterOutput::Send(Frame::Packet(second))] = &out[..] else {
@@ -117,7 +117,7 @@ fn whole_packets_are_not_copied() {
 
 #[test]
 fn packet_after_flush_restarts_at_partial_chunk() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let bytes = content(CHUNK + 50);
     assert_eq!(writer.handle(NOW, write(&bytes[..CHUNK + 10])), []);
     let flush = |ticket, sync| WriterInput::Flush { ticket, sync };
@@ -134,34 +134,34 @@ fn packet_after_flush_restarts_at_partial_chunk() {
 
 #[test]
 fn reducing_packet_size_loses_no_bytes() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let bytes = content(4 * CHUNK);
     // A full packet has two chunks, and this is a little less.
     assert_eq!(writer.handle(NOW, write(&bytes[..2 * CHUNK - 9])), []);
     writer.set_packet(CHUNK);
     assert!(writer.is_idle() && writer.outstanding() > CHUNK, "the tail must stay buffered until the next write");
     let out = writer.handle(NOW, write(&bytes[2 * CHUNK - 9..]));
-    let sent = out.iter().map(|output| match output {
+    let packets = out.iter().map(|output| match output {
         WriterOutput::Send(Frame::Packet(packet)) => (packet.offset.get() as usize, packet.data.clone()),
         other => panic!("{other:?}"),
     });
-    let mut stored = vec![0; 4 * CHUNK];
-    for (offset, data) in sent.collect::<Vec<_>>() {
-        stored[offset..offset + data.len()].copy_from_slice(&data);
+    let mut replica = vec![0; 4 * CHUNK];
+    for (offset, data) in packets.collect::<Vec<_>>() {
+        replica[offset..offset + data.len()].copy_from_slice(&data);
     }
-    assert!(stored == bytes, "every byte is sent");
+    assert!(replica == bytes, "every byte is sent");
 }
 
 #[test]
 fn empty_block_can_be_finished() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     assert_eq!(writer.handle(NOW, WriterInput::Finish), [send(0, 0, Flags::FINISH, b"")]);
 }
 
 /// Checks invariant 3.
 #[test]
 fn unacknowledged_packets_are_resent_after_hop_loss() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let bytes = content(6 * CHUNK);
     writer.handle(NOW, write(&bytes[..2 * CHUNK + 5]));
     writer.handle(NOW, WriterInput::Flush { ticket: 1, sync: false });
@@ -176,11 +176,11 @@ fn unacknowledged_packets_are_resent_after_hop_loss() {
     assert_eq!(writer.handle(NOW, WriterInput::Frame(Control::Failed(failed))), [WriterOutput::Disconnect, lost]);
     assert_eq!(writer.deadline(), None);
     assert_eq!(writer.handle(NOW, WriterInput::Finish), []);
-    let chain = vec![hop(1), hop(3)];
-    let resume = WriterInput::Resume { generation: GenStamp::new(2), token: token(2), hops: chain };
+    let hops = vec![hop(1), hop(3)];
+    let resume = WriterInput::Resume { generation: GenStamp::new(2), token: token(2), hops };
     assert_eq!(writer.handle(NOW, resume), [WriterOutput::Connect(hop(1))]);
-    let from = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(8197) };
-    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(2, &[1, 3], Some(from))]);
+    let resume_point = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(8197) };
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(2, &[1, 3], Some(resume_point))]);
     assert_eq!(
         writer.handle(NOW, WriterInput::Frame(Control::Ready)),
         [
@@ -194,12 +194,12 @@ fn unacknowledged_packets_are_resent_after_hop_loss() {
 /// Checks invariant 3: the generation of a pipeline that never became ready has no acknowledged bytes.
 #[test]
 fn resume_refers_to_last_ready_generation() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "reset".to_owned() });
-    let resume = |generation, chain| WriterInput::Resume {
+    let resume = |generation, hops| WriterInput::Resume {
         generation: GenStamp::new(generation),
         token: token(generation),
-        hops: chain,
+        hops,
     };
     writer.handle(NOW, resume(2, vec![hop(2), hop(3)]));
     let out = writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "refused".to_owned() });
@@ -209,8 +209,8 @@ fn resume_refers_to_last_ready_generation() {
         [WriterOutput::Disconnect, WriterOutput::Lost { failed, survivors: vec![storage(3)], acked: ByteSize::ZERO }]
     );
     writer.handle(NOW, resume(3, vec![hop(3)]));
-    let from = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(0) };
-    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(3, &[3], Some(from))]);
+    let resume_point = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(0) };
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(3, &[3], Some(resume_point))]);
     let out = writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "reset".to_owned() });
     assert_eq!(
         out,
@@ -220,7 +220,7 @@ fn resume_refers_to_last_ready_generation() {
 
 #[test]
 fn first_hop_times_out_only_when_silent() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     assert_eq!(writer.deadline(), None);
     writer.handle(NOW, write(&content(2 * CHUNK)));
     assert_eq!(writer.deadline(), Some(NOW + STALLED_AFTER));
@@ -236,13 +236,13 @@ fn first_hop_times_out_only_when_silent() {
 /// The pipeline of three evicts its slow hop. The pipeline of two is at the minimum length and keeps it.
 #[test]
 fn slow_hop_is_evicted_only_above_minimum_length() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let bytes = content(2 * CHUNK);
     writer.handle(NOW, write(&bytes));
     let alive = |store_times: &[u32]| WriterInput::Frame(Control::Alive(Alive { store_times: store_times.to_vec() }));
-    let second = |number| NOW + Duration::from_secs(number);
-    for number in 0..10 {
-        assert_eq!(writer.handle(second(number), alive(&[20_000, 10_000, 2_000_000])), []);
+    let second = |seconds| NOW + Duration::from_secs(seconds);
+    for seconds in 0..10 {
+        assert_eq!(writer.handle(second(seconds), alive(&[20_000, 10_000, 2_000_000])), []);
     }
     let out = writer.handle(second(10), alive(&[20_000, 10_000, 2_000_000]));
     let reason = "it is slow: 2s per packet, against at most 20ms on the other hops";
@@ -255,14 +255,14 @@ fn slow_hop_is_evicted_only_above_minimum_length() {
     );
     writer.handle(second(10), WriterInput::Connected);
     assert_eq!(writer.handle(second(10), WriterInput::Frame(Control::Ready)), [send(0, 0, Flags::NONE, &bytes)]);
-    for number in 11..60 {
-        assert_eq!(writer.handle(second(number), alive(&[10, 2_000_000])), []);
+    for seconds in 11..60 {
+        assert_eq!(writer.handle(second(seconds), alive(&[10, 2_000_000])), []);
     }
 }
 
 #[test]
 fn fenced_writer_fails_permanently() {
-    let mut writer = streaming();
+    let mut writer = streaming_writer();
     let failed = Failed::new(storage(3), Code::StaleGeneration, "gen_9 is here");
     let out = writer.handle(NOW, WriterInput::Frame(Control::Failed(failed.clone())));
     assert_eq!(out, [WriterOutput::Disconnect, WriterOutput::Broken { failed }]);
@@ -277,7 +277,7 @@ fn invalid_reply_fails_first_hop() {
         Control::Ack(Ack { sequence: 7, length: ByteSize::new(8192) }),
         Control::Failed(Failed::new(storage(77), Code::Io, "a stranger")),
     ] {
-        let mut writer = streaming();
+        let mut writer = streaming_writer();
         writer.handle(NOW, write(&content(2 * CHUNK)));
         let out = writer.handle(NOW, WriterInput::Frame(control));
         assert!(
@@ -289,20 +289,18 @@ fn invalid_reply_fails_first_hop() {
 /// Damage in transit does not affect the acknowledged bytes on the hops.
 #[test]
 fn corrupted_packet_is_resent_to_same_hops() {
-    let mut writer = streaming();
-    let damaged = Failed::new(storage(2), Code::Corrupt, "chunk 1 does not match");
+    let mut writer = streaming_writer();
+    let failure = Failed::new(storage(2), Code::Corrupt, "chunk 1 does not match");
     writer.handle(NOW, write(&content(2 * CHUNK)));
     for generation in 2..2 + u64::from(MAX_CORRUPT_ATTEMPTS) {
-        let out = writer.handle(NOW, WriterInput::Frame(Control::Failed(damaged.clone())));
+        let out = writer.handle(NOW, WriterInput::Frame(Control::Failed(failure.clone())));
         let [WriterOutput::Disconnect, WriterOutput::Lost { survivors, .. }] = &out[..] else { panic!("{out:?}") };
         // The last attempt evicts the hop, because its network card may be the cause.
-        let all = if generation < 1 + u64::from(MAX_CORRUPT_ATTEMPTS) { vec![1, 2, 3] } else { vec![1, 3] };
-        assert_eq!(*survivors, all.iter().copied().map(storage).collect::<Vec<_>>());
-        let chain = all.into_iter().map(hop).collect();
-        writer.handle(
-            NOW,
-            WriterInput::Resume { generation: GenStamp::new(generation), token: token(generation), hops: chain },
-        );
+        let expected_hops = if generation < 1 + u64::from(MAX_CORRUPT_ATTEMPTS) { vec![1, 2, 3] } else { vec![1, 3] };
+        assert_eq!(*survivors, expected_hops.iter().copied().map(storage).collect::<Vec<_>>());
+        let hops = expected_hops.into_iter().map(hop).collect();
+        writer
+            .handle(NOW, WriterInput::Resume { generation: GenStamp::new(generation), token: token(generation), hops });
         writer.handle(NOW, WriterInput::Connected);
         writer.handle(NOW, WriterInput::Frame(Control::Ready));
     }
