@@ -78,7 +78,7 @@ impl Mount {
         if !root.is_directory() {
             return Err(MountError::NotDirectory(options.subdir));
         }
-        let path_checks = path_checks(&client, root.inode, options.path_checks).await?;
+        let path_checks = resolve_path_checks(&client, root.inode, options.path_checks).await?;
         let mount_error = |source| MountError::Mount { point: point.to_owned(), source };
         let mut ancestors = Vec::new();
         let mut path = options.subdir.clone();
@@ -91,7 +91,9 @@ impl Mount {
         let fingerprint = succession::fingerprint(client.cluster(), root.inode, &options);
         let succession = match options.keeper.clone() {
             Some(socket) => Some(
-                blocking(move || Succession::begin(socket, &mount_point, fingerprint)).await.map_err(mount_error)?,
+                run_blocking(move || Succession::begin(socket, &mount_point, fingerprint))
+                    .await
+                    .map_err(mount_error)?,
             ),
             None => None,
         };
@@ -107,11 +109,11 @@ impl Mount {
         if options.durability == DurabilityMode::Fsync && !options.synchronous {
             client.defer_changes();
         }
-        let config = config(&options);
-        let local = User::of_process();
-        let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local.uid, options.root_squash)
+        let config = fuser_config(&options);
+        let local_user = User::of_process();
+        let users = UserMap::new(client.acting_user().clone(), client.acts_for(), local_user.uid, options.root_squash)
             .with_path_checks(path_checks);
-        let personal = users.personal_user().map(|user| PersonalIds::new(user, &local));
+        let personal = users.personal_user().map(|user| PersonalIds::new(user, &local_user));
         let ids = KernelIds { root: root.inode, personal };
         let (coherence, notices) = Coherence::new(&client, users.clone(), (ids, ancestors), options.attr_timeout);
         coherence.register_locator();
@@ -127,7 +129,7 @@ impl Mount {
         let intake = filesystem.intake.clone();
         let mount_point = point.to_owned();
         let (session, keeper) =
-            blocking(move || connect(filesystem, &mount_point, config, succession)).await.map_err(mount_error)?;
+            run_blocking(move || connect(filesystem, &mount_point, config, succession)).await.map_err(mount_error)?;
         let is_resumable = keeper.is_some();
         coherence.serve(session.notifier(), notices).map_err(mount_error)?;
         if let Err(error) = read_ahead::raise(point) {
@@ -158,20 +160,20 @@ impl Mount {
     pub async fn ended(&mut self) -> io::Result<usize> {
         let result = (&mut self.ended).await.map_err(io::Error::other).flatten();
         // Written data is stored even if serving the kernel failed.
-        let lost = self.store_remaining_data().await;
-        result.map(|()| lost)
+        let lost_files = self.store_remaining_data().await;
+        result.map(|()| lost_files)
     }
 
     async fn store_remaining_data(&self) -> usize {
         self.files.accesses.flush().await;
-        let lost = self.files.write_back.drain().await;
+        let lost_files = self.files.write_back.drain().await;
         // The log and the exit code report the losses even if this fails.
         let _ = tokio::time::timeout(
             LOSS_REPORT_TIMEOUT,
             self.files.write_back.losses().publish(&self.files.client, &self.description),
         )
         .await;
-        lost
+        lost_files
     }
 
     /// Returns whether a keeper holds the mount, so that it can be [handed over](Self::hand_over).
@@ -188,12 +190,13 @@ impl Mount {
         drop(
             tokio::time::timeout(HANDOVER_TIMEOUT, tokio::task::spawn_blocking(move || coherence.stop_notices())).await,
         );
-        let closed = tokio::time::timeout(HANDOVER_TIMEOUT, self.intake.close(self.point.clone(), self.threads)).await;
-        let lost = self.store_remaining_data().await;
-        if let Some(writers) = self.files.writers.as_ref().filter(|_| closed.is_ok() && lost == 0) {
+        let close_result =
+            tokio::time::timeout(HANDOVER_TIMEOUT, self.intake.close(self.point.clone(), self.threads)).await;
+        let lost_files = self.store_remaining_data().await;
+        if let Some(writers) = self.files.writers.as_ref().filter(|_| close_result.is_ok() && lost_files == 0) {
             writers.erase_own_handles();
         }
-        lost
+        lost_files
     }
 
     /// Stores all dirty data and unmounts lazily. Programs with open files are served for at most [`UNMOUNT_TIMEOUT`],
@@ -202,9 +205,9 @@ impl Mount {
         // Store first, so that nothing is lost if this process is killed while it waits.
         self.files.write_back.drain().await;
         let point = self.point.clone();
-        blocking(move || detach(&point)).await?;
+        run_blocking(move || detach(&point)).await?;
         match tokio::time::timeout(UNMOUNT_TIMEOUT, self.ended()).await {
-            Ok(ended) => ended,
+            Ok(result) => result,
             Err(_) => {
                 tracing::warn!(point = %self.point.display(), "unmounting while programs still use files; they will get errors");
                 Ok(self.files.write_back.drain().await)
@@ -213,7 +216,7 @@ impl Mount {
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
@@ -234,8 +237,8 @@ fn connect(
     Ok((session, keeper))
 }
 
-/// Returns the option `path_checks`, or else the default that the superuser has set on the mounted directory.
-async fn path_checks(
+/// Returns the option `resolve_path_checks`, or else the default that the superuser has set on the mounted directory.
+async fn resolve_path_checks(
     client: &Client,
     root: types::InodeId,
     option: Option<PathChecks>,
@@ -271,9 +274,11 @@ fn check_prerequisites() -> Result<(), MountError> {
     Ok(())
 }
 
-fn config(options: &FuseOptions) -> fuser::Config {
+fn fuser_config(options: &FuseOptions) -> fuser::Config {
     let mut config = fuser::Config::default();
-    let select_option = |feature, allowed, refused| if options.refused.contains(&feature) { refused } else { allowed };
+    let select_option = |feature, enabled_option, disabled_option| {
+        if options.refused.contains(&feature) { disabled_option } else { enabled_option }
+    };
     config.mount_options = vec![
         MountOption::FSName(options.device.clone().unwrap_or_else(|| format!("{}:{}", options.source, options.subdir))),
         // `Subtype` would reach the kernel only when the helper mounts.

@@ -29,27 +29,29 @@ pub(super) struct NegativeDentries {
     /// The expiry time of each name, by directory.
     names: HashMap<InodeId, HashMap<Arc<[u8]>, Instant>>,
     /// The expiry queue. It still contains names that were removed from `names` or renewed.
-    order: VecDeque<(Instant, InodeId, Arc<[u8]>)>,
+    expiry_queue: VecDeque<(Instant, InodeId, Arc<[u8]>)>,
 }
 
 impl NegativeDentries {
-    /// Records a negative dentry that expires at `until`, or returns false if the table is full. `until` must not
-    /// decrease between calls.
-    pub(super) fn insert(&mut self, key: &DentryKey, now: Instant, until: Instant) -> bool {
+    /// Records a negative dentry that expires at `expires_at`, or returns false if the table is full. `expires_at` must
+    /// not decrease between calls.
+    pub(super) fn insert(&mut self, key: &DentryKey, now: Instant, expires_at: Instant) -> bool {
         self.expire(now);
-        if self.order.len() >= MAX_DENTRIES {
+        if self.expiry_queue.len() >= MAX_DENTRIES {
             return false;
         }
         let name: Arc<[u8]> = key.name.as_slice().into();
-        self.names.entry(key.directory).or_default().insert(name.clone(), until);
-        self.order.push_back((until, key.directory, name));
+        self.names.entry(key.directory).or_default().insert(name.clone(), expires_at);
+        self.expiry_queue.push_back((expires_at, key.directory, name));
         true
     }
 
     fn expire(&mut self, now: Instant) {
-        while let Some((until, directory, name)) = self.order.pop_front_if(|(until, ..)| *until <= now) {
+        while let Some((expires_at, directory, name)) =
+            self.expiry_queue.pop_front_if(|(expires_at, ..)| *expires_at <= now)
+        {
             if let Some(names) = self.names.get_mut(&directory)
-                && names.get(&name) == Some(&until)
+                && names.get(&name) == Some(&expires_at)
             {
                 names.remove(&name);
                 if names.is_empty() {
@@ -60,7 +62,7 @@ impl NegativeDentries {
     }
 
     /// Removes a name that was created or invalidated. Returns whether it was tracked.
-    pub(super) fn drop_name(&mut self, key: &DentryKey) -> bool {
+    pub(super) fn remove_name(&mut self, key: &DentryKey) -> bool {
         let Some(names) = self.names.get_mut(&key.directory) else { return false };
         let was_tracked = names.remove(key.name.as_slice()).is_some();
         if names.is_empty() {
@@ -70,7 +72,7 @@ impl NegativeDentries {
     }
 
     /// Removes and returns all names of a directory, so that they can be invalidated.
-    pub(super) fn drop_names(&mut self, directory: InodeId) -> impl Iterator<Item = DentryKey> {
+    pub(super) fn remove_names(&mut self, directory: InodeId) -> impl Iterator<Item = DentryKey> {
         let names = self.names.remove(&directory).unwrap_or_default();
         names.into_keys().map(move |name| DentryKey { directory, name: name.to_vec() })
     }
@@ -96,36 +98,40 @@ mod tests {
     /// Checks invariant 5.
     #[test]
     fn expired_dentries_are_removed() {
-        let mut absent = NegativeDentries::default();
+        let mut dentries = NegativeDentries::default();
         let start = Instant::now();
-        assert!(absent.insert(&key(7, "a"), start, start + MINUTE));
+        assert!(dentries.insert(&key(7, "a"), start, start + MINUTE));
         let later = start + MINUTE / 2;
-        assert!(absent.insert(&key(7, "b"), later, later + MINUTE));
+        assert!(dentries.insert(&key(7, "b"), later, later + MINUTE));
         // The kernel evicts this name early and looks it up again.
-        assert!(absent.insert(&key(8, "a"), start, start + MINUTE));
-        assert!(absent.insert(&key(8, "a"), later, later + MINUTE));
+        assert!(dentries.insert(&key(8, "a"), start, start + MINUTE));
+        assert!(dentries.insert(&key(8, "a"), later, later + MINUTE));
         let now = start + MINUTE;
-        assert!(absent.insert(&key(9, "c"), now, now + MINUTE));
-        assert!(!absent.drop_name(&key(7, "a")) && absent.drop_name(&key(7, "b")) && absent.drop_name(&key(8, "a")));
-        assert_eq!(absent.drop_names(InodeId::new(9)).collect::<Vec<_>>(), [key(9, "c")]);
+        assert!(dentries.insert(&key(9, "c"), now, now + MINUTE));
+        assert!(
+            !dentries.remove_name(&key(7, "a"))
+                && dentries.remove_name(&key(7, "b"))
+                && dentries.remove_name(&key(8, "a"))
+        );
+        assert_eq!(dentries.remove_names(InodeId::new(9)).collect::<Vec<_>>(), [key(9, "c")]);
         let now = now + MINUTE;
-        absent.expire(now);
-        assert!(absent.names.is_empty() && absent.order.is_empty());
+        dentries.expire(now);
+        assert!(dentries.names.is_empty() && dentries.expiry_queue.is_empty());
     }
 
     /// Checks invariant 5.
     #[test]
     fn full_table_accepts_names_after_expiry() {
-        let mut absent = NegativeDentries::default();
+        let mut dentries = NegativeDentries::default();
         let start = Instant::now();
-        for number in 0..MAX_DENTRIES {
-            assert!(absent.insert(&key(7, &number.to_string()), start, start + MINUTE));
+        for index in 0..MAX_DENTRIES {
+            assert!(dentries.insert(&key(7, &index.to_string()), start, start + MINUTE));
         }
         // Removed names count until they expire, which also bounds the queue.
-        assert!(absent.drop_name(&key(7, "0")));
-        assert!(!absent.insert(&key(7, "more"), start, start + MINUTE));
+        assert!(dentries.remove_name(&key(7, "0")));
+        assert!(!dentries.insert(&key(7, "more"), start, start + MINUTE));
         let now = start + MINUTE;
-        assert!(absent.insert(&key(7, "more"), now, now + MINUTE));
-        assert_eq!((absent.names.len(), absent.order.len()), (1, 1));
+        assert!(dentries.insert(&key(7, "more"), now, now + MINUTE));
+        assert_eq!((dentries.names.len(), dentries.expiry_queue.len()), (1, 1));
     }
 }

@@ -39,9 +39,9 @@ pub(super) struct CacheState {
     /// it.
     pub(super) clock: u64,
     /// The clock when all caches were last invalidated.
-    pub(super) invalidated_all: u64,
+    pub(super) last_full_invalidation: u64,
     /// The clock when this mount last changed any extended attribute. A mount is not notified of its own changes.
-    pub(super) xattrs_changed: u64,
+    pub(super) last_xattr_change: u64,
     pub(super) directories: HashMap<InodeId, WatchedDirectory>,
     /// The kernel's lookup count of each inode that it holds. Only the kernel bounds its size.
     pub(super) lookups: HashMap<InodeId, u64>,
@@ -52,16 +52,16 @@ pub(super) struct CacheState {
     /// The number of tracked names, over all directories.
     pub(super) name_count: usize,
     /// The number of evicted names whose invalidation is still queued.
-    pub(super) evicting: usize,
+    pub(super) pending_evictions: usize,
     /// The eviction queue, oldest first. An entry is obsolete unless `nodes` has its inode with the same
-    /// [`TrackedInode::number`].
-    order: VecDeque<(u64, InodeId)>,
-    /// The equivalent of [`TrackedInode::changed`] for all untracked inodes together.
-    changed: u64,
+    /// [`TrackedInode::sequence`].
+    eviction_queue: VecDeque<(u64, InodeId)>,
+    /// The equivalent of [`TrackedInode::last_local_change`] for all untracked inodes together.
+    last_local_change: u64,
     /// The sequence number of the next tracked name.
-    next_number: u64,
-    pub(super) absent: NegativeDentries,
-    pub(super) own: OwnDirectories,
+    next_sequence: u64,
+    pub(super) negative_dentries: NegativeDentries,
+    pub(super) own_directories: OwnDirectories,
     pub(super) prefetched: PrefetchedEntries,
     pub(super) no_xattr_cache: NoXattrCache,
     /// The time before which no further search for idle directories is made.
@@ -87,24 +87,32 @@ pub(super) struct WatchedDirectory {
     /// The clock at the last notification or local removal in this directory.
     pub(super) last_change: u64,
     /// The clock when this mount last removed or renamed an entry.
-    pub(super) moved: u64,
-    pub(super) used: Instant,
-    pub(super) refused: Option<Instant>,
+    pub(super) last_move: u64,
+    pub(super) last_used: Instant,
+    pub(super) refused_at: Option<Instant>,
     /// The entries that were granted the long lifetime.
     pub(super) names: HashMap<Arc<[u8]>, InodeId>,
     /// The ticket of the last complete listing, and the time since which the kernel has had the attributes of all its
     /// entries.
-    pub(super) listed: Option<(CacheTicket, Instant)>,
+    pub(super) listing: Option<(CacheTicket, Instant)>,
 }
 
 impl WatchedDirectory {
     /// Returns a directory whose watch is not active yet.
-    pub(super) fn new(used: Instant) -> Self {
-        Self { since: None, last_change: 0, moved: 0, used, refused: None, names: HashMap::new(), listed: None }
+    pub(super) fn new(last_used: Instant) -> Self {
+        Self {
+            since: None,
+            last_change: 0,
+            last_move: 0,
+            last_used,
+            refused_at: None,
+            names: HashMap::new(),
+            listing: None,
+        }
     }
 
     /// Removes a name, and returns its inode. The table shrinks: [`MAX_NAMES`] bounds the names, not the capacity of all tables.
-    fn remove_name(&mut self, name: &[u8]) -> Option<InodeId> {
+    fn remove_entry(&mut self, name: &[u8]) -> Option<InodeId> {
         let inode = self.names.remove(name)?;
         if self.names.len() * 4 <= self.names.capacity() {
             self.names.shrink_to(self.names.len() * 2);
@@ -114,7 +122,7 @@ impl WatchedDirectory {
 
     /// Returns whether the watch request has succeeded or failed.
     pub(super) fn is_decided(&self) -> bool {
-        self.since.is_some() || self.refused.is_some()
+        self.since.is_some() || self.refused_at.is_some()
     }
 }
 
@@ -122,18 +130,18 @@ impl WatchedDirectory {
 #[derive(Debug)]
 pub(super) struct TrackedInode {
     /// The sequence number in the eviction queue.
-    number: u64,
+    sequence: u64,
     pub(super) directory: InodeId,
     pub(super) name: Arc<[u8]>,
     /// The clock at its last notification; initially, the ticket of its lookup.
     pub(super) last_change: u64,
     /// The attributes that were granted the long lifetime; `None` after an invalidation.
-    pub(super) cached: Option<CachedAttributes>,
+    pub(super) cached_attributes: Option<CachedAttributes>,
     /// Whether the kernel's pages were read under the watch, and are therefore valid.
     pub(super) pages: bool,
     is_directory: bool,
     /// The clock when this mount last began or ended a change of its attributes.
-    changed: u64,
+    last_local_change: u64,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -160,19 +168,20 @@ impl CacheState {
     /// Returns whether a directory has been watched and unchanged since `ticket` (invariant 2). This covers its names
     /// and its own attributes.
     pub(super) fn is_current(&self, directory: InodeId, ticket: CacheTicket) -> bool {
-        let tracked = self.directories.get(&directory);
-        let is_watched = tracked.is_some_and(|tracked| {
-            tracked.since.is_some_and(|since| since <= ticket.0) && tracked.last_change <= ticket.0
-        });
-        is_watched && self.invalidated_all <= ticket.0
+        let watch = self.directories.get(&directory);
+        let is_watched = watch
+            .is_some_and(|watch| watch.since.is_some_and(|since| since <= ticket.0) && watch.last_change <= ticket.0);
+        is_watched && self.last_full_invalidation <= ticket.0
     }
 
     /// Returns whether an inode has been watched through its directory, without a notification, since `ticket`
     /// (invariant 2).
     pub(super) fn is_fresh(&self, inode: InodeId, ticket: CacheTicket) -> bool {
         let Some(node) = self.nodes.get(&inode) else { return false };
-        let since = self.directories.get(&node.directory).and_then(|tracked| tracked.since);
-        since.is_some_and(|since| since <= ticket.0) && node.last_change <= ticket.0 && self.invalidated_all <= ticket.0
+        let since = self.directories.get(&node.directory).and_then(|watch| watch.since);
+        since.is_some_and(|since| since <= ticket.0)
+            && node.last_change <= ticket.0
+            && self.last_full_invalidation <= ticket.0
     }
 
     /// Records the reply to a lookup. Returns whether the name and the attributes, respectively, get the long lifetime.
@@ -194,10 +203,10 @@ impl CacheState {
             self.directory_metadata
                 .insert(inode, DirectoryMetadata { parent: key.directory, has_quota, is_leaf, owner });
         }
-        self.absent.drop_name(key);
-        let tracked = self.nodes.get(&inode);
-        let is_tracked = tracked.is_some_and(|node| node.directory == key.directory && *node.name == *key.name);
-        let can_track = tracked.is_none() && self.name_count + self.evicting < MAX_NAMES;
+        self.negative_dentries.remove_name(key);
+        let tracked_inode = self.nodes.get(&inode);
+        let is_tracked = tracked_inode.is_some_and(|node| node.directory == key.directory && *node.name == *key.name);
+        let can_track = tracked_inode.is_none() && self.name_count + self.pending_evictions < MAX_NAMES;
         if !is_current || !(is_tracked || can_track) {
             self.record_short_lived(ticket, attributes, now);
             return (false, false);
@@ -205,33 +214,34 @@ impl CacheState {
         if !is_tracked {
             let name: Arc<[u8]> = key.name.as_slice().into();
             let directory = self.directories.get_mut(&key.directory).expect("the directory is watched");
-            if let Some(other) = directory.names.insert(name.clone(), inode) {
+            if let Some(replaced_inode) = directory.names.insert(name.clone(), inode) {
                 // The name referred to another inode, whose change is notified separately.
-                self.nodes.remove(&other);
+                self.nodes.remove(&replaced_inode);
             } else {
                 self.name_count += 1;
             }
             // Start at this ticket: earlier replies may predate notifications that arrived while the inode was
             // untracked.
-            let number = self.next_number;
+            let sequence = self.next_sequence;
             let directory = key.directory;
             let is_directory = attributes.kind == Kind::Directory;
             let node = TrackedInode {
-                number,
+                sequence,
                 directory,
                 name,
                 last_change: ticket.0,
-                cached: None,
+                cached_attributes: None,
                 pages: false,
                 is_directory,
-                changed: self.changed,
+                last_local_change: self.last_local_change,
             };
             self.nodes.insert(inode, node);
-            self.next_number += 1;
-            self.order.push_back((number, inode));
-            if self.order.len() > 2 * MAX_NAMES {
+            self.next_sequence += 1;
+            self.eviction_queue.push_back((sequence, inode));
+            if self.eviction_queue.len() > 2 * MAX_NAMES {
                 let nodes = &self.nodes;
-                self.order.retain(|(number, inode)| nodes.get(inode).is_some_and(|node| node.number == *number));
+                self.eviction_queue
+                    .retain(|(sequence, inode)| nodes.get(inode).is_some_and(|node| node.sequence == *sequence));
             }
         }
         let is_long_lived = match attributes.kind {
@@ -263,7 +273,7 @@ impl CacheState {
 
     /// Returns whether no client, including this mount, has changed the attributes since `ticket`.
     pub(super) fn is_unchanged(&self, inode: InodeId, ticket: CacheTicket) -> bool {
-        self.is_fresh(inode, ticket) && self.nodes.get(&inode).is_some_and(|node| node.changed <= ticket.0)
+        self.is_fresh(inode, ticket) && self.nodes.get(&inode).is_some_and(|node| node.last_local_change <= ticket.0)
     }
 
     /// Records the start or end of a change of attributes by this mount.
@@ -271,27 +281,27 @@ impl CacheState {
         self.clock += 1;
         let clock = self.clock;
         match self.nodes.get_mut(&inode) {
-            Some(node) => node.changed = clock,
-            None => self.changed = clock,
+            Some(node) => node.last_local_change = clock,
+            None => self.last_local_change = clock,
         }
     }
 
     /// Returns whether this mount has removed or renamed entries of a directory since `ticket`.
     pub(super) fn has_moved(&self, directory: InodeId, ticket: CacheTicket) -> bool {
-        self.directories.get(&directory).is_some_and(|tracked| tracked.moved > ticket.0)
+        self.directories.get(&directory).is_some_and(|watch| watch.last_move > ticket.0)
     }
 
     /// Returns whether a name is known to refer to something other than a directory.
     pub(super) fn is_file(&self, key: &DentryKey) -> bool {
-        let inode = self.directories.get(&key.directory).and_then(|tracked| tracked.names.get(key.name.as_slice()));
+        let inode = self.directories.get(&key.directory).and_then(|watch| watch.names.get(key.name.as_slice()));
         inode.and_then(|inode| self.nodes.get(inode)).is_some_and(|node| !node.is_directory)
     }
 
     /// Returns whether a reply shows no extended attributes or access control lists, and this mount has set none since
     /// `ticket`.
     fn reports_no_xattrs(&self, ticket: CacheTicket, attributes: &Attributes) -> bool {
-        let has_lists = attributes.access_acl || attributes.default_acl;
-        attributes.no_xattrs && !has_lists && self.xattrs_changed <= ticket.0
+        let has_acls = attributes.access_acl || attributes.default_acl;
+        attributes.no_xattrs && !has_acls && self.last_xattr_change <= ticket.0
     }
 
     /// Records attributes that get only the short lifetime.
@@ -307,20 +317,23 @@ impl CacheState {
         let has_no_xattrs = self.reports_no_xattrs(ticket, attributes);
         self.no_xattr_cache.forget(attributes.inode);
         if let Some(node) = self.nodes.get_mut(&attributes.inode) {
-            node.cached = Some(CachedAttributes { cached_at, has_no_xattrs });
+            node.cached_attributes = Some(CachedAttributes { cached_at, has_no_xattrs });
         }
     }
 
     /// Returns whether an inode is known to have neither extended attributes nor access control lists.
     pub(super) fn has_no_xattrs(&self, inode: InodeId) -> bool {
-        self.nodes.get(&inode).and_then(|node| node.cached).is_some_and(|cached| cached.has_no_xattrs)
+        self.nodes
+            .get(&inode)
+            .and_then(|node| node.cached_attributes)
+            .is_some_and(|cached_attributes| cached_attributes.has_no_xattrs)
     }
 
     /// Records the start or end of a change of extended attributes by this mount. Replies to earlier requests may show
     /// either state.
     pub(super) fn mark_xattrs_changing(&mut self, inode: InodeId) {
         self.clock += 1;
-        self.xattrs_changed = self.clock;
+        self.last_xattr_change = self.clock;
         self.clear_attributes(inode);
     }
 
@@ -328,7 +341,7 @@ impl CacheState {
     fn clear_attributes(&mut self, inode: InodeId) {
         self.no_xattr_cache.forget(inode);
         if let Some(node) = self.nodes.get_mut(&inode) {
-            node.cached = None;
+            node.cached_attributes = None;
         }
     }
 
@@ -339,39 +352,45 @@ impl CacheState {
         names: impl Iterator<Item = &'a [u8]>,
         now: Instant,
     ) -> Option<Instant> {
-        let tracked = self.directories.get(&directory)?;
+        let watch = self.directories.get(&directory)?;
         let mut since = now;
         for name in names {
-            since = since.min(self.nodes.get(tracked.names.get(name)?)?.cached?.cached_at);
+            since = since.min(self.nodes.get(watch.names.get(name)?)?.cached_attributes?.cached_at);
         }
         Some(since)
     }
 
     /// Records the reply that a name does not exist. Returns whether the kernel may cache it until `until`.
-    pub(super) fn grant_absence(&mut self, ticket: CacheTicket, key: &DentryKey, now: Instant, until: Instant) -> bool {
-        self.is_current(key.directory, ticket) && self.absent.insert(key, now, until)
+    pub(super) fn grant_absence(
+        &mut self,
+        ticket: CacheTicket,
+        key: &DentryKey,
+        now: Instant,
+        expires_at: Instant,
+    ) -> bool {
+        self.is_current(key.directory, ticket) && self.negative_dentries.insert(key, now, expires_at)
     }
 
     /// Records a complete listing, requested at `ticket`, whose attributes the kernel has had from `since` on. It is
     /// ignored unless all `entries` are tracked.
     pub(super) fn record_listing(&mut self, directory: InodeId, ticket: CacheTicket, since: Instant, entries: u64) {
-        if let Some(tracked) = self.directories.get_mut(&directory)
-            && tracked.names.len() as u64 >= entries
+        if let Some(watch) = self.directories.get_mut(&directory)
+            && watch.names.len() as u64 >= entries
         {
-            tracked.listed = Some((ticket, since));
+            watch.listing = Some((ticket, since));
         }
     }
 
     /// Returns whether the kernel's listing of a directory is current and not older than `since` (invariant 2).
     pub(super) fn is_listed(&self, directory: InodeId, since: Instant) -> bool {
-        let listed = self.directories.get(&directory).and_then(|tracked| tracked.listed);
-        listed.is_some_and(|(ticket, listed_at)| listed_at >= since && self.is_current(directory, ticket))
+        let listing = self.directories.get(&directory).and_then(|watch| watch.listing);
+        listing.is_some_and(|(ticket, listed_at)| listed_at >= since && self.is_current(directory, ticket))
     }
 
     /// Stops tracking a name, and returns its inode if it was tracked.
-    pub(super) fn drop_name(&mut self, key: &DentryKey) -> Option<InodeId> {
-        self.prefetched.drop_name(key);
-        let inode = self.directories.get_mut(&key.directory)?.remove_name(&key.name)?;
+    pub(super) fn remove_name(&mut self, key: &DentryKey) -> Option<InodeId> {
+        self.prefetched.remove_name(key);
+        let inode = self.directories.get_mut(&key.directory)?.remove_entry(&key.name)?;
         self.name_count -= 1;
         self.nodes.remove(&inode);
         Some(inode)
@@ -379,33 +398,33 @@ impl CacheState {
 
     /// Evicts a batch of the oldest names if the table is nearly full, and returns their invalidations.
     pub(super) fn evict_oldest(&mut self) -> Vec<KernelNotice> {
-        let mut evicted = Vec::new();
-        if self.name_count < MAX_NAMES - EVICTION_BATCH || self.evicting > 0 {
-            return evicted;
+        let mut notices = Vec::new();
+        if self.name_count < MAX_NAMES - EVICTION_BATCH || self.pending_evictions > 0 {
+            return notices;
         }
         // Directories are queued again, so the loop is limited to one pass.
-        for _ in 0..self.order.len() {
-            let Some((number, inode)) = self.order.pop_front() else { break };
-            let Some(node) = self.nodes.get(&inode).filter(|node| node.number == number) else { continue };
-            // Never evict a directory: the kernel may unhash it (see `expire`), even if it is a working directory or
+        for _ in 0..self.eviction_queue.len() {
+            let Some((sequence, inode)) = self.eviction_queue.pop_front() else { break };
+            let Some(node) = self.nodes.get(&inode).filter(|node| node.sequence == sequence) else { continue };
+            // Never evict a directory: the kernel may unhash it (see `expire_dentry`), even if it is a working directory or
             // has mounts below.
             if node.is_directory {
-                self.order.push_back((number, inode));
+                self.eviction_queue.push_back((sequence, inode));
                 continue;
             }
             let key = DentryKey { directory: node.directory, name: node.name.to_vec() };
             if let Some(directory) = self.directories.get_mut(&key.directory) {
                 // With its cached listing, the kernel would request the missing attributes one by one.
-                directory.listed = None;
+                directory.listing = None;
             }
-            self.drop_name(&key);
-            evicted.push(KernelNotice::Evicted(key, inode));
-            if evicted.len() == EVICTION_BATCH {
+            self.remove_name(&key);
+            notices.push(KernelNotice::Evicted(key, inode));
+            if notices.len() == EVICTION_BATCH {
                 break;
             }
         }
-        self.evicting += evicted.len();
-        evicted
+        self.pending_evictions += notices.len();
+        notices
     }
 
     pub(super) fn forget(&mut self, inode: InodeId, lookups: u64) {
@@ -416,10 +435,10 @@ impl CacheState {
         }
         self.lookups.remove(&inode);
         self.directory_metadata.remove(&inode);
-        self.prefetched.drop_inode(inode);
+        self.prefetched.remove_inode(inode);
         if let Some(node) = self.nodes.remove(&inode)
             && let Some(directory) = self.directories.get_mut(&node.directory)
-            && directory.remove_name(&node.name).is_some()
+            && directory.remove_entry(&node.name).is_some()
         {
             self.name_count -= 1;
         }
@@ -428,12 +447,12 @@ impl CacheState {
     pub(super) fn record_watch(&mut self, directory: InodeId, result: Result<(), client::Error>) {
         self.clock += 1;
         let clock = self.clock;
-        let Some(tracked) = self.directories.get_mut(&directory) else { return };
+        let Some(watch) = self.directories.get_mut(&directory) else { return };
         match result {
-            Ok(()) => tracked.since = Some(clock),
+            Ok(()) => watch.since = Some(clock),
             Err(error) => {
                 debug!(%directory, %error, "cannot watch a directory");
-                tracked.refused = Some(Instant::now());
+                watch.refused_at = Some(Instant::now());
             }
         }
     }
@@ -448,28 +467,28 @@ impl CacheState {
     ) {
         match listing {
             Ok((entries, false)) if self.is_current(directory, ticket) => {
-                self.own.complete(directory, entries.iter().map(|entry| entry.name.as_bytes()));
+                self.own_directories.complete(directory, entries.iter().map(|entry| entry.name.as_bytes()));
             }
-            _ => self.own.untrack(directory),
+            _ => self.own_directories.untrack(directory),
         }
     }
 
     /// Applies a change notification, and returns the invalidations that it requires.
-    pub(super) fn apply_change(&mut self, changed: Changed) -> Invalidations {
-        let Changed { inode: directory, names, attributes, content, children } = changed;
+    pub(super) fn apply_change(&mut self, notification: Changed) -> Invalidations {
+        let Changed { inode: directory, names, attributes, content, children } = notification;
         self.clock += 1;
         let clock = self.clock;
         let mut invalidations = Invalidations::default();
-        if let Some(tracked) = self.directories.get_mut(&directory) {
-            tracked.last_change = clock;
+        if let Some(watch) = self.directories.get_mut(&directory) {
+            watch.last_change = clock;
         }
         if !names.is_empty() {
-            self.own.untrack(directory);
+            self.own_directories.untrack(directory);
         }
         for name in names {
             let key = DentryKey { directory, name };
-            invalidations.attributes.extend(self.drop_name(&key));
-            self.absent.drop_name(&key);
+            invalidations.attributes.extend(self.remove_name(&key));
+            self.negative_dentries.remove_name(&key);
             invalidations.names.push(KernelNotice::Name(key));
         }
         if attributes || content {
@@ -478,10 +497,10 @@ impl CacheState {
         }
         for child in children {
             self.no_xattr_cache.forget(child.inode);
-            self.prefetched.drop_inode(child.inode);
+            self.prefetched.remove_inode(child.inode);
             if let Some(node) = self.nodes.get_mut(&child.inode) {
                 node.last_change = clock;
-                node.cached = None;
+                node.cached_attributes = None;
             }
             if self.lookups.contains_key(&child.inode) {
                 invalidations.attributes.push(child.inode);
@@ -496,25 +515,25 @@ impl CacheState {
     /// Invalidates everything, because notifications may have been missed.
     pub(super) fn invalidate_all(&mut self) -> Invalidations {
         self.clock += 1;
-        self.invalidated_all = self.clock;
+        self.last_full_invalidation = self.clock;
         self.no_xattr_cache.clear();
         let mut invalidations = Invalidations::default();
         let directories: Vec<InodeId> = self.directories.keys().copied().collect();
         for directory in directories {
             invalidations.attributes.push(directory);
-            invalidations.append(self.drop_names(directory));
+            invalidations.append(self.remove_names(directory));
         }
         invalidations
     }
 
     /// Stops tracking all entries of a directory, and returns their invalidations.
-    pub(super) fn drop_names(&mut self, directory: InodeId) -> Invalidations {
+    pub(super) fn remove_names(&mut self, directory: InodeId) -> Invalidations {
         let mut invalidations = Invalidations::default();
-        invalidations.names.extend(self.absent.drop_names(directory).map(KernelNotice::Name));
-        self.own.untrack(directory);
+        invalidations.names.extend(self.negative_dentries.remove_names(directory).map(KernelNotice::Name));
+        self.own_directories.untrack(directory);
         self.prefetched.drop_directory(directory);
-        let Some(tracked) = self.directories.get_mut(&directory) else { return invalidations };
-        let names = std::mem::take(&mut tracked.names);
+        let Some(watch) = self.directories.get_mut(&directory) else { return invalidations };
+        let names = std::mem::take(&mut watch.names);
         self.name_count -= names.len();
         for (name, inode) in names {
             if self.nodes.remove(&inode).is_some() {
@@ -527,7 +546,7 @@ impl CacheState {
     }
 
     pub(super) fn end_watch(&mut self, directory: InodeId) -> Invalidations {
-        let mut invalidations = self.drop_names(directory);
+        let mut invalidations = self.remove_names(directory);
         self.directories.remove(&directory);
         invalidations.attributes.push(directory);
         self.clear_attributes(directory);

@@ -14,18 +14,18 @@ impl Coherence {
         let mut state = self.lock();
         self.ensure_watch(&mut state, directory);
         if state.directories.contains_key(&directory) {
-            state.own.track(directory);
+            state.own_directories.track(directory);
         }
     }
 
     /// Records a name that this mount is about to create. Must be called before the request is sent (invariant 6).
     pub(crate) fn record_creation(&self, key: &DentryKey) {
-        self.lock().own.record_creation(key);
+        self.lock().own_directories.record_creation(key);
     }
 
     /// Invalidates the negative dentry of a name whose creation failed. The name may exist if only the reply was lost.
     pub(crate) fn creation_failed(&self, key: DentryKey) {
-        if self.lock().absent.drop_name(&key) {
+        if self.lock().negative_dentries.remove_name(&key) {
             let names = self.names.clone();
             // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
             // unmount.
@@ -35,29 +35,29 @@ impl Coherence {
 
     /// Records that this mount has removed a name.
     pub(crate) fn record_removal(&self, key: &DentryKey) {
-        self.lock().own.record_removal(key);
+        self.lock().own_directories.record_removal(key);
         self.record_move(std::slice::from_ref(key));
     }
 
     /// Stops tracking names that this mount has renamed or removed. It gets no notification of its own changes.
     pub(crate) fn record_move(&self, keys: &[DentryKey]) {
         let mut state = self.lock();
-        let mut moved = Vec::new();
+        let mut moved_inodes = Vec::new();
         for key in keys {
             state.clock += 1;
             let clock = state.clock;
             if let Some(directory) = state.directories.get_mut(&key.directory) {
                 directory.last_change = clock;
-                directory.moved = clock;
+                directory.last_move = clock;
             }
-            if let Some(inode) = state.drop_name(key) {
+            if let Some(inode) = state.remove_name(key) {
                 state.directory_metadata.remove(&inode);
-                moved.push(inode);
+                moved_inodes.push(inode);
             }
-            state.absent.drop_name(key);
+            state.negative_dentries.remove_name(key);
         }
         drop(state);
-        self.drop_attributes(moved);
+        self.invalidate_kernel_attributes(moved_inodes);
     }
 
     /// Marks the attributes of an inode as changing until the guard is dropped. Writes do not use this.

@@ -78,7 +78,7 @@ pub(crate) struct Coherence {
     long_ttl: Duration,
     short_ttl: Duration,
     /// The lifetime of negative dentries.
-    absent: Duration,
+    negative_ttl: Duration,
     state: Mutex<CacheState>,
     watcher: Arc<Watcher>,
     /// Notified when a watch request succeeds or fails.
@@ -114,7 +114,7 @@ impl Coherence {
             root_ancestors,
             long_ttl: lifetime,
             short_ttl: lifetime.min(SHORT_LIFETIME),
-            absent: lifetime.min(absent::lifetime(&kernel_release())),
+            negative_ttl: lifetime.min(absent::lifetime(&kernel_release())),
             state: Mutex::default(),
             watcher: Arc::new(client.watcher()),
             watch_decided: Notify::new(),
@@ -179,9 +179,9 @@ impl Coherence {
     /// pages.
     pub(crate) async fn write_out_pages(&self, inode: InodeId) {
         let Some(notifier) = self.notifier.get().cloned() else { return };
-        let number = self.ids.to_kernel(inode);
+        let kernel_inode = self.ids.to_kernel(inode);
         // The call blocks until this mount has replied to the writes.
-        let written = tokio::task::spawn_blocking(move || notifier.inval_inode(number, 0, 0)).await;
+        let written = tokio::task::spawn_blocking(move || notifier.inval_inode(kernel_inode, 0, 0)).await;
         if !matches!(written, Ok(Ok(()))) {
             debug!(%inode, ?written, "the kernel did not write out mapped pages");
         }
@@ -189,7 +189,9 @@ impl Coherence {
 
     /// Returns whether a name is valid and known not to exist.
     pub(crate) fn is_absent(&self, key: &DentryKey) -> bool {
-        self.lock().own.is_absent(key) && Name::new(&key.name).is_ok() && key.name != SNAPSHOT_DIRECTORY.as_bytes()
+        self.lock().own_directories.is_absent(key)
+            && Name::new(&key.name).is_ok()
+            && key.name != SNAPSHOT_DIRECTORY.as_bytes()
     }
 
     /// Returns whether a name is known to refer to something other than a directory.
@@ -212,7 +214,7 @@ impl Coherence {
 
     /// Records that the kernel has dropped an evicted name.
     fn finish_eviction(&self) {
-        self.lock().evicting -= 1;
+        self.lock().pending_evictions -= 1;
     }
 
     /// Probes the leader, at most once a second. Call it when serving from a cache: a mount that sends no requests
@@ -323,7 +325,7 @@ impl Coherence {
     }
 
     /// Invalidates attributes synchronously. Unlike for names and pages, this waits for no request.
-    fn drop_attributes(&self, inodes: impl IntoIterator<Item = InodeId>) {
+    fn invalidate_kernel_attributes(&self, inodes: impl IntoIterator<Item = InodeId>) {
         let Some(notifier) = self.notifier.get() else { return };
         for inode in inodes {
             if let Err(error) = notifier.inval_inode(self.ids.to_kernel(inode), -1, 0) {
@@ -349,10 +351,10 @@ impl Coherence {
 
     async fn handle_event(&self, event: Event) {
         let invalidations = match event {
-            Event::Changed(changed) => self.lock().apply_change(changed),
+            Event::Changed(notification) => self.lock().apply_change(notification),
             Event::Everything => self.lock().invalidate_all(),
         };
-        self.drop_attributes(invalidations.attributes);
+        self.invalidate_kernel_attributes(invalidations.attributes);
         for notice in invalidations.names {
             if self.names.send(notice).await.is_err() {
                 return;
@@ -380,7 +382,7 @@ impl AttributeCache for Coherence {
     }
 
     fn invalidate_attributes(&self, inode: InodeId) {
-        self.drop_attributes([inode]);
+        self.invalidate_kernel_attributes([inode]);
     }
 }
 

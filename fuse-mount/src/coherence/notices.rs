@@ -38,12 +38,14 @@ pub(super) fn send_notices(
         }
         let ids = coherence.ids;
         let result = match &notice {
-            KernelNotice::Name(key) => expire(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name)),
+            KernelNotice::Name(key) => {
+                expire_dentry(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name))
+            }
             KernelNotice::Pages(inode) => notifier.inval_inode(ids.to_kernel(*inode), 0, 0),
             KernelNotice::Evicted(key, inode) => {
-                let expired = expire(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name));
+                let result = expire_dentry(notifier, ids.to_kernel(key.directory), OsStr::from_bytes(&key.name));
                 coherence.finish_eviction();
-                expired.and_then(|()| notifier.inval_inode(ids.to_kernel(*inode), -1, 0))
+                result.and_then(|()| notifier.inval_inode(ids.to_kernel(*inode), -1, 0))
             }
             KernelNotice::Unwatch(directory) => {
                 coherence.unwatch(*directory);
@@ -64,9 +66,9 @@ pub(super) fn send_notices(
 
 /// Makes the kernel revalidate a name before its next use. `inval_entry` would instead unhash directories that are in
 /// use, so that getcwd(2) fails in them and mounts below are detached. It is the fallback for kernels before 6.2.
-fn expire(notifier: &Notifier, directory: INodeNo, name: &OsStr) -> io::Result<()> {
+fn expire_dentry(notifier: &Notifier, directory: INodeNo, name: &OsStr) -> io::Result<()> {
     match notifier.expire_entry(directory, name) {
         Err(error) if error.raw_os_error() == Some(libc::ENOTSUP) => notifier.inval_entry(directory, name),
-        expired => expired,
+        result => result,
     }
 }

@@ -17,12 +17,12 @@ const MAX_NAMES: usize = 1 << 16;
 pub(super) struct OwnDirectories {
     directories: HashMap<InodeId, KnownNames>,
     /// The number of names, over all directories.
-    count: usize,
+    name_count: usize,
 }
 
 #[derive(Debug, Default)]
 struct KnownNames {
-    recorded: HashSet<Box<[u8]>>,
+    entries: HashSet<Box<[u8]>>,
     /// Whether the set includes the names that other clients created before the watch began.
     complete: bool,
 }
@@ -40,22 +40,22 @@ impl OwnDirectories {
     /// Records a name that is about to be created. At the limit, stops tracking its directory instead.
     pub(super) fn record_creation(&mut self, key: &DentryKey) {
         let Some(names) = self.directories.get_mut(&key.directory) else { return };
-        if names.recorded.contains(key.name.as_slice()) {
+        if names.entries.contains(key.name.as_slice()) {
             return;
         }
-        if self.count >= MAX_NAMES {
+        if self.name_count >= MAX_NAMES {
             return self.untrack(key.directory);
         }
-        names.recorded.insert(key.name.as_slice().into());
-        self.count += 1;
+        names.entries.insert(key.name.as_slice().into());
+        self.name_count += 1;
     }
 
     /// Records the removal of a name. No creation of the same name may be in progress.
     pub(super) fn record_removal(&mut self, key: &DentryKey) {
         if let Some(names) = self.directories.get_mut(&key.directory)
-            && names.recorded.remove(key.name.as_slice())
+            && names.entries.remove(key.name.as_slice())
         {
-            self.count -= 1;
+            self.name_count -= 1;
         }
     }
 
@@ -73,14 +73,14 @@ impl OwnDirectories {
     /// Stops tracking a directory.
     pub(super) fn untrack(&mut self, directory: InodeId) {
         if let Some(names) = self.directories.remove(&directory) {
-            self.count -= names.recorded.len();
+            self.name_count -= names.entries.len();
         }
     }
 
     /// Returns whether a name is known not to exist.
     pub(super) fn is_absent(&self, key: &DentryKey) -> bool {
         let names = self.directories.get(&key.directory);
-        names.is_some_and(|names| names.complete && !names.recorded.contains(key.name.as_slice()))
+        names.is_some_and(|names| names.complete && !names.entries.contains(key.name.as_slice()))
     }
 }
 
@@ -97,41 +97,41 @@ mod tests {
     /// Checks invariant 6.
     #[test]
     fn name_is_absent_only_in_a_complete_directory() {
-        let mut own = OwnDirectories::default();
-        own.record_creation(&key("elsewhere"));
-        own.complete(DIRECTORY, std::iter::empty());
-        assert!(!own.is_absent(&key("a")), "the directory is not tracked");
-        own.track(DIRECTORY);
-        own.record_creation(&key("early"));
+        let mut directories = OwnDirectories::default();
+        directories.record_creation(&key("elsewhere"));
+        directories.complete(DIRECTORY, std::iter::empty());
+        assert!(!directories.is_absent(&key("a")), "the directory is not tracked");
+        directories.track(DIRECTORY);
+        directories.record_creation(&key("early"));
         assert!(
-            own.needs_listing(DIRECTORY) && !own.is_absent(&key("a")),
+            directories.needs_listing(DIRECTORY) && !directories.is_absent(&key("a")),
             "absence is unknown until the directory is listed"
         );
-        own.complete(DIRECTORY, [&b"other"[..]].into_iter());
-        assert!(!own.needs_listing(DIRECTORY) && own.is_absent(&key("a")));
-        assert!(!own.is_absent(&key("early")) && !own.is_absent(&key("other")));
-        own.record_creation(&key("a"));
-        assert!(!own.is_absent(&key("a")));
-        own.record_removal(&key("a"));
-        assert!(own.is_absent(&key("a")));
-        own.untrack(DIRECTORY);
-        assert!(!own.is_absent(&key("a")));
-        assert_eq!(own.count, 0);
+        directories.complete(DIRECTORY, [&b"other"[..]].into_iter());
+        assert!(!directories.needs_listing(DIRECTORY) && directories.is_absent(&key("a")));
+        assert!(!directories.is_absent(&key("early")) && !directories.is_absent(&key("other")));
+        directories.record_creation(&key("a"));
+        assert!(!directories.is_absent(&key("a")));
+        directories.record_removal(&key("a"));
+        assert!(directories.is_absent(&key("a")));
+        directories.untrack(DIRECTORY);
+        assert!(!directories.is_absent(&key("a")));
+        assert_eq!(directories.name_count, 0);
     }
 
     /// Checks invariant 5.
     #[test]
     fn directory_is_untracked_at_the_name_limit() {
-        let mut own = OwnDirectories::default();
-        own.track(DIRECTORY);
-        own.complete(DIRECTORY, std::iter::empty());
-        for number in 0..MAX_NAMES {
-            own.record_creation(&key(&number.to_string()));
-            own.record_creation(&key(&number.to_string()));
+        let mut directories = OwnDirectories::default();
+        directories.track(DIRECTORY);
+        directories.complete(DIRECTORY, std::iter::empty());
+        for index in 0..MAX_NAMES {
+            directories.record_creation(&key(&index.to_string()));
+            directories.record_creation(&key(&index.to_string()));
         }
-        assert!(own.is_absent(&key("more")));
-        own.record_creation(&key("more"));
-        assert!(!own.is_absent(&key("even more")));
-        assert!(own.count == 0 && own.directories.is_empty());
+        assert!(directories.is_absent(&key("more")));
+        directories.record_creation(&key("more"));
+        assert!(!directories.is_absent(&key("even more")));
+        assert!(directories.name_count == 0 && directories.directories.is_empty());
     }
 }

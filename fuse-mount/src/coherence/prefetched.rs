@@ -125,7 +125,7 @@ impl PrefetchedEntries {
         self.remove(key).filter(|(_, expires)| now < *expires).map(|(attributes, _)| attributes)
     }
 
-    pub(super) fn drop_name(&mut self, key: &DentryKey) {
+    pub(super) fn remove_name(&mut self, key: &DentryKey) {
         self.remove(key);
     }
 
@@ -136,7 +136,7 @@ impl PrefetchedEntries {
     }
 
     /// Drops the attributes of an inode, and excludes it from the page in flight.
-    pub(super) fn drop_inode(&mut self, inode: InodeId) {
+    pub(super) fn remove_inode(&mut self, inode: InodeId) {
         self.attributes.remove(&inode);
         if let Some(forgotten) = self.forgotten.as_mut().filter(|forgotten| forgotten.len() < MAX_ENTRIES) {
             forgotten.insert(inode);
@@ -209,12 +209,12 @@ mod tests {
         let mut prefetched = PrefetchedEntries::default();
         let now = Instant::now();
         next_page(&mut prefetched, now).expect("a page");
-        prefetched.drop_inode(InodeId::new(10));
+        prefetched.remove_inode(InodeId::new(10));
         let mut entries: Vec<_> = (10..15).map(|number| (number, Kind::File, 1)).collect();
         entries.extend([(15, Kind::File, 2), (16, Kind::Directory, 1)]);
         prefetched.end_page(DIRECTORY, page(&entries, false, now));
-        prefetched.drop_inode(InodeId::new(11));
-        prefetched.drop_name(&key(12));
+        prefetched.remove_inode(InodeId::new(11));
+        prefetched.remove_name(&key(12));
         assert!(prefetched.take(&key(13), now + IDLE_TIMEOUT).is_none());
         let mut found = || (10..17).filter(|number| prefetched.take(&key(*number), now).is_some()).collect::<Vec<_>>();
         assert_eq!((found(), found()), (vec![14], Vec::new()));

@@ -23,7 +23,7 @@ impl NoXattrCache {
 
     /// Returns whether an inode was inserted less than `lifetime` ago.
     pub(super) fn contains(&self, inode: InodeId, now: Instant, lifetime: Duration) -> bool {
-        self.0.get(&inode).is_some_and(|inserted| now.duration_since(*inserted) < lifetime)
+        self.0.get(&inode).is_some_and(|inserted_at| now.duration_since(*inserted_at) < lifetime)
     }
 
     pub(super) fn forget(&mut self, inode: InodeId) {

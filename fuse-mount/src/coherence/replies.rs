@@ -38,7 +38,7 @@ impl Coherence {
     pub(crate) fn reply_absent(&self, ticket: CacheTicket, key: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
         let mut state = self.lock();
         let now = Instant::now();
-        let lifetime = self.absent;
+        let lifetime = self.negative_ttl;
         let is_long_lived = self.long_ttl > self.short_ttl && state.grant_absence(ticket, key, now, now + lifetime);
         reply(is_long_lived.then_some(lifetime));
     }
@@ -75,7 +75,7 @@ impl Coherence {
         let mut state = self.lock();
         if !state.lookups.contains_key(&inode) {
             // The kernel got this inode from a predecessor, and has missed all changes since.
-            self.drop_attributes([inode]);
+            self.invalidate_kernel_attributes([inode]);
         }
         let is_fresh = state.is_fresh(inode, ticket);
         let has_pages = match state.nodes.get_mut(&inode) {
@@ -91,9 +91,9 @@ impl Coherence {
     }
 
     fn evict_names(&self, state: &mut CacheState) {
-        let evicted = state.evict_oldest();
-        if !evicted.is_empty() {
-            self.notify_later(&self.evicted, evicted);
+        let notices = state.evict_oldest();
+        if !notices.is_empty() {
+            self.notify_later(&self.evicted, notices);
         }
     }
 }

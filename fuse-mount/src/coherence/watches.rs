@@ -50,10 +50,10 @@ impl Coherence {
             return;
         }
         let now = Instant::now();
-        if let Some(tracked) = state.directories.get_mut(&directory) {
-            tracked.used = now;
-            match tracked.refused {
-                Some(refused) if now.duration_since(refused) >= RETRY_DELAY => tracked.refused = None,
+        if let Some(watch_state) = state.directories.get_mut(&directory) {
+            watch_state.last_used = now;
+            match watch_state.refused_at {
+                Some(refused_at) if now.duration_since(refused_at) >= RETRY_DELAY => watch_state.refused_at = None,
                 _ => return,
             }
         } else {
@@ -74,13 +74,13 @@ impl Coherence {
                 None => watcher.watch(directory).await,
             };
             let Some(coherence) = coherence.upgrade() else { return };
-            let (ticket, is_own) = {
+            let (ticket, needs_listing) = {
                 let mut state = coherence.lock();
                 state.record_watch(directory, result);
                 coherence.watch_decided.notify_waiters();
-                (CacheTicket(state.clock), state.own.needs_listing(directory))
+                (CacheTicket(state.clock), state.own_directories.needs_listing(directory))
             };
-            if is_own {
+            if needs_listing {
                 let listing = coherence.client_for(directory).list_page(directory, &[]).await;
                 coherence.lock().complete_own_directory(directory, ticket, listing);
             }
@@ -92,17 +92,17 @@ impl Coherence {
         if state.full_until.is_some_and(|until| now < until) {
             return;
         }
-        let mut idle: Vec<(Instant, InodeId)> = state
+        let mut idle_directories: Vec<(Instant, InodeId)> = state
             .directories
             .iter()
-            .filter(|(_, tracked)| is_idle(tracked, now))
-            .map(|(inode, tracked)| (tracked.used, *inode))
+            .filter(|(_, watch_state)| is_idle(watch_state, now))
+            .map(|(inode, watch_state)| (watch_state.last_used, *inode))
             .collect();
-        idle.sort_unstable_by_key(|(used, _)| *used);
-        if idle.is_empty() {
+        idle_directories.sort_unstable_by_key(|(last_used, _)| *last_used);
+        if idle_directories.is_empty() {
             state.full_until = Some(now + SHORT_LIFETIME);
         }
-        for (_, directory) in idle {
+        for (_, directory) in idle_directories {
             if state.directories.len() <= MAX_WATCHES - MAX_WATCHES / EVICTION_DIVISOR {
                 return;
             }
@@ -113,7 +113,7 @@ impl Coherence {
     fn end_watch(&self, state: &mut CacheState, directory: InodeId) {
         let mut invalidations = state.end_watch(directory);
         invalidations.names.push(KernelNotice::Unwatch(directory));
-        self.drop_attributes(invalidations.attributes);
+        self.invalidate_kernel_attributes(invalidations.attributes);
         self.notify_later(&self.names, invalidations.names);
     }
 }
@@ -124,12 +124,12 @@ pub(super) async fn yield_idle(coherence: Weak<Coherence>, watcher: Arc<Watcher>
         let directory = watcher.wanted().await;
         let Some(coherence) = coherence.upgrade() else { return };
         let mut state = coherence.lock();
-        if state.directories.get(&directory).is_some_and(|tracked| is_idle(tracked, Instant::now())) {
+        if state.directories.get(&directory).is_some_and(|watch_state| is_idle(watch_state, Instant::now())) {
             coherence.end_watch(&mut state, directory);
         }
     }
 }
 
 fn is_idle(directory: &WatchedDirectory, now: Instant) -> bool {
-    now.duration_since(directory.used) >= MIN_IDLE_TIME && directory.since.is_some()
+    now.duration_since(directory.last_used) >= MIN_IDLE_TIME && directory.since.is_some()
 }

@@ -28,22 +28,26 @@ pub(crate) struct AccessTimeBuffer {
     client: Client,
     /// Whether every read updates the time (`strictatime`).
     is_strict: bool,
-    pending: Mutex<HashMap<InodeId, (Timestamp, Actor)>>,
+    pending_times: Mutex<HashMap<InodeId, (Timestamp, Actor)>>,
     /// Held while a batch is sent (invariant 1).
-    flushing: tokio::sync::Mutex<()>,
+    flush_lock: tokio::sync::Mutex<()>,
 }
 
 impl AccessTimeBuffer {
     /// Creates the buffer and starts its flush task. Must be called on a runtime.
     pub(crate) fn new(client: Client, is_strict: bool) -> Arc<Self> {
-        let accesses =
-            Arc::new(Self { client, is_strict, pending: Mutex::default(), flushing: tokio::sync::Mutex::default() });
-        tokio::spawn(Self::flush_periodically(Arc::downgrade(&accesses)));
-        accesses
+        let buffer = Arc::new(Self {
+            client,
+            is_strict,
+            pending_times: Mutex::default(),
+            flush_lock: tokio::sync::Mutex::default(),
+        });
+        tokio::spawn(Self::flush_periodically(Arc::downgrade(&buffer)));
+        buffer
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<InodeId, (Timestamp, Actor)>> {
-        self.pending.lock()
+        self.pending_times.lock()
     }
 
     /// Records a read. Returns the new access time, or `None` if it stays unchanged.
@@ -51,47 +55,49 @@ impl AccessTimeBuffer {
         if client::is_in_snapshot(attributes.inode) {
             return None;
         }
-        let last = attributes.mtime.max(attributes.ctime);
+        let last_change = attributes.mtime.max(attributes.ctime);
         let now = Timestamp::from(SystemTime::now());
-        let mut pending = self.lock();
+        let mut pending_times = self.lock();
         // The time of an earlier read may still be buffered.
-        let access = pending.get(&attributes.inode).map_or(attributes.atime, |(read, _)| attributes.atime.max(*read));
-        if !self.is_strict && access > last && now.since(access) < DAY {
+        let atime = pending_times
+            .get(&attributes.inode)
+            .map_or(attributes.atime, |(last_read, _)| attributes.atime.max(*last_read));
+        if !self.is_strict && atime > last_change && now.since(atime) < DAY {
             return None;
         }
-        if pending.len() >= MAX_PENDING && !pending.contains_key(&attributes.inode) {
+        if pending_times.len() >= MAX_PENDING && !pending_times.contains_key(&attributes.inode) {
             return None;
         }
-        pending.insert(attributes.inode, (now, reader.clone()));
+        pending_times.insert(attributes.inode, (now, reader.clone()));
         Some(now)
     }
 
     /// Returns the cluster's `attributes` with the buffered access time applied.
     pub(crate) fn overlay(&self, mut attributes: Attributes) -> Attributes {
-        if let Some((read, _)) = self.lock().get(&attributes.inode) {
-            attributes.atime = attributes.atime.max(*read);
+        if let Some((last_read, _)) = self.lock().get(&attributes.inode) {
+            attributes.atime = attributes.atime.max(*last_read);
         }
         attributes
     }
 
     /// Discards the buffered time of an inode, before a program sets it explicitly (invariant 1).
     pub(crate) async fn forget(&self, inode: InodeId) {
-        let _flushing = self.flushing.lock().await;
+        let _guard = self.flush_lock.lock().await;
         self.lock().remove(&inode);
     }
 
-    async fn flush_periodically(accesses: Weak<Self>) {
+    async fn flush_periodically(buffer: Weak<Self>) {
         let mut interval = tokio::time::interval(FLUSH_INTERVAL);
         loop {
             interval.tick().await;
-            let Some(accesses) = accesses.upgrade() else { return };
-            accesses.flush().await;
+            let Some(buffer) = buffer.upgrade() else { return };
+            buffer.flush().await;
         }
     }
 
     /// Sends all buffered times to the cluster.
     pub(crate) async fn flush(&self) {
-        let _flushing = self.flushing.lock().await;
+        let _guard = self.flush_lock.lock().await;
         let mut reads: Vec<_> = self.lock().clone().into_iter().collect();
         reads.sort_by_key(|(_, (_, reader))| reader.user().map(|user| user.uid));
         for batch in reads.chunk_by(|(_, (_, left)), (_, (_, right))| left == right) {
@@ -101,11 +107,11 @@ impl AccessTimeBuffer {
                 debug!(%error, reads = times.len(), "cannot store access times");
             }
         }
-        let mut pending = self.lock();
-        for (inode, read) in reads {
+        let mut pending_times = self.lock();
+        for (inode, last_read) in reads {
             // An inode that was read again meanwhile stays for the next batch.
-            if pending.get(&inode) == Some(&read) {
-                pending.remove(&inode);
+            if pending_times.get(&inode) == Some(&last_read) {
+                pending_times.remove(&inode);
             }
         }
     }

@@ -156,8 +156,8 @@ impl FileTable {
 
     /// Returns whether a process runs the file through this mount. Visits every open handle.
     pub(crate) fn is_executing(&self, inode: InodeId) -> bool {
-        let open = self.open.lock();
-        open.values().any(|open| open.executes && open.file.inode == inode)
+        let handles = self.open.lock();
+        handles.values().any(|open_file| open_file.executes && open_file.file.inode == inode)
     }
 
     pub(crate) fn has_mappable_files(&self) -> bool {
@@ -180,12 +180,12 @@ impl FileTable {
     /// Returns the attributes of an open or recently closed file with their ticket, if they are unchanged. For a file
     /// with several names, the link count and `ctime` may be stale.
     pub(crate) fn cached_attributes(&self, inode: InodeId) -> Option<(Attributes, CacheTicket)> {
-        let cached = match self.buffered_file(inode) {
+        let entry = match self.buffered_file(inode) {
             Some(file) => file.stored_attributes()?,
             None => self.closed.get(inode)?,
         };
         // Watches do not report the changes of files with more names.
-        (cached.0.links <= WATCHED_NAMES && self.coherence.is_unchanged(inode, cached.1)).then_some(cached)
+        (entry.0.links <= WATCHED_NAMES && self.coherence.is_unchanged(inode, entry.1)).then_some(entry)
     }
 
     /// Waits until the appends to an open file are stored, unless the file is blocked. Returns whether anything was
@@ -247,7 +247,7 @@ impl FileTable {
         }
         let executes = flags.executes();
         let writers = self.writers.as_ref().filter(|_| flags.writes());
-        let open = Arc::new(OpenFileHandle {
+        let open_file = Arc::new(OpenFileHandle {
             file,
             actor,
             direct,
@@ -259,14 +259,14 @@ impl FileTable {
             hold: Arc::new(hold),
             ledger_entry: writers.map(|writers| Arc::new(writers.record(inode, FileHandle(handle)))),
         });
-        self.open.lock().insert(handle, open);
+        self.open.lock().insert(handle, open_file);
         FileHandle(handle)
     }
 
     /// Returns an open handle. Fails with `ESTALE` for a handle of a predecessor.
     pub(crate) fn handle(&self, handle: FileHandle) -> Result<Arc<OpenFileHandle>, FuseError> {
-        let open = self.open.lock();
-        open.get(&handle.0).cloned().ok_or_else(|| Errno::ESTALE.into())
+        let handles = self.open.lock();
+        handles.get(&handle.0).cloned().ok_or_else(|| Errno::ESTALE.into())
     }
 
     /// Marks the lost writes of a predecessor's handle as reported. Called on close and sync, whose failure reports the
@@ -279,18 +279,18 @@ impl FileTable {
 
     /// Returns the user on whose behalf a handle was opened.
     pub(crate) fn actor_of(&self, handle: FileHandle) -> Actor {
-        self.handle(handle).map(|open| open.actor.clone()).unwrap_or_default()
+        self.handle(handle).map(|open_file| open_file.actor.clone()).unwrap_or_default()
     }
 
     /// Removes a handle. The last one of a file also closes its journal and caches its attributes.
     pub(crate) fn close(&self, handle: FileHandle) {
         // Hold the lock until the count of handles is updated.
         let mut by_inode = self.by_inode.lock();
-        let closed = self.open.lock().remove(&handle.0);
-        let Some(closed) = closed else { return };
-        let inode = closed.file.inode;
-        let stored = closed.file.stored_attributes();
-        if closed.mappable
+        let open_file = self.open.lock().remove(&handle.0);
+        let Some(open_file) = open_file else { return };
+        let inode = open_file.file.inode;
+        let stored_attributes = open_file.file.stored_attributes();
+        if open_file.mappable
             && let Entry::Occupied(mut handles) = self.mappable().entry(inode)
         {
             *handles.get_mut() -= 1;
@@ -299,12 +299,12 @@ impl FileTable {
             }
         }
         if by_inode.get(&inode).is_some_and(|entry| entry.handles == 1) {
-            closed.file.close_journal();
+            open_file.file.close_journal();
         }
-        drop(closed);
+        drop(open_file);
         if let Some(entry) = by_inode.get_mut(&inode) {
             entry.handles -= 1;
-            if let Some((attributes, ticket)) = stored.filter(|_| entry.handles == 0) {
+            if let Some((attributes, ticket)) = stored_attributes.filter(|_| entry.handles == 0) {
                 self.closed.insert(attributes, ticket);
             }
             if entry.file.strong_count() == 0 {

@@ -73,8 +73,8 @@ impl FileTable {
             if flags.writes() { self.holds.open_writer(&client, inode, &actor).await.map(Some) } else { Ok(None) }
         };
         // The two requests share a round trip. The registration is sent first, so that it covers a truncation.
-        let (writer, prepared) = join(writer, self.prepare_open(&client, &actor, inode, (flags, clear_suid))).await;
-        let (attributes, reader) = prepared?;
+        let (writer, open_result) = join(writer, self.prepare_open(&client, &actor, inode, (flags, clear_suid))).await;
+        let (attributes, reader) = open_result?;
         if attributes.is_directory() {
             return Err(Errno::EISDIR.into());
         }
@@ -107,12 +107,12 @@ impl FileTable {
                 file.write_as(actor.clone());
                 return Ok((file.truncate(0, clear_suid).await?, None));
             }
-            let truncated =
+            let attributes =
                 client.truncate(inode, 0, ContentOptions { clear_suid, ..ContentOptions::default() }).await?;
             if clear_suid {
                 self.coherence.invalidate_attributes(inode);
             }
-            Ok((truncated, None))
+            Ok((attributes, None))
         } else if flags.reads() {
             // One request returns the attributes, and the content of a short file or the map of a long one.
             let reader = client.open(inode).await?;
@@ -126,12 +126,12 @@ impl FileTable {
         &self,
         (client, actor): (&Client, Actor),
         place: (InodeId, Name),
-        new: NewHandleFile,
+        new_file: NewHandleFile,
         (flags, clear_suid): (HandleFlags, bool),
         ticket: CacheTicket,
     ) -> Result<(Attributes, FileHandle), FuseError> {
         let directory = place.0;
-        let create = Some(NewHandleFile { exclusive: flags.exclusive(), ..new });
+        let create = Some(NewHandleFile { exclusive: flags.exclusive(), ..new_file });
         let write = flags.writes() || flags.truncate();
         let (mut attributes, session) =
             client.open_handle(place, HandleOptions { read: flags.reads(), write, create }).await?;
@@ -161,28 +161,28 @@ impl FileTable {
         &self,
         (client, actor): (&Client, Actor),
         directory: InodeId,
-        new: NewHandleFile,
+        new_file: NewHandleFile,
         flags: HandleFlags,
     ) -> Result<(Attributes, FileHandle), FuseError> {
         if !flags.exclusive() {
             // Such a file may get a name by linkat(2), which the cluster refuses for a file without one.
             return Err(Errno::EOPNOTSUPP.into());
         }
-        let random = RandomState::new().hash_one(directory);
-        let name = Name::new(format!(".unnamed-{random:016x}").as_bytes()).expect("the generated name is valid");
+        let suffix = RandomState::new().hash_one(directory);
+        let name = Name::new(format!(".unnamed-{suffix:016x}").as_bytes()).expect("the generated name is valid");
         let place = (directory, name);
         let (attributes, handle) =
-            self.create_file((client, actor), place.clone(), new, (flags, false), self.coherence.ticket()).await?;
+            self.create_file((client, actor), place.clone(), new_file, (flags, false), self.coherence.ticket()).await?;
         client.delete(place, false).await?;
         Ok((Attributes { links: 0, ..attributes }, handle))
     }
 
     pub(crate) async fn read(&self, handle: FileHandle, offset: u64, size: u32) -> Result<Bytes, FuseError> {
-        let open = self.handle(handle)?;
-        self.locks.check(open.file.inode, handle.0).await?;
-        let data = open.file.read(offset, size).await?;
-        if open.updates_atime && size > 0 {
-            open.file.update_access_time(|attributes, reader| self.accesses.record_read(attributes, reader));
+        let open_file = self.handle(handle)?;
+        self.locks.check(open_file.file.inode, handle.0).await?;
+        let data = open_file.file.read(offset, size).await?;
+        if open_file.updates_atime && size > 0 {
+            open_file.file.update_access_time(|attributes, reader| self.accesses.record_read(attributes, reader));
         }
         Ok(data)
     }
@@ -195,7 +195,7 @@ impl FileTable {
         data: &Bytes,
         context: WriteContext,
     ) -> Result<u32, FuseError> {
-        let open = self.handle(handle)?;
+        let open_file = self.handle(handle)?;
         let max_length = usize::try_from(MAX_FILE.get().saturating_sub(offset)).unwrap_or(usize::MAX);
         if max_length == 0 && !data.is_empty() {
             return Err(Errno::EFBIG.into());
@@ -206,8 +206,8 @@ impl FileTable {
             self.accept_write(handle, offset, data, context).await?;
         } else {
             self.admission.check_writable().await?;
-            let accepted = self.accept_write(handle, offset, data, context).await;
-            accepted.inspect_err(|_| self.write_back.losses().reported_to_writer(open.file.inode))?;
+            let result = self.accept_write(handle, offset, data, context).await;
+            result.inspect_err(|_| self.write_back.losses().reported_to_writer(open_file.file.inode))?;
         }
         Ok(u32::try_from(data.len()).expect("the kernel writes at most MAX_WRITE"))
     }
@@ -220,27 +220,29 @@ impl FileTable {
         data: &Bytes,
         context: WriteContext,
     ) -> Result<(), FuseError> {
-        let open = self.handle(handle)?;
-        let session = self.locks.check(open.file.inode, handle.0).await?;
+        let open_file = self.handle(handle)?;
+        let session = self.locks.check(open_file.file.inode, handle.0).await?;
         let origin = WriteOrigin { clear_suid: context.clear_suid, session };
         let is_append = context.flags.append() && !context.from_pages;
-        let may_buffer =
-            self.admission.may_buffer(&open.quota_directories, data.len() as u64, open.file.replication().into()).await;
+        let may_buffer = self
+            .admission
+            .may_buffer(&open_file.quota_directories, data.len() as u64, open_file.file.replication().into())
+            .await;
         if context.from_pages {
-            open.file.write_accepted(offset, data, origin).await?;
+            open_file.file.write_accepted(offset, data, origin).await?;
         } else if !may_buffer {
-            open.file.write_through((!is_append).then_some(offset), data, origin).await?;
+            open_file.file.write_through((!is_append).then_some(offset), data, origin).await?;
         } else if is_append {
-            open.file.append(data, origin).await?;
+            open_file.file.append(data, origin).await?;
         } else {
-            open.file.write(offset, data, origin).await?;
+            open_file.file.write(offset, data, origin).await?;
         }
-        if is_append && !open.direct {
+        if is_append && !open_file.direct {
             // The kernel has cached the data at its own end of the file, which may be stale.
-            self.coherence.invalidate_pages(open.file.inode);
+            self.coherence.invalidate_pages(open_file.file.inode);
         }
         // Clearing setuid and setgid must take effect on all machines when the write returns, as on a local disk.
-        if self.synchronous || context.flags.sync() || (context.clear_suid && open.file.has_privileges()) {
+        if self.synchronous || context.flags.sync() || (context.clear_suid && open_file.file.has_privileges()) {
             Box::pin(self.sync(handle)).await?;
         }
         Ok(())
@@ -248,13 +250,13 @@ impl FileTable {
 
     /// Handles the close of a descriptor: stores all data, and then releases the locks of its process.
     pub(crate) async fn flush(&self, handle: FileHandle, owner: LockOwner) -> Result<(), FuseError> {
-        let open = self.handle(handle)?;
-        let stored = self.check_flush(handle, open.file.make_durable().await).await;
-        if self.locks.has_locks(open.file.inode, owner.0) {
-            open.file.wait_until_durable().await;
+        let open_file = self.handle(handle)?;
+        let flush_result = self.check_flush(handle, open_file.file.make_durable().await).await;
+        if self.locks.has_locks(open_file.file.inode, owner.0) {
+            open_file.file.wait_until_durable().await;
         }
-        self.locks.descriptor_closed(open.file.inode, owner.0).await;
-        stored
+        self.locks.descriptor_closed(open_file.file.inode, owner.0).await;
+        flush_result
     }
 
     /// Makes the file durable, with all changes that were made before.
@@ -264,21 +266,25 @@ impl FileTable {
             tracing::warn!(inode = %file.inode, "a sync fails, because the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
-        let stored = self.check_flush(handle, file.sync().await).await;
+        let flush_result = self.check_flush(handle, file.sync().await).await;
         // The barrier's error takes precedence, because it is the cause of the other.
-        self.barrier(file.inode).await.and(stored)
+        self.barrier(file.inode).await.and(flush_result)
     }
 
     /// Commits all deferred changes. Fails if anything was lost that no barrier has reported.
     pub(crate) async fn barrier(&self, inode: InodeId) -> Result<(), FuseError> {
-        let committed = self.client.sync_changes(inode).await.map_err(FuseError::from);
-        committed.and(self.write_back.losses().barrier().map_err(FuseError::from))
+        let commit_result = self.client.sync_changes(inode).await.map_err(FuseError::from);
+        commit_result.and(self.write_back.losses().barrier().map_err(FuseError::from))
     }
 
     /// Propagates the result of a flush, and also fails if the handle has lost a lock: data written under a lost lock
     /// is discarded.
-    async fn check_flush(&self, handle: FileHandle, stored: Result<(), write_back::Error>) -> Result<(), FuseError> {
-        stored?;
+    async fn check_flush(
+        &self,
+        handle: FileHandle,
+        flush_result: Result<(), write_back::Error>,
+    ) -> Result<(), FuseError> {
+        flush_result?;
         self.locks.check(self.handle(handle)?.file.inode, handle.0).await.map(drop)
     }
 
@@ -289,7 +295,7 @@ impl FileTable {
         inode: InodeId,
         handle: FileHandle,
         request: LockCall,
-        waits: bool,
+        is_blocking: bool,
     ) -> Result<(), FuseError> {
         if request.kind == libc::F_UNLCK && self.locks.has_locks(inode, request.owner) {
             // A failure is reported by write, fsync and close.
@@ -305,7 +311,7 @@ impl FileTable {
         }
         tokio::select! {
             biased;
-            result = self.locks.set(inode, (handle.0, &actor), request, waits, self.outage.declared()) => result,
+            result = self.locks.set(inode, (handle.0, &actor), request, is_blocking, self.outage.declared()) => result,
             () = self.outage.declared(), if !is_unlock => {
                 self.locks.release_uncertain(inode, request.owner);
                 Err(Errno::EIO.into())
@@ -315,21 +321,21 @@ impl FileTable {
 
     /// Closes a handle whose last descriptor is closed.
     pub(crate) async fn release(&self, handle: FileHandle, owner: Option<LockOwner>) {
-        let Ok(open) = self.handle(handle) else { return };
-        let inode = open.file.inode;
+        let Ok(open_file) = self.handle(handle) else { return };
+        let inode = open_file.file.inode;
         if owner.is_some_and(|owner| self.locks.has_locks(inode, owner.0)) {
-            open.file.wait_until_durable().await;
+            open_file.file.wait_until_durable().await;
         }
-        let dirty = open.file.dirty_since().map(|_| open.file.clone());
+        let dirty_file = open_file.file.dirty_since().map(|_| open_file.file.clone());
         // These guards are dropped after `close`, outside the locks that it takes.
-        let guards = (open.hold.clone(), open.ledger_entry.clone());
-        drop(open);
+        let guards = (open_file.hold.clone(), open_file.ledger_entry.clone());
+        drop(open_file);
         if let Some(owner) = owner {
             self.locks.descriptor_closed(inode, owner.0).await;
         }
         self.locks.handle_closed(inode, handle.0).await;
         self.close(handle);
-        let Some(file) = dirty else { return };
+        let Some(file) = dirty_file else { return };
         // No flush follows writes through a mapping. The hold keeps the file until they are stored, even if its name is removed.
         tokio::spawn(async move {
             tokio::select! {
@@ -414,19 +420,19 @@ impl FileTable {
         length: u64,
         clear_suid: bool,
     ) -> Result<u32, FuseError> {
-        let from = self.handle(from_handle)?;
-        let to = self.handle(to_handle)?;
-        let length = from.file.length().saturating_sub(offset).min(length).min(MAX_COPY);
-        let copied = u32::try_from(length).expect("the length is at most MAX_COPY");
+        let source = self.handle(from_handle)?;
+        let target = self.handle(to_handle)?;
+        let length = source.file.length().saturating_sub(offset).min(length).min(MAX_COPY);
+        let byte_count = u32::try_from(length).expect("the length is at most MAX_COPY");
         if length == 0 {
             return Ok(0);
         }
-        if from.file.length() <= self.client.defaults().inline_max.get() && !to.synchronous {
-            let data = self.read(from_handle, offset, copied).await?;
+        if source.file.length() <= self.client.defaults().inline_max.get() && !target.synchronous {
+            let data = self.read(from_handle, offset, byte_count).await?;
             let context = WriteContext { flags: HandleFlags(0), from_pages: false, clear_suid };
             return self.write(to_handle, to_offset, &data, context).await;
         }
-        to.file.clone_from(&from.file, (offset, length), to_offset, clear_suid).await?;
-        Ok(copied)
+        target.file.clone_from(&source.file, (offset, length), to_offset, clear_suid).await?;
+        Ok(byte_count)
     }
 }

@@ -58,7 +58,7 @@ pub(crate) struct LockManager {
 struct LocalLocks {
     files: HashMap<InodeId, HashMap<u64, OwnerLocks>>,
     /// When sessions were last confirmed, by `CLOCK_BOOTTIME`, which includes the time that the machine slept.
-    confirmed: HashMap<SessionId, Duration>,
+    confirmation_times: HashMap<SessionId, Duration>,
 }
 
 /// A process or an open file description that may hold locks on a file.
@@ -68,7 +68,7 @@ struct OwnerLocks {
     handles: HashSet<u64>,
     ranges: Ranges,
     session: Option<SessionId>,
-    /// Whether the owner may hold locks of both families; see [`families`].
+    /// Whether the owner may hold locks of both families; see [`lock_families`].
     has_both_families: bool,
     is_lost: bool,
 }
@@ -93,7 +93,7 @@ impl Ranges {
     }
 }
 
-fn since_boot() -> Duration {
+fn time_since_boot() -> Duration {
     clock_gettime(ClockId::Boottime).try_into().expect("CLOCK_BOOTTIME is not negative")
 }
 
@@ -110,9 +110,9 @@ impl LockManager {
 
     fn is_confirmed(&self, state: &LocalLocks, session: SessionId) -> bool {
         state
-            .confirmed
+            .confirmation_times
             .get(&session)
-            .is_some_and(|confirmed_at| since_boot().saturating_sub(*confirmed_at) < self.confirmation_ttl)
+            .is_some_and(|confirmed_at| time_since_boot().saturating_sub(*confirmed_at) < self.confirmation_ttl)
     }
 
     /// Returns the session under which a handle holds locks, if it does. Fails with `EIO` if they are lost.
@@ -138,10 +138,10 @@ impl LockManager {
     }
 
     async fn confirm(&self, session: SessionId) -> Result<(), FuseError> {
-        let requested_at = since_boot();
+        let requested_at = time_since_boot();
         match self.client.confirm_session(session).await {
             Ok(()) => {
-                self.lock().confirmed.insert(session, requested_at);
+                self.lock().confirmation_times.insert(session, requested_at);
                 Ok(())
             }
             Err(error) if error.code() == Code::SessionExpired => {
@@ -155,19 +155,19 @@ impl LockManager {
     /// Marks all locks of an expired session as lost.
     fn mark_lost(&self, session: SessionId) {
         let mut state = self.lock();
-        state.confirmed.remove(&session);
-        let mut lost = Vec::new();
+        state.confirmation_times.remove(&session);
+        let mut affected_inodes = Vec::new();
         for (inode, owners) in &mut state.files {
             let is_affected = |owner: &&mut OwnerLocks| {
                 owner.session == Some(session) && !owner.ranges.0.is_empty() && !owner.is_lost
             };
             for owner in owners.values_mut().filter(is_affected) {
                 owner.is_lost = true;
-                lost.push(*inode);
+                affected_inodes.push(*inode);
             }
         }
         drop(state);
-        for inode in lost {
+        for inode in affected_inodes {
             warn!(%inode, "a session expired with locks: programs that hold them get errors");
             self.coherence.invalidate_pages(inode);
         }
@@ -184,14 +184,14 @@ impl LockManager {
         inode: InodeId,
         (handle, actor): (u64, &Actor),
         call: LockCall,
-        waits: bool,
+        is_blocking: bool,
         cancelled: impl Future<Output = ()>,
     ) -> Result<(), FuseError> {
         // No exclusive lock can exist in a snapshot, so shared locks need no record.
         if client::is_in_snapshot(inode) {
             return if call.kind == libc::F_WRLCK { Err(Errno::EROFS.into()) } else { Ok(()) };
         }
-        let families = families(&call).await;
+        let families = lock_families(&call).await;
         if call.kind == libc::F_UNLCK {
             return self.unlock(inode, &call, families).await;
         }
@@ -206,16 +206,16 @@ impl LockManager {
             owner.has_both_families |= families == BOTH_FAMILIES;
             !owner.ranges.0.is_empty()
         };
-        let interrupted = async {
+        let interruption = async {
             tokio::select! {
                 () = signals::wait_for_signal(call.thread) => {}
                 () = cancelled => {}
             }
         };
-        let interrupted = interrupted.shared();
+        let interruption = interruption.shared();
         for (index, family) in families.iter().enumerate() {
             let request = call.request(*family)?;
-            if let Err(error) = self.acquire(inode, (handle, actor), request, waits, interrupted.clone()).await {
+            if let Err(error) = self.acquire(inode, (handle, actor), request, is_blocking, interruption.clone()).await {
                 // The call must be flock(2): for fcntl(2), the kernel would have required a file that is open for
                 // writing.
                 if index == 0 && families == BOTH_FAMILIES && error.is_denied() {
@@ -236,14 +236,17 @@ impl LockManager {
         inode: InodeId,
         (handle, actor): (u64, &Actor),
         request: LockRequest,
-        waits: bool,
-        interrupted: impl Future<Output = ()>,
+        is_blocking: bool,
+        interruption: impl Future<Output = ()>,
     ) -> Result<(), FuseError> {
-        let requested_at = since_boot();
+        let requested_at = time_since_boot();
         let client = actor.client(&self.client);
-        let locked =
-            if waits { client.lock_wait(inode, request, interrupted).await } else { client.lock(inode, request).await };
-        match locked {
+        let result = if is_blocking {
+            client.lock_wait(inode, request, interruption).await
+        } else {
+            client.lock(inode, request).await
+        };
+        match result {
             Ok(session) => self.record_grant(inode, handle, request, session, requested_at),
             Err(error) => {
                 if matches!(error.code(), Code::TimedOut | Code::Unknown) {
@@ -251,7 +254,7 @@ impl LockManager {
                 } else if let Some(owner) = self.lock().owner(inode, request.owner) {
                     match error.code() {
                         // A flock(2) that waits has released the former lock.
-                        _ if waits && request.family == LockFamily::Whole => owner.ranges = Ranges::default(),
+                        _ if is_blocking && request.family == LockFamily::Whole => owner.ranges = Ranges::default(),
                         _ => {}
                     }
                 }
@@ -263,8 +266,8 @@ impl LockManager {
     /// Releases an owner's locks after a request with an unknown outcome, which may still be granted and replace the
     /// former lock.
     pub(crate) fn release_uncertain(self: &Arc<Self>, inode: InodeId, owner: u64) {
-        if let Some(held) = self.lock().owner(inode, owner) {
-            held.is_lost = !held.ranges.0.is_empty();
+        if let Some(owner_locks) = self.lock().owner(inode, owner) {
+            owner_locks.is_lost = !owner_locks.ranges.0.is_empty();
         }
         let locks = self.clone();
         tokio::spawn(async move { locks.release(inode, owner).await });
@@ -279,7 +282,7 @@ impl LockManager {
         requested_at: Duration,
     ) -> Result<(), FuseError> {
         let mut state = self.lock();
-        if state.confirmed.insert(session, requested_at).is_none() {
+        if state.confirmation_times.insert(session, requested_at).is_none() {
             let locks = Arc::downgrade(self);
             let client = self.client.clone();
             // Programs that only read cached pages send no requests, so the pages have to be dropped at once.
@@ -291,15 +294,17 @@ impl LockManager {
         // Another thread may have closed a descriptor of the file meanwhile, which releases earlier locks only.
         let owner = state.files.entry(inode).or_default().entry(request.owner).or_default();
         owner.handles.insert(handle);
-        let previous =
-            owner.session.replace(session).filter(|previous| *previous != session && !owner.ranges.0.is_empty());
+        let previous_session = owner
+            .session
+            .replace(session)
+            .filter(|previous_session| *previous_session != session && !owner.ranges.0.is_empty());
         owner.ranges.add(request.first, request.last);
-        match previous {
+        match previous_session {
             None => Ok(()),
-            Some(previous) => {
+            Some(previous_session) => {
                 owner.is_lost = true;
                 drop(state);
-                self.mark_lost(previous);
+                self.mark_lost(previous_session);
                 Err(Errno::EIO.into())
             }
         }
@@ -318,7 +323,7 @@ impl LockManager {
             if owner.has_both_families {
                 families = BOTH_FAMILIES;
             }
-            owner.ranges.remove(call.first, call.end());
+            owner.ranges.remove(call.first, call.last_byte());
             if owner.ranges.0.is_empty() {
                 state.forget(inode, call.owner);
             }
@@ -326,13 +331,13 @@ impl LockManager {
         let requests = families.iter().map(|family| call.request(*family)).collect::<Result<Vec<_>, _>>()?;
         let release_client = self.release_client.clone();
         // In a task, so that it also happens if the program stops waiting.
-        let unlocked = tokio::spawn(async move {
+        let unlock_task = tokio::spawn(async move {
             for request in requests {
                 release_client.lock(inode, request).await?;
             }
             Ok::<_, client::Error>(())
         });
-        Ok(unlocked.await.expect("the unlock task panicked")?)
+        Ok(unlock_task.await.expect("the unlock task panicked")?)
     }
 
     pub(crate) async fn test(
@@ -345,15 +350,15 @@ impl LockManager {
         if client::is_in_snapshot(inode) {
             return Ok(None);
         }
-        let held = actor.client(&self.client).test_lock(inode, request).await?;
-        Ok(held.map(|held| ConflictingLock {
-            first: held.first,
-            last: held.last.min(i64::MAX as u64),
-            kind: match held.kind {
+        let conflict = actor.client(&self.client).test_lock(inode, request).await?;
+        Ok(conflict.map(|conflict| ConflictingLock {
+            first: conflict.first,
+            last: conflict.last.min(i64::MAX as u64),
+            kind: match conflict.kind {
                 LockKind::Read => libc::F_RDLCK,
                 LockKind::Write => libc::F_WRLCK,
             },
-            pid: held.pid,
+            pid: conflict.pid,
         }))
     }
 
@@ -372,7 +377,8 @@ impl LockManager {
     pub(crate) async fn handle_closed(&self, inode: InodeId, handle: u64) {
         let owners: Vec<u64> = {
             let mut state = self.lock();
-            let uses_handle = |(owner, held): (&u64, &OwnerLocks)| held.handles.contains(&handle).then_some(*owner);
+            let uses_handle =
+                |(owner, owner_locks): (&u64, &OwnerLocks)| owner_locks.handles.contains(&handle).then_some(*owner);
             let owners: Vec<u64> = state.files.get(&inode).into_iter().flatten().filter_map(uses_handle).collect();
             for owner in &owners {
                 state.forget(inode, *owner);
@@ -418,13 +424,13 @@ impl LockCall {
         };
         let (first, last) = match family {
             LockFamily::Whole => (0, u64::MAX),
-            LockFamily::Ranges => (self.first, self.end()),
+            LockFamily::Ranges => (self.first, self.last_byte()),
         };
         Ok(LockRequest { owner: self.owner, family, first, last, kind, pid: self.pid })
     }
 
     /// Returns the last byte of the range, mapping the kernel's end-of-file value to `u64::MAX`.
-    const fn end(&self) -> u64 {
+    const fn last_byte(&self) -> u64 {
         if self.last >= i64::MAX as u64 { u64::MAX } else { self.last }
     }
 }
@@ -437,8 +443,8 @@ const BOTH_FAMILIES: &[LockFamily] = &[LockFamily::Ranges, LockFamily::Whole];
 /// Returns the families in which to lock. `fuser` does not distinguish flock(2) from fcntl(2), but `/proc` shows the
 /// system call if the daemon may trace the thread. Otherwise a whole-file lock is taken in both families, as on NFS, to
 /// exclude users of either call.
-async fn families(call: &LockCall) -> &'static [LockFamily] {
-    if (call.first, call.end()) != (0, u64::MAX) {
+async fn lock_families(call: &LockCall) -> &'static [LockFamily] {
+    if (call.first, call.last_byte()) != (0, u64::MAX) {
         return &[LockFamily::Ranges];
     }
     match is_flock(call.thread).await {
@@ -455,7 +461,7 @@ async fn is_flock(thread: u32) -> Option<bool> {
         match call.split_whitespace().next()? {
             // The thread has sent the request, but has not blocked yet.
             "running" => tokio::time::sleep(Duration::from_millis(1)).await,
-            number => return Some(number.parse::<i64>().ok()? == libc::SYS_flock),
+            syscall => return Some(syscall.parse::<i64>().ok()? == libc::SYS_flock),
         }
     }
     None

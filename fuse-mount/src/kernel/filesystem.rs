@@ -50,7 +50,7 @@ pub(crate) const CAPABILITIES: InitFlags = InitFlags::FUSE_PARALLEL_DIROPS
     .union(InitFlags::FUSE_DIRECT_IO_ALLOW_MMAP);
 
 /// Returns the caching flags for the reply to an open. `has_valid_pages` lets the kernel keep its cached pages.
-fn page_cache(flags: HandleFlags, has_valid_pages: bool) -> FopenFlags {
+fn cache_flags(flags: HandleFlags, has_valid_pages: bool) -> FopenFlags {
     match (flags.direct(), has_valid_pages) {
         (true, _) => FopenFlags::FOPEN_DIRECT_IO,
         (false, true) => FopenFlags::FOPEN_KEEP_CACHE,
@@ -211,15 +211,15 @@ impl fuser::Filesystem for MountedFilesystem {
         let keys = [self.dentry_key(parent, &name), self.dentry_key(newparent, &newname)];
         keys.iter().for_each(|key| coherence.record_creation(key));
         self.respond_empty(("rename", request), reply, async move {
-            let renamed = tree.rename(&user, (parent, &name), (newparent, &newname), flags).await;
+            let result = tree.rename(&user, (parent, &name), (newparent, &newname), flags).await;
             // The rename may have happened even if it returned an error.
             coherence.record_move(&keys);
             tree.files.holds.record_removal();
-            if renamed.is_err() {
+            if result.is_err() {
                 let [_, to] = keys;
                 coherence.creation_failed(to);
             }
-            renamed
+            result
         });
     }
 
@@ -242,22 +242,22 @@ impl fuser::Filesystem for MountedFilesystem {
         let ids = tree.ids;
         let slice = async move { tree.read_directory(&reader_coherence, handle, offset, false).await };
         self.respond(("readdir", request), reply, slice, move |mut reply, slice| {
-            for (number, name) in slice.dots() {
-                if reply.add(ids.to_kernel(slice.directory), number, FileType::Directory, name) {
+            for (next_offset, name) in slice.dots() {
+                if reply.add(ids.to_kernel(slice.directory), next_offset, FileType::Directory, name) {
                     return reply.ok();
                 }
             }
-            for (number, entry) in slice.entries() {
+            for (next_offset, entry) in slice.entries() {
                 let inode = ids.to_kernel(entry.attributes.inode);
                 let kind = entry.attributes.kind;
                 let name = OsStr::from_bytes(entry.name.as_bytes());
-                if reply.add(inode, number, attributes::file_type(kind), name) {
+                if reply.add(inode, next_offset, attributes::file_type(kind), name) {
                     break;
                 }
             }
             reply.ok();
-            if let Some(complete) = slice.complete {
-                coherence.record_listing(slice.directory, complete);
+            if let Some(listing) = slice.complete {
+                coherence.record_listing(slice.directory, listing);
             }
         });
     }
@@ -271,28 +271,29 @@ impl fuser::Filesystem for MountedFilesystem {
         let slice = async move { tree.read_directory(&reader_coherence, handle, offset, true).await };
         self.respond(("readdirplus", request), reply, slice, move |mut reply, slice| {
             let dot = attributes::dot_entry(ids.to_kernel(slice.directory));
-            for (number, name) in slice.dots() {
+            for (next_offset, name) in slice.dots() {
                 // The kernel uses only the inode number of these entries.
-                if reply.add(dot.ino, number, name, &Duration::ZERO, &dot, GENERATION) {
+                if reply.add(dot.ino, next_offset, name, &Duration::ZERO, &dot, GENERATION) {
                     return reply.ok();
                 }
             }
             let entries: Vec<_> = slice.entries().collect();
-            let current: Vec<_> = entries.iter().map(|(_, entry)| files.overlay(entry.attributes.clone())).collect();
-            coherence.reply_entries(slice.ticket, slice.directory, |mut pending| {
-                for ((number, entry), attributes) in entries.iter().zip(&current) {
+            let current_attributes: Vec<_> =
+                entries.iter().map(|(_, entry)| files.overlay(entry.attributes.clone())).collect();
+            coherence.reply_entries(slice.ticket, slice.directory, |mut pending_reply| {
+                for ((next_offset, entry), attributes) in entries.iter().zip(&current_attributes) {
                     let attr = ids.attributes(attributes);
                     let name = entry.name.as_bytes();
-                    let ttl = pending.entry(name, attributes);
-                    if reply.add(attr.ino, *number, OsStr::from_bytes(name), &ttl, &attr, GENERATION) {
-                        pending.revert_entry(attributes.inode);
+                    let ttl = pending_reply.entry(name, attributes);
+                    if reply.add(attr.ino, *next_offset, OsStr::from_bytes(name), &ttl, &attr, GENERATION) {
+                        pending_reply.revert_entry(attributes.inode);
                         break;
                     }
                 }
                 reply.ok();
             });
-            if let Some(complete) = slice.complete {
-                coherence.record_listing(slice.directory, complete);
+            if let Some(listing) = slice.complete {
+                coherence.record_listing(slice.directory, listing);
             }
         });
     }
@@ -343,10 +344,10 @@ impl fuser::Filesystem for MountedFilesystem {
         let tree = self.tree.clone();
         let user = self.tree.caller(request);
         let name = name.as_bytes().to_vec();
-        let new = CreationMode { mode, umask };
+        let creation_mode = CreationMode { mode, umask };
         let key = self.dentry_key(parent, &name);
         self.respond_entry(("mknod", request), reply, key, async move {
-            tree.make_node(&user, parent, &name, new, rdev).await
+            tree.make_node(&user, parent, &name, creation_mode, rdev).await
         });
     }
 
@@ -373,21 +374,21 @@ impl fuser::Filesystem for MountedFilesystem {
         let is_squashed = tree.is_squashed(&user);
         let ticket = coherence.ticket();
         let clear_suid = clear_suid || is_squashed;
-        let opened = async move {
+        let operation = async move {
             tree.check_squashed(&user, inode, flags.access_mask()).await.map_err(FuseError::stale_if_missing)?;
             let actor = tree.users.actor(&user);
             if let Some(handle) = files.reopen_cached(inode, flags, &actor) {
                 return Ok(HandleGuard::new(files, handle));
             }
-            let opened = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
-            let handle = opened.map_err(FuseError::stale_if_missing)?;
+            let result = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
+            let handle = result.map_err(FuseError::stale_if_missing)?;
             Ok(HandleGuard::new(files, handle))
         };
         let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
-        self.respond((name, request), reply, opened, move |reply, guard| {
+        self.respond((name, request), reply, operation, move |reply, guard| {
             let handle = guard.into_handle();
             coherence.reply_opened(inode, ticket, |has_valid_pages| {
-                reply.opened(handle, page_cache(flags, has_valid_pages))
+                reply.opened(handle, cache_flags(flags, has_valid_pages))
             });
         });
     }
@@ -413,7 +414,7 @@ impl fuser::Filesystem for MountedFilesystem {
         let coherence = self.coherence.clone();
         let key = self.dentry_key(parent, &name);
         let ticket = coherence.watch_and_ticket(key.directory);
-        let created = async move {
+        let operation = async move {
             let place = tree.child_place(parent, &name)?;
             let options = CreationMode { mode, umask }.file(&user);
             let (attributes, handle) = files
@@ -430,14 +431,14 @@ impl fuser::Filesystem for MountedFilesystem {
         self.respond(
             ("create", request),
             reply,
-            self.guard_creation(key.clone(), created),
+            self.guard_creation(key.clone(), operation),
             move |reply, ((attributes, handle_guard), guard)| {
                 guard.disarm();
                 let handle = handle_guard.into_handle();
                 let attr = ids.attributes(&attributes);
                 coherence.reply_entry(ticket, &key, &attributes, |ttl| {
                     let ttl = ttl.name.min(ttl.attributes);
-                    reply.created(&ttl, &attr, GENERATION, handle, page_cache(flags, false));
+                    reply.created(&ttl, &attr, GENERATION, handle, cache_flags(flags, false));
                 });
             },
         );
@@ -455,8 +456,8 @@ impl fuser::Filesystem for MountedFilesystem {
         reply: ReplyData,
     ) {
         let files = self.files.clone();
-        let read = async move { files.read(handle, offset, size).await };
-        self.respond(("read", request), reply, read, |reply, data| reply.data(&data));
+        let operation = async move { files.read(handle, offset, size).await };
+        self.respond(("read", request), reply, operation, |reply, data| reply.data(&data));
     }
 
     fn write(
@@ -479,16 +480,16 @@ impl fuser::Filesystem for MountedFilesystem {
             from_pages: write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
             clear_suid: write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
         };
-        let written = async move { files.write(handle, offset, &data, context).await };
-        self.respond(("write", request), reply, written, |reply, size| reply.written(size));
+        let operation = async move { files.write(handle, offset, &data, context).await };
+        self.respond(("write", request), reply, operation, |reply, size| reply.written(size));
     }
 
     fn flush(&self, request: &Request, inode: INodeNo, handle: FileHandle, owner: LockOwner, reply: ReplyEmpty) {
         self.files.acknowledge_loss(self.tree.ids.to_inode(inode), handle);
         let files = self.files.clone();
         // The locks must be released even if the program stops waiting.
-        let flushed = self.complete(async move { files.flush(handle, owner).await });
-        self.respond_empty(("flush", request), reply, flushed);
+        let operation = self.complete(async move { files.flush(handle, owner).await });
+        self.respond_empty(("flush", request), reply, operation);
     }
 
     fn fsync(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
@@ -554,18 +555,19 @@ impl fuser::Filesystem for MountedFilesystem {
         let flags = HandleFlags(flags);
         let ids = tree.ids;
         let coherence = self.coherence.clone();
-        let new = CreationMode { mode, umask }.file(&user);
-        let created = async move {
+        let options = CreationMode { mode, umask }.file(&user);
+        let operation = async move {
             let directory = tree.ids.to_inode(parent);
-            let (attributes, handle) =
-                files.create_unnamed((&tree.client_for(&user), tree.users.actor(&user)), directory, new, flags).await?;
+            let (attributes, handle) = files
+                .create_unnamed((&tree.client_for(&user), tree.users.actor(&user)), directory, options, flags)
+                .await?;
             Ok((attributes, HandleGuard::new(files, handle)))
         };
-        self.respond(("tmpfile", request), reply, created, move |reply, (attributes, guard)| {
+        self.respond(("tmpfile", request), reply, operation, move |reply, (attributes, guard)| {
             coherence.count_lookup(attributes.inode);
             let attr = ids.attributes(&attributes);
             let handle = guard.into_handle();
-            reply.created(&Duration::ZERO, &attr, GENERATION, handle, page_cache(flags, false));
+            reply.created(&Duration::ZERO, &attr, GENERATION, handle, cache_flags(flags, false));
         });
     }
 
@@ -591,8 +593,8 @@ impl fuser::Filesystem for MountedFilesystem {
 
     fn lseek(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: i64, whence: i32, reply: ReplyLseek) {
         let files = self.files.clone();
-        let found = async move { files.seek(handle, offset, whence).await };
-        self.respond(("lseek", request), reply, found, |reply, offset| reply.offset(offset));
+        let operation = async move { files.seek(handle, offset, whence).await };
+        self.respond(("lseek", request), reply, operation, |reply, offset| reply.offset(offset));
     }
 
     fn copy_file_range(
@@ -610,8 +612,8 @@ impl fuser::Filesystem for MountedFilesystem {
     ) {
         let files = self.files.clone();
         let clear_suid = self.tree.clears_privileges(request);
-        let copied = async move { files.copy((from, offset), (to, to_offset), length, clear_suid).await };
-        self.respond(("copy_file_range", request), reply, copied, |reply, copied| reply.written(copied));
+        let operation = async move { files.copy((from, offset), (to, to_offset), length, clear_suid).await };
+        self.respond(("copy_file_range", request), reply, operation, |reply, size| reply.written(size));
     }
 
     fn statfs(&self, request: &Request, inode: INodeNo, reply: ReplyStatfs) {
@@ -684,9 +686,9 @@ impl fuser::Filesystem for MountedFilesystem {
         let files = self.files.clone();
         let inode = self.tree.ids.to_inode(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
-        let found = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
-        self.respond(("getlk", request), reply, found, move |reply, conflict| match conflict {
-            Some(held) => reply.locked(held.first, held.last, held.kind, held.pid),
+        let operation = async move { files.locks.test(inode, call, &files.actor_of(handle)).await };
+        self.respond(("getlk", request), reply, operation, move |reply, conflict| match conflict {
+            Some(lock) => reply.locked(lock.first, lock.last, lock.kind, lock.pid),
             None => reply.locked(start, end, libc::F_UNLCK, 0),
         });
     }
@@ -708,7 +710,7 @@ impl fuser::Filesystem for MountedFilesystem {
         let inode = self.tree.ids.to_inode(inode);
         let call = LockCall { owner: owner.0, first: start, last: end, kind: typ, pid, thread: request.pid() };
         // An unlock must happen even if the program gets an error because of an outage.
-        let locked = self.complete(async move { files.lock(inode, handle, call, sleep).await });
-        self.respond_empty(("setlk", request), reply, locked);
+        let operation = self.complete(async move { files.lock(inode, handle, call, sleep).await });
+        self.respond_empty(("setlk", request), reply, operation);
     }
 }

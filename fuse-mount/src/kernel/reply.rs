@@ -166,7 +166,7 @@ impl MountedFilesystem {
             }
             FirstPoll::Waiting(operation) => operation,
         };
-        let waiting = async move {
+        let task = async move {
             let given_up = tokio::select! {
                 // First, so that operations which need no namenode succeed during an outage.
                 biased;
@@ -184,7 +184,7 @@ impl MountedFilesystem {
                 drop(operation.await);
             }
         };
-        self.intake.requests.spawn_on(waiting, &self.runtime);
+        self.intake.requests.spawn_on(task, &self.runtime);
     }
 
     /// Runs a future on this thread until it has to wait.
@@ -202,12 +202,12 @@ impl MountedFilesystem {
         &self,
         operation: impl Future<Output = EmptyResult> + Send + 'static,
     ) -> impl Future<Output = EmptyResult> + Send + 'static {
-        let started = match self.poll_once(contain_panic(operation)) {
+        let completion = match self.poll_once(contain_panic(operation)) {
             FirstPoll::Done(result) => Either::Left(std::future::ready(result)),
             FirstPoll::Waiting(operation) => Either::Right(self.intake.requests.spawn_on(operation, &self.runtime)),
         };
         async move {
-            match started {
+            match completion {
                 Either::Left(result) => result.await,
                 Either::Right(task) => task.await.expect("panics are caught by contain_panic"),
             }
@@ -220,14 +220,14 @@ impl MountedFilesystem {
         let coherence = self.coherence.clone();
         let user = self.tree.caller(request);
         let ids = tree.ids;
-        let found = async move {
+        let operation = async move {
             let inode = match is_parent && inode != INodeNo::ROOT {
                 true => tree.parent(inode).ok_or(Errno::ESTALE)?,
                 false => inode,
             };
             tree.attributes(&user, inode).await
         };
-        self.respond(("lookup", request), reply, found, move |reply, attributes| {
+        self.respond(("lookup", request), reply, operation, move |reply, attributes| {
             coherence.count_lookup(attributes.inode);
             reply.entry(&Duration::ZERO, &ids.attributes(&attributes), GENERATION);
         });
@@ -239,7 +239,7 @@ impl MountedFilesystem {
         request: &Request,
         reply: ReplyEntry,
         key: DentryKey,
-        found: impl Future<Output = AttributesResult> + Send + 'static,
+        operation: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
         let ids = self.tree.ids;
         let coherence = self.coherence.clone();
@@ -247,11 +247,11 @@ impl MountedFilesystem {
         if coherence.is_absent(&key) {
             return reply_absent(&coherence, ticket, &key, reply);
         }
-        let found = found.map(|found| match found {
+        let operation = operation.map(|result| match result {
             Err(FuseError::Cluster(error)) if error.code() == Code::NotFound => Ok(None),
-            found => found.map(Some),
+            result => result.map(Some),
         });
-        self.respond(("lookup", request), reply, found, move |reply, found| match found {
+        self.respond(("lookup", request), reply, operation, move |reply, entry| match entry {
             Some(attributes) => reply_entry(&coherence, ids, ticket, &key, &attributes, reply),
             None => reply_absent(&coherence, ticket, &key, reply),
         });
@@ -289,19 +289,19 @@ impl MountedFilesystem {
         coherence.record_creation(&key);
         let guard = CreationGuard { coherence, key: Some(key) };
         // An async block would hold two copies of the large future.
-        creation.map_ok(|created| (created, guard))
+        creation.map_ok(|value| (value, guard))
     }
 
     pub(crate) fn respond_attributes(
         &self,
         name: (&'static str, &Request),
         reply: ReplyAttr,
-        found: impl Future<Output = AttributesResult> + Send + 'static,
+        operation: impl Future<Output = AttributesResult> + Send + 'static,
     ) {
         let ids = self.tree.ids;
         let coherence = self.coherence.clone();
         let ticket = coherence.ticket();
-        self.respond(name, reply, found, move |reply, attributes| {
+        self.respond(name, reply, operation, move |reply, attributes| {
             let attr = ids.attributes(&attributes);
             coherence.reply_attributes(ticket, &attributes, |ttl| reply.attr(&ttl, &attr));
         });
@@ -339,6 +339,6 @@ mod tests {
     #[test]
     fn panic_fails_only_its_request() {
         let result: Option<EmptyResult> = contain_panic(async { panic!("a bug") }).now_or_never();
-        assert_eq!(result.expect("ready").expect_err("failed").errno(), Errno::EIO);
+        assert_eq!(result.expect("the future is ready").expect_err("a panic must become an error").errno(), Errno::EIO);
     }
 }

@@ -32,8 +32,8 @@ impl KernelIds {
         if inode == self.root { INodeNo::ROOT } else { INodeNo(inode.get()) }
     }
 
-    pub(crate) fn to_inode(self, number: INodeNo) -> InodeId {
-        if number == INodeNo::ROOT { self.root } else { InodeId::new(number.0) }
+    pub(crate) fn to_inode(self, kernel_inode: INodeNo) -> InodeId {
+        if kernel_inode == INodeNo::ROOT { self.root } else { InodeId::new(kernel_inode.0) }
     }
 
     pub(crate) fn attributes(self, attributes: &Attributes) -> FileAttr {

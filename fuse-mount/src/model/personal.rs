@@ -47,7 +47,7 @@ mod tests {
         assert_eq!(ids.to_local((0, 7)), (0, 7));
         assert_eq!(ids.to_cluster((Some(501), None)), (Some(1001), None));
         assert_eq!(ids.to_cluster((Some(0), Some(20))), (Some(0), Some(100)));
-        let same = PersonalIds::new(&user(1001, 100), &user(1001, 100));
-        assert_eq!(same.to_local((1001, 100)), (1001, 100));
+        let identity_map = PersonalIds::new(&user(1001, 100), &user(1001, 100));
+        assert_eq!(identity_map.to_local((1001, 100)), (1001, 100));
     }
 }

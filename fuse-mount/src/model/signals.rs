@@ -51,10 +51,10 @@ pub(crate) async fn wait_for_signal(thread: u32) {
 /// Programs do not expect `EINTR` from file operations for any other signal. A signal whose default action is fatal
 /// appears as `SIGKILL` on each thread.
 pub(crate) async fn wait_for_termination(thread: u32, only_killed: bool) {
-    let started = tokio::time::Instant::now();
+    let started_at = tokio::time::Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let mask = if only_killed || started.elapsed() < INTERRUPT_DELAY { KILL } else { TERMINATING };
+        let mask = if only_killed || started_at.elapsed() < INTERRUPT_DELAY { KILL } else { TERMINATING };
         if PendingSignals::for_thread(thread).0 & mask != 0 {
             return;
         }

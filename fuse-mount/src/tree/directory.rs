@@ -28,7 +28,7 @@ pub(crate) struct DirectoryReader {
 #[derive(Debug, Default)]
 struct ListingCursor {
     /// The start of each page: the index of its first entry, and the preceding name.
-    starts: Vec<(u64, Vec<u8>)>,
+    page_starts: Vec<(u64, Vec<u8>)>,
     /// The current page.
     page: Option<Arc<ListedPage>>,
     /// The ticket of the first page, and the time since which the kernel has had the attributes of all entries so far;
@@ -40,7 +40,7 @@ struct ListingCursor {
 struct ListedPage {
     /// The ticket of the request for this page.
     ticket: CacheTicket,
-    first: u64,
+    first_index: u64,
     entries: Vec<Entry>,
     more: bool,
     /// The time since which the kernel has had the attributes of all entries. Computed when the page is first read
@@ -54,13 +54,13 @@ impl DirectoryReader {
     }
 
     /// Returns the entries from offset `from` to the end of their page, or none at the end of the directory. `from`
-    /// counts `.` and `..`. `plus` is set if the reply includes attributes.
+    /// counts `.` and `..`. `with_attributes` is set if the reply includes attributes.
     pub(crate) async fn read(
         &self,
         client: &Client,
         coherence: &Arc<Coherence>,
         from: u64,
-        plus: bool,
+        with_attributes: bool,
     ) -> Result<ListingSlice, FuseError> {
         let position = from.saturating_sub(DOT_ENTRIES);
         let mut cursor = self.cursor.lock().await;
@@ -72,7 +72,7 @@ impl DirectoryReader {
         if position == 0 {
             cursor.since = cursor.page.as_ref().map(|page| (page.ticket, Instant::now()));
         }
-        if let Some(page) = page.as_ref().filter(|_| !plus) {
+        if let Some(page) = page.as_ref().filter(|_| !with_attributes) {
             let names = page.entries.iter().map(|entry| entry.name.as_bytes());
             let cached_at = *page.cached_at.get_or_init(|| coherence.cached_since(self.inode, names));
             cursor.since =
@@ -100,19 +100,20 @@ pub(crate) struct ListingSlice {
 impl ListingSlice {
     /// Returns `.` and `..` if the slice includes them, each with the offset of the next entry.
     pub(crate) fn dots(&self) -> impl Iterator<Item = (u64, &'static str)> {
-        [(1, "."), (2, "..")].into_iter().filter(|(number, _)| *number > self.from)
+        [(1, "."), (2, "..")].into_iter().filter(|(next_offset, _)| *next_offset > self.from)
     }
 
     /// Returns the real entries, each with the offset of the next one.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, &Entry)> {
         let position = self.from.saturating_sub(DOT_ENTRIES);
-        let (first, entries) = self.page.as_deref().map_or((position, &[][..]), |page| (page.first, &page.entries));
-        let skipped = usize::try_from(position - first).expect("an offset within a page fits usize");
+        let (first_index, entries) =
+            self.page.as_deref().map_or((position, &[][..]), |page| (page.first_index, &page.entries));
+        let skip_count = usize::try_from(position - first_index).expect("an offset within a page fits usize");
         entries
             .iter()
             .enumerate()
-            .skip(skipped)
-            .map(move |(index, entry)| (first + index as u64 + 1 + DOT_ENTRIES, entry))
+            .skip(skip_count)
+            .map(move |(index, entry)| (first_index + index as u64 + 1 + DOT_ENTRIES, entry))
     }
 }
 
@@ -126,32 +127,35 @@ impl ListingCursor {
         position: u64,
     ) -> Result<Option<Arc<ListedPage>>, FuseError> {
         loop {
-            let current =
-                self.page.as_ref().map(|page| (page.first, page.first + page.entries.len() as u64, page.more));
-            match current {
-                Some((first, end, _)) if (first..end).contains(&position) => return Ok(self.page.clone()),
+            let page_bounds = self
+                .page
+                .as_ref()
+                .map(|page| (page.first_index, page.first_index + page.entries.len() as u64, page.more));
+            match page_bounds {
+                Some((first_index, end, _)) if (first_index..end).contains(&position) => return Ok(self.page.clone()),
                 Some((_, end, false)) if position >= end => return Ok(None),
-                Some((first, end, true)) if position >= end && first <= position => {
+                Some((first_index, end, true)) if position >= end && first_index <= position => {
                     let page = self.page.as_ref().expect("a page is loaded");
                     let last = page.entries.last().expect("only the last page can be empty");
                     let after = last.name.as_bytes().to_vec();
-                    self.fetch(client, coherence, inode, (end, after)).await?;
+                    self.fetch_page(client, coherence, inode, (end, after)).await?;
                 }
                 _ => {
-                    let start = self.starts.iter().rev().find(|(first, _)| *first <= position).cloned();
-                    let (first, after) = start.unwrap_or_default();
-                    self.fetch(client, coherence, inode, (first, after)).await?;
+                    let start =
+                        self.page_starts.iter().rev().find(|(first_index, _)| *first_index <= position).cloned();
+                    let (first_index, after) = start.unwrap_or_default();
+                    self.fetch_page(client, coherence, inode, (first_index, after)).await?;
                 }
             }
         }
     }
 
-    async fn fetch(
+    async fn fetch_page(
         &mut self,
         client: &Client,
         coherence: &Arc<Coherence>,
         inode: InodeId,
-        (first, after): (u64, Vec<u8>),
+        (first_index, after): (u64, Vec<u8>),
     ) -> Result<(), FuseError> {
         let ticket = coherence.listing_ticket(inode).await;
         // The kernel enforces the search permission.
@@ -160,10 +164,10 @@ impl ListingCursor {
             Err(error) if error.code() == Code::NotFound => (Vec::new(), false),
             result => result?,
         };
-        if self.starts.last().is_none_or(|(last, _)| *last < first) {
-            self.starts.push((first, after));
+        if self.page_starts.last().is_none_or(|(last, _)| *last < first_index) {
+            self.page_starts.push((first_index, after));
         }
-        self.page = Some(Arc::new(ListedPage { ticket, first, entries, more, cached_at: OnceLock::new() }));
+        self.page = Some(Arc::new(ListedPage { ticket, first_index, entries, more, cached_at: OnceLock::new() }));
         Ok(())
     }
 }

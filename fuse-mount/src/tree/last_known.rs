@@ -38,7 +38,7 @@ impl StaleFallback {
         if failing_since.is_some() { BACKOFF_TIMEOUT } else { QUERY_TIMEOUT }
     }
 
-    /// Returns the result of `query`, or `known` if no namenode responds in time.
+    /// Returns the result of `query`, or `cached` if no namenode responds in time.
     pub(crate) async fn query_or<T>(
         &self,
         cached: Option<T>,

@@ -114,8 +114,8 @@ impl MountedTree {
 
     /// Fails with `ENOSPC` if fewer bytes are free. Reserves nothing.
     pub(crate) async fn check_space(&self, user: &User, inode: INodeNo, bytes: u64) -> Result<(), FuseError> {
-        let fits = bytes == 0 || self.free_space(user, inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
-        if fits { Ok(()) } else { Err(Errno::ENOSPC.into()) }
+        let has_space = bytes == 0 || self.free_space(user, inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
+        if has_space { Ok(()) } else { Err(Errno::ENOSPC.into()) }
     }
 
     /// Returns the user of a request; on a personal mount, always the mount's own.
@@ -170,30 +170,30 @@ impl MountedTree {
         let place = self.child_place(parent, name)?;
         // Prefetched entries skip the permission check that a squashed user needs, and may be too old for a retry.
         let may_prefetch = !is_retry && !self.is_squashed(user);
-        if may_prefetch && let Some(found) = self.prefetched(&client, place.0, name).await {
-            return Ok(self.files.overlay(found));
+        if may_prefetch && let Some(attributes) = self.lookup_prefetched(&client, place.0, name).await {
+            return Ok(self.files.overlay(attributes));
         }
-        let mut found = client.lstat(place.clone()).await?;
-        if may_prefetch && !found.is_directory() {
+        let mut attributes = client.lstat(place.clone()).await?;
+        if may_prefetch && !attributes.is_directory() {
             self.files.coherence.count_miss(place.0);
         }
-        if is_retry && found.kind == Kind::File {
-            found = self.pin(user, place.clone()).await.unwrap_or(found);
+        if is_retry && attributes.kind == Kind::File {
+            attributes = self.pin(user, place.clone()).await.unwrap_or(attributes);
         }
-        if self.files.flush_appends(found.inode).await? {
-            found = client.lstat(place).await?;
+        if self.files.flush_appends(attributes.inode).await? {
+            attributes = client.lstat(place).await?;
         }
-        Ok(self.files.overlay(found))
+        Ok(self.files.overlay(attributes))
     }
 
     /// Returns the attributes of a name from a listing of its directory, whose next page is read if it is due.
-    async fn prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
+    async fn lookup_prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
         let coherence = &self.files.coherence;
         let key = DentryKey { directory, name: name.to_vec() };
-        let found = coherence.take_prefetched(&key);
+        let attributes = coherence.take_prefetched(&key);
         // Dirty data can outlive the kernel's reference to its file, and would be stored after the page was read.
-        if found.is_some() || self.files.write_back.is_dirty() {
-            return found;
+        if attributes.is_some() || self.files.write_back.is_dirty() {
+            return attributes;
         }
         coherence.prefetch(client, directory).await;
         coherence.take_prefetched(&key)
@@ -232,7 +232,7 @@ impl MountedTree {
             (Err(error), Some(file)) if error.code() == Code::NotFound => {
                 Ok(Attributes { links: 0, ..file.attributes() })
             }
-            (found, _) => Ok(self.files.overlay(found?)),
+            (result, _) => Ok(self.files.overlay(result?)),
         }
     }
 
@@ -244,27 +244,27 @@ impl MountedTree {
     ) -> Result<Attributes, FuseError> {
         let SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid } = request;
         let clear_suid = clear_suid || self.is_squashed(user);
-        let number = self.ids.to_inode(inode);
-        let open = self.files.buffered_file(number);
-        let _changing = self.files.coherence.mark_changing(number);
-        if size.is_some() && open.is_some() {
-            self.check_squashed(user, number, libc::W_OK).await?;
+        let inode_id = self.ids.to_inode(inode);
+        let open_file = self.files.buffered_file(inode_id);
+        let _change_guard = self.files.coherence.mark_changing(inode_id);
+        if size.is_some() && open_file.is_some() {
+            self.check_squashed(user, inode_id, libc::W_OK).await?;
         }
-        let mut resized = None;
-        match (size, &open) {
+        let mut truncated_attributes = None;
+        match (size, &open_file) {
             (Some(size), Some(file)) => {
                 file.write_as(self.users.actor(user));
-                resized = Some(file.truncate(size, clear_suid).await?);
+                truncated_attributes = Some(file.truncate(size, clear_suid).await?);
             }
             (Some(size), None) => {
                 let options = ContentOptions { clear_suid, ..ContentOptions::default() };
-                resized = Some(self.client_for(user).truncate(number, size, options).await?);
+                truncated_attributes = Some(self.client_for(user).truncate(inode_id, size, options).await?);
             }
             // Flush first, or earlier writes would overwrite the times that are set now.
             (None, Some(file)) if atime.is_some() || mtime.is_some() => file.flush().await?,
             (None, _) => {}
         }
-        if let Some(attributes) = resized
+        if let Some(attributes) = truncated_attributes
             && mode.is_none()
             && uid.is_none()
             && gid.is_none()
@@ -274,29 +274,29 @@ impl MountedTree {
             return Ok(attributes);
         }
         if atime.is_some() {
-            self.files.accesses.forget(number).await;
+            self.files.accesses.forget(inode_id).await;
         }
-        let explicit = |time: Option<TimeOrNow>| match time {
+        let explicit_time = |time: Option<TimeOrNow>| match time {
             Some(TimeOrNow::SpecificTime(time)) => Some(time.into()),
             Some(TimeOrNow::Now) | None => None,
         };
         // "Now" is passed as a flag: it uses the cluster's clock, and setting both times to it requires only write
         // permission.
-        let now = |time: Option<TimeOrNow>| matches!(time, Some(TimeOrNow::Now));
+        let is_now = |time: Option<TimeOrNow>| matches!(time, Some(TimeOrNow::Now));
         let change = AttrChange {
             mode: mode.map(|mode| mode & 0o7777),
             uid,
             gid,
-            atime: explicit(atime),
-            mtime: explicit(mtime),
-            atime_now: now(atime),
-            mtime_now: now(mtime),
+            atime: explicit_time(atime),
+            mtime: explicit_time(mtime),
+            atime_now: is_now(atime),
+            mtime_now: is_now(mtime),
             ..AttrChange::default()
         };
-        if let Some(attributes) = self.removed.with_directory(number, |directory| directory.change(&change)) {
+        if let Some(attributes) = self.removed.with_directory(inode_id, |directory| directory.change(&change)) {
             return Ok(attributes);
         }
-        Ok(self.files.overlay(self.client_for(user).set_attr(number, change).await?))
+        Ok(self.files.overlay(self.client_for(user).set_attr(inode_id, change).await?))
     }
 
     pub(crate) async fn make_directory(
@@ -304,14 +304,15 @@ impl MountedTree {
         user: &User,
         parent: INodeNo,
         name: &[u8],
-        new: CreationMode,
+        creation_mode: CreationMode,
     ) -> Result<Attributes, FuseError> {
         if let Some(directory) = client::snapshots_of(self.ids.to_inode(parent)) {
             return self.create_snapshot(user, directory, name).await;
         }
         let uid = Some(user.uid);
         let gid = Some(user.gid);
-        let options = MkdirOptions { parents: false, mode: new.permissions(), umask: new.umask, uid, gid };
+        let options =
+            MkdirOptions { parents: false, mode: creation_mode.permissions(), umask: creation_mode.umask, uid, gid };
         Ok(self.client_for(user).mkdir(self.child_place(parent, name)?, options).await?)
     }
 
@@ -347,7 +348,7 @@ impl MountedTree {
     ) -> Result<Attributes, FuseError> {
         let place = self.child_place(parent, name)?;
         self.store_before_naming(self.ids.to_inode(inode)).await;
-        let _changing = self.files.coherence.mark_changing(self.ids.to_inode(inode));
+        let _change_guard = self.files.coherence.mark_changing(self.ids.to_inode(inode));
         let attributes = self.client_for(user).link(self.ids.to_inode(inode), place).await?;
         Ok(self.files.overlay(attributes))
     }
@@ -358,23 +359,28 @@ impl MountedTree {
         user: &User,
         parent: INodeNo,
         name: &[u8],
-        new: CreationMode,
+        creation_mode: CreationMode,
         device: u32,
     ) -> Result<Attributes, FuseError> {
         let client = self.client_for(user);
         let place = self.child_place(parent, name)?;
-        let kind = match new.mode & libc::S_IFMT {
+        let kind = match creation_mode.mode & libc::S_IFMT {
             libc::S_IFIFO => Kind::Fifo,
             libc::S_IFSOCK => Kind::Socket,
             libc::S_IFCHR => Kind::CharDevice,
             libc::S_IFBLK => Kind::BlockDevice,
             0 | libc::S_IFREG => {
-                let options = CreateOptions { mode: new.permissions(), umask: new.umask, ..CreateOptions::default() };
+                let options = CreateOptions {
+                    mode: creation_mode.permissions(),
+                    umask: creation_mode.umask,
+                    ..CreateOptions::default()
+                };
                 return Ok(client.put(place, bytes::Bytes::new(), options).await?);
             }
             _ => return Err(Errno::EINVAL.into()),
         };
-        let options = NodeOptions { mode: new.permissions(), umask: new.umask, device: device.into() };
+        let options =
+            NodeOptions { mode: creation_mode.permissions(), umask: creation_mode.umask, device: device.into() };
         Ok(client.mknod(place, kind, options).await?)
     }
 
@@ -383,30 +389,30 @@ impl MountedTree {
         user: &User,
         parent: INodeNo,
         name: &[u8],
-        directory: bool,
+        is_directory: bool,
     ) -> Result<(), FuseError> {
         let client = self.client_for(user);
         let place = self.child_place(parent, name)?;
-        if let Some(owner) = client::snapshots_of(place.0).filter(|_| directory) {
+        if let Some(owner) = client::snapshots_of(place.0).filter(|_| is_directory) {
             return Ok(client.delete_snapshot(owner, &String::from_utf8_lossy(name)).await?);
         }
-        if !directory && self.files.coherence.is_file(&DentryKey { directory: place.0, name: name.to_vec() }) {
+        if !is_directory && self.files.coherence.is_file(&DentryKey { directory: place.0, name: name.to_vec() }) {
             self.wait_for_open_files().await?;
             return Ok(client.remove_file(place).await?);
         }
         // Below level 3, the cluster does not check the kind itself.
-        let found = client.lstat(place.clone()).await?;
-        match (directory, found.is_directory()) {
+        let attributes = client.lstat(place.clone()).await?;
+        match (is_directory, attributes.is_directory()) {
             (false, true) => Err(Errno::EISDIR.into()),
             (true, false) => Err(Errno::ENOTDIR.into()),
             _ => {
                 // Open files must be registered first, so that they survive the removal.
                 self.wait_for_open_files().await?;
-                if !directory {
+                if !is_directory {
                     return Ok(client.remove_file(place).await?);
                 }
                 client.remove_directory(place).await?;
-                self.record_removed(found);
+                self.record_removed(attributes);
                 Ok(())
             }
         }
@@ -443,10 +449,10 @@ impl MountedTree {
             RenameFlags::RENAME_NOREPLACE => client.rename(from.clone(), to, false).await?,
             flags if flags.is_empty() => {
                 // Only a directory replaces another, which programs may have open.
-                let has_open = !self.directories.lock().is_empty();
-                let replaced = if has_open { client.lstat(to.clone()).await.ok() } else { None };
+                let has_open_directories = !self.directories.lock().is_empty();
+                let replaced_entry = if has_open_directories { client.lstat(to.clone()).await.ok() } else { None };
                 client.rename(from.clone(), to, true).await?;
-                replaced
+                replaced_entry
                     .into_iter()
                     .filter(Attributes::is_directory)
                     .for_each(|directory| self.record_removed(directory));
@@ -469,8 +475,8 @@ impl MountedTree {
             return;
         }
         match client.lstat(place).await {
-            Ok(moved) if moved.is_directory() => self.files.write_back.flush().await,
-            Ok(moved) => self.store_before_naming(moved.inode).await,
+            Ok(source) if source.is_directory() => self.files.write_back.flush().await,
+            Ok(source) => self.store_before_naming(source.inode).await,
             Err(_) => {}
         }
     }
@@ -488,8 +494,8 @@ impl MountedTree {
     pub(crate) fn open_directory(&self, user: User, inode: INodeNo) -> FileHandle {
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
         let directory = DirectoryReader::new(self.ids.to_inode(inode));
-        let open = DirectoryHandle { directory, client: self.client_for(&user) };
-        self.directories.lock().insert(handle, Arc::new(open));
+        let directory_handle = DirectoryHandle { directory, client: self.client_for(&user) };
+        self.directories.lock().insert(handle, Arc::new(directory_handle));
         FileHandle(handle)
     }
 
@@ -499,8 +505,8 @@ impl MountedTree {
     }
 
     pub(crate) fn close_directory(&self, handle: FileHandle) {
-        let closed = self.directories.lock().remove(&handle.0);
-        drop(closed);
+        let directory_handle = self.directories.lock().remove(&handle.0);
+        drop(directory_handle);
     }
 
     fn record_removed(&self, directory: Attributes) {
@@ -513,11 +519,11 @@ impl MountedTree {
         coherence: &Arc<Coherence>,
         handle: FileHandle,
         from: u64,
-        plus: bool,
+        with_attributes: bool,
     ) -> Result<ListingSlice, FuseError> {
-        let open = self.directories.lock().get(&handle.0).cloned();
-        let open = open.ok_or(Errno::ESTALE)?;
-        open.directory.read(&open.client, coherence, from, plus).await
+        let directory_handle = self.directories.lock().get(&handle.0).cloned();
+        let directory_handle = directory_handle.ok_or(Errno::ESTALE)?;
+        directory_handle.directory.read(&directory_handle.client, coherence, from, with_attributes).await
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) struct FreeSpace {
 }
 
 impl FreeSpace {
-    /// Returns the figures limited by a quota, for files with `copies` replicas and blocks of `unit` bytes.
+    /// Returns the figures limited by a quota, for files with `replication` replicas and blocks of `unit` bytes.
     fn limited_by(self, quota: Quota, usage: Usage, replication: u64, unit: u64) -> Self {
         let mut space = self;
         if let Some(bytes) = quota.raw_bytes {
@@ -41,9 +41,9 @@ impl FreeSpace {
             space.free = space.free.min(in_units(bytes.saturating_sub(usage.raw_bytes)));
         }
         if let Some(inodes) = quota.inodes {
-            let used = usage.files + usage.directories;
+            let used_inodes = usage.files + usage.directories;
             space.files = space.files.min(inodes);
-            space.files_free = space.files_free.min(inodes.saturating_sub(used));
+            space.files_free = space.files_free.min(inodes.saturating_sub(used_inodes));
         }
         space
     }
@@ -70,10 +70,10 @@ impl SpaceCache {
     /// Returns the space of a directory, given with its ancestors, nearest first. If no namenode responds, returns the
     /// last known value of the nearest one that has any.
     pub(crate) async fn get(&self, client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
-        let nearest = ancestry.first().copied().unwrap_or(self.root);
-        let last = {
+        let inode = ancestry.first().copied().unwrap_or(self.root);
+        let stale_space = {
             let cache = self.cache();
-            match cache.get(&nearest) {
+            match cache.get(&inode) {
                 Some((cached_at, space)) if cached_at.elapsed() < CACHE_TTL => return Ok(*space),
                 _ => ancestry.iter().find_map(|directory| cache.get(directory)).map(|(_, space)| *space),
             }
@@ -84,10 +84,10 @@ impl SpaceCache {
             if cache.len() >= MAX_CACHED {
                 cache.retain(|directory, _| *directory == self.root);
             }
-            cache.insert(nearest, (Instant::now(), space));
+            cache.insert(inode, (Instant::now(), space));
             Ok(space)
         };
-        self.fallback.query_or(last, query).await
+        self.fallback.query_or(stale_space, query).await
     }
 }
 

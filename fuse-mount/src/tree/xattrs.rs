@@ -80,7 +80,7 @@ impl MountedTree {
             _ => return Err(Errno::EINVAL.into()),
         };
         let inode = self.ids.to_inode(inode);
-        let _changing = self.files.coherence.mark_changing(inode);
+        let _change_guard = self.files.coherence.mark_changing(inode);
         self.files.coherence.mark_xattrs_changing(inode);
         if let Some(result) = self.removed.with_directory(inode, |directory| directory.set_xattr(name, value, mode)) {
             return Ok(result?);
@@ -97,7 +97,7 @@ impl MountedTree {
     pub(crate) async fn xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<Vec<u8>, FuseError> {
         check_name(name)?;
         if let Some(value) =
-            self.removed.with_directory(self.ids.to_inode(inode), |removed| removed.xattrs.get(name).cloned())
+            self.removed.with_directory(self.ids.to_inode(inode), |directory| directory.xattrs.get(name).cloned())
         {
             return Ok(value.ok_or(missing_errno(name))?);
         }
@@ -112,13 +112,14 @@ impl MountedTree {
 
     /// Returns the names of all attributes, each terminated by a zero byte.
     pub(crate) async fn xattr_names(&self, user: &User, inode: INodeNo) -> Result<Vec<u8>, FuseError> {
-        let number = self.ids.to_inode(inode);
-        let names = match self.removed.with_directory(number, |directory| directory.xattrs.keys().cloned().collect()) {
+        let inode_id = self.ids.to_inode(inode);
+        let names = match self.removed.with_directory(inode_id, |directory| directory.xattrs.keys().cloned().collect())
+        {
             Some(names) => names,
             None if self.has_no_xattrs(user, inode).await? => Vec::new(),
             None => {
                 self.flush_for_capabilities(inode).await;
-                self.client_for(user).xattr_names(number).await?
+                self.client_for(user).xattr_names(inode_id).await?
             }
         };
         let mut list = Vec::new();
@@ -132,7 +133,7 @@ impl MountedTree {
     pub(crate) async fn remove_xattr(&self, user: &User, inode: INodeNo, name: &[u8]) -> Result<(), FuseError> {
         check_name(name)?;
         let inode = self.ids.to_inode(inode);
-        let _changing = self.files.coherence.mark_changing(inode);
+        let _change_guard = self.files.coherence.mark_changing(inode);
         if let Some(value) = self.removed.with_directory(inode, |directory| directory.xattrs.remove(name)) {
             return Ok(value.map(drop).ok_or(Errno::ENODATA)?);
         }

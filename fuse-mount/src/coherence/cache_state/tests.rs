@@ -45,7 +45,7 @@ fn key(name: &str) -> DentryKey {
     DentryKey { directory: DIRECTORY, name: name.as_bytes().to_vec() }
 }
 
-fn watched(inodes: &[InodeId]) -> CacheState {
+fn state_watching(inodes: &[InodeId]) -> CacheState {
     let mut state = CacheState::default();
     for inode in inodes {
         state.directories.insert(*inode, WatchedDirectory::new(Instant::now()));
@@ -83,11 +83,11 @@ fn names(invalidations: &Invalidations) -> Vec<String> {
 /// Checks invariants 1 and 2.
 #[test]
 fn long_lifetime_needs_a_watch_and_a_current_ticket() {
-    let mut state = watched(&[]);
-    let early = now(&state);
-    assert_eq!(grant(&mut state, early, &key("f"), &file()), (false, false), "not watched");
-    let mut state = watched(&[DIRECTORY]);
-    assert_eq!(grant(&mut state, early, &key("f"), &file()), (false, false), "the ticket is too old");
+    let mut state = state_watching(&[]);
+    let early_ticket = now(&state);
+    assert_eq!(grant(&mut state, early_ticket, &key("f"), &file()), (false, false), "not watched");
+    let mut state = state_watching(&[DIRECTORY]);
+    assert_eq!(grant(&mut state, early_ticket, &key("f"), &file()), (false, false), "the ticket is too old");
     let ticket = now(&state);
     assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
     assert!(state.is_fresh(FILE, ticket));
@@ -98,24 +98,24 @@ fn long_lifetime_needs_a_watch_and_a_current_ticket() {
     assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
     assert!(state.is_fresh(FILE, ticket));
     assert_eq!(grant(&mut state, ticket, &key("other"), &file()), (false, false), "only one name is tracked");
-    let many = attributes(InodeId::new(9), Kind::File, WATCHED_NAMES + 1);
-    assert_eq!(grant(&mut state, ticket, &key("many"), &many), (true, false), "too many links to watch");
+    let linked_file = attributes(InodeId::new(9), Kind::File, WATCHED_NAMES + 1);
+    assert_eq!(grant(&mut state, ticket, &key("many"), &linked_file), (true, false), "too many links to watch");
 }
 
 #[test]
 fn directory_attributes_need_their_own_watch() {
     let child = InodeId::new(9);
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     assert_eq!(grant(&mut state, ticket, &key("d"), &attributes(child, Kind::Directory, 2)), (true, false));
-    let mut state = watched(&[DIRECTORY, child]);
+    let mut state = state_watching(&[DIRECTORY, child]);
     let ticket = now(&state);
     assert_eq!(grant(&mut state, ticket, &key("d"), &attributes(child, Kind::Directory, 2)), (true, true));
 }
 
 #[test]
 fn notification_invalidates_affected_entries() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     grant(&mut state, ticket, &key("f"), &file());
     let invalidations = state.apply_change(change(&[], &[(FILE, true), (InodeId::new(99), true)]));
@@ -133,7 +133,7 @@ fn notification_invalidates_affected_entries() {
 
 #[test]
 fn caching_resumes_after_full_invalidation() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     grant(&mut state, ticket, &key("f"), &file());
     let invalidations = state.invalidate_all();
@@ -147,7 +147,7 @@ fn caching_resumes_after_full_invalidation() {
 /// Checks invariant 5.
 #[test]
 fn forgotten_inode_is_untracked() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     for _ in 0..3 {
         grant(&mut state, ticket, &key("f"), &file());
@@ -162,11 +162,11 @@ fn forgotten_inode_is_untracked() {
 
 #[test]
 fn renamed_entry_is_tracked_under_its_new_name() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     grant(&mut state, ticket, &key("f"), &file());
-    assert_eq!(state.drop_name(&key("f")), Some(FILE));
-    assert_eq!(state.drop_name(&key("f")), None);
+    assert_eq!(state.remove_name(&key("f")), Some(FILE));
+    assert_eq!(state.remove_name(&key("f")), None);
     assert!(!state.is_fresh(FILE, ticket));
     assert_eq!(grant(&mut state, ticket, &key("g"), &file()), (true, true));
     // Another file replaces it under the same name.
@@ -179,7 +179,7 @@ fn renamed_entry_is_tracked_under_its_new_name() {
 /// Checks invariant 4.
 #[test]
 fn ending_a_watch_invalidates_its_entries() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     grant(&mut state, ticket, &key("f"), &file());
     let invalidations = state.end_watch(DIRECTORY);
@@ -191,34 +191,34 @@ fn ending_a_watch_invalidates_its_entries() {
 /// Checks invariant 2 for negative dentries.
 #[test]
 fn negative_dentry_lasts_until_the_name_is_created() {
-    let mut state = watched(&[]);
+    let mut state = state_watching(&[]);
     let start = Instant::now();
-    let until = start + Duration::from_secs(60);
-    let early = now(&state);
-    assert!(!state.grant_absence(early, &key("f"), start, until), "not watched");
-    let mut state = watched(&[DIRECTORY]);
-    assert!(!state.grant_absence(early, &key("f"), start, until), "the ticket is too old");
+    let expires_at = start + Duration::from_secs(60);
+    let early_ticket = now(&state);
+    assert!(!state.grant_absence(early_ticket, &key("f"), start, expires_at), "not watched");
+    let mut state = state_watching(&[DIRECTORY]);
+    assert!(!state.grant_absence(early_ticket, &key("f"), start, expires_at), "the ticket is too old");
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &key("f"), start, until));
+    assert!(state.grant_absence(ticket, &key("f"), start, expires_at));
     assert_eq!(names(&state.apply_change(change(&["f"], &[]))), ["f"]);
-    assert!(!state.grant_absence(ticket, &key("f"), start, until), "a notification overtook the reply");
+    assert!(!state.grant_absence(ticket, &key("f"), start, expires_at), "a notification overtook the reply");
     assert_eq!(names(&state.invalidate_all()), Vec::<String>::new(), "nothing is cached");
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &key("f"), start, until));
+    assert!(state.grant_absence(ticket, &key("f"), start, expires_at));
     assert_eq!(grant(&mut state, ticket, &key("f"), &file()), (true, true));
     assert_eq!(names(&state.invalidate_all()), ["f"], "only the positive entry remains");
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &key("g"), start, until));
+    assert!(state.grant_absence(ticket, &key("g"), start, expires_at));
     assert_eq!(names(&state.invalidate_all()), ["g"]);
     let ticket = now(&state);
-    assert!(state.grant_absence(ticket, &key("g"), start, until));
+    assert!(state.grant_absence(ticket, &key("g"), start, expires_at));
     // Ending the watch invalidates negative dentries too (invariant 4).
     assert_eq!(names(&state.end_watch(DIRECTORY)), ["g"]);
 }
 
 #[test]
 fn absence_of_xattrs_is_cached_until_a_change() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     assert!(!state.has_no_xattrs(FILE));
     grant(&mut state, ticket, &key("f"), &file());
@@ -249,12 +249,12 @@ fn absence_of_xattrs_is_cached_until_a_change() {
 fn absence_of_xattrs_is_cached_briefly_if_untracked() {
     let start = Instant::now();
     let lifetime = Duration::from_secs(1);
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     state.name_count = MAX_NAMES;
     let ticket = now(&state);
-    let files = (100..1100).map(|number| attributes(InodeId::new(number), Kind::File, 1));
-    for (number, file) in files.clone().enumerate() {
-        assert_eq!(state.grant(ticket, &key(&number.to_string()), &file, start), (false, false));
+    let files = (100..1100).map(|index| attributes(InodeId::new(index), Kind::File, 1));
+    for (index, file) in files.clone().enumerate() {
+        assert_eq!(state.grant(ticket, &key(&index.to_string()), &file, start), (false, false));
     }
     let count_cached = |state: &CacheState, at: Instant| {
         files.clone().filter(|file| state.no_xattr_cache.contains(file.inode, at, lifetime)).count()
@@ -275,7 +275,7 @@ fn absence_of_xattrs_is_cached_briefly_if_untracked() {
 #[test]
 fn unwatched_directory_may_have_xattrs() {
     let child = attributes(InodeId::new(9), Kind::Directory, 2);
-    let mut state = watched(&[DIRECTORY, child.inode]);
+    let mut state = state_watching(&[DIRECTORY, child.inode]);
     let ticket = now(&state);
     assert_eq!(grant(&mut state, ticket, &key("d"), &child), (true, true));
     assert!(state.has_no_xattrs(child.inode));
@@ -286,50 +286,50 @@ fn unwatched_directory_may_have_xattrs() {
 /// Checks invariant 6.
 #[test]
 fn own_directory_is_complete_until_a_remote_change() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
-    let empty = || Ok((Vec::new(), false));
-    state.own.track(DIRECTORY);
+    let empty_listing = || Ok((Vec::new(), false));
+    state.own_directories.track(DIRECTORY);
     state.apply_change(change(&[], &[(FILE, false)]));
-    state.complete_own_directory(DIRECTORY, ticket, empty());
-    assert!(!state.own.is_absent(&key("f")), "the listing predates the notification");
+    state.complete_own_directory(DIRECTORY, ticket, empty_listing());
+    assert!(!state.own_directories.is_absent(&key("f")), "the listing predates the notification");
     let create_and_list = |state: &mut CacheState| {
         let ticket = now(state);
-        state.own.track(DIRECTORY);
-        state.complete_own_directory(DIRECTORY, ticket, empty());
-        assert!(state.own.is_absent(&key("f")));
+        state.own_directories.track(DIRECTORY);
+        state.complete_own_directory(DIRECTORY, ticket, empty_listing());
+        assert!(state.own_directories.is_absent(&key("f")));
     };
     create_and_list(&mut state);
     state.apply_change(change(&[], &[(FILE, true)]));
-    assert!(state.own.is_absent(&key("f")), "no name has changed");
+    assert!(state.own_directories.is_absent(&key("f")), "no name has changed");
     state.apply_change(change(&["f"], &[]));
-    assert!(!state.own.is_absent(&key("f")) && !state.own.is_absent(&key("g")));
+    assert!(!state.own_directories.is_absent(&key("f")) && !state.own_directories.is_absent(&key("g")));
     create_and_list(&mut state);
     state.invalidate_all();
-    assert!(!state.own.is_absent(&key("f")));
+    assert!(!state.own_directories.is_absent(&key("f")));
     create_and_list(&mut state);
     state.end_watch(DIRECTORY);
-    assert!(!state.own.is_absent(&key("f")));
-    state.own.track(DIRECTORY);
+    assert!(!state.own_directories.is_absent(&key("f")));
+    state.own_directories.track(DIRECTORY);
     state.complete_own_directory(DIRECTORY, ticket, Ok((Vec::new(), true)));
-    assert!(!state.own.is_absent(&key("f")), "the listing is incomplete");
+    assert!(!state.own_directories.is_absent(&key("f")), "the listing is incomplete");
 }
 
 /// Checks invariant 2 for listings.
 #[test]
 fn listing_is_cached_until_it_changes_or_expires() {
-    let mut state = watched(&[DIRECTORY]);
-    let early = now(&state);
+    let mut state = state_watching(&[DIRECTORY]);
+    let early_ticket = now(&state);
     let start = Instant::now();
     let later = start + Duration::from_secs(5);
     assert!(!state.is_listed(DIRECTORY, start), "never listed");
-    state.record_listing(DIRECTORY, early, start, 1);
+    state.record_listing(DIRECTORY, early_ticket, start, 1);
     assert!(!state.is_listed(DIRECTORY, start), "a listing with an untracked entry must not be cached");
-    state.record_listing(DIRECTORY, early, start, 0);
+    state.record_listing(DIRECTORY, early_ticket, start, 0);
     assert!(state.is_listed(DIRECTORY, start) && !state.is_listed(DIRECTORY, later));
     state.apply_change(change(&[], &[(FILE, true)]));
     assert!(!state.is_listed(DIRECTORY, start), "an entry has changed");
-    state.record_listing(DIRECTORY, early, later, 0);
+    state.record_listing(DIRECTORY, early_ticket, later, 0);
     assert!(!state.is_listed(DIRECTORY, start), "the ticket predates the notification");
     let ticket = now(&state);
     state.record_listing(DIRECTORY, ticket, later, 0);
@@ -343,51 +343,51 @@ fn listing_is_cached_until_it_changes_or_expires() {
 /// A listing without attributes is as old as the oldest cached attributes of its entries.
 #[test]
 fn listing_is_as_old_as_its_oldest_attributes() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     let start = Instant::now();
     let at = |seconds| start + Duration::from_secs(seconds);
-    let since = |state: &CacheState, names: &[&str]| {
+    let cached_since = |state: &CacheState, names: &[&str]| {
         state.cached_since(DIRECTORY, names.iter().map(|name| name.as_bytes()), at(9))
     };
-    assert_eq!(since(&state, &[]), Some(at(9)));
-    assert_eq!(since(&state, &["f"]), None);
+    assert_eq!(cached_since(&state, &[]), Some(at(9)));
+    assert_eq!(cached_since(&state, &["f"]), None);
     let other = attributes(InodeId::new(9), Kind::File, 1);
     state.grant(ticket, &key("f"), &file(), at(1));
     state.grant(ticket, &key("g"), &other, at(2));
-    assert_eq!((since(&state, &["g"]), since(&state, &["f", "g"])), (Some(at(2)), Some(at(1))));
+    assert_eq!((cached_since(&state, &["g"]), cached_since(&state, &["f", "g"])), (Some(at(2)), Some(at(1))));
     assert!(state.grant_attributes(ticket, &file(), at(3)), "getattr must get the long lifetime");
-    assert_eq!((since(&state, &["f", "g"]), since(&state, &["f", "x"])), (Some(at(2)), None));
+    assert_eq!((cached_since(&state, &["f", "g"]), cached_since(&state, &["f", "x"])), (Some(at(2)), None));
     state.apply_change(change(&[], &[(FILE, false)]));
-    assert_eq!(since(&state, &["f"]), None, "the attributes were invalidated");
+    assert_eq!(cached_since(&state, &["f"]), None, "the attributes were invalidated");
     let ticket = now(&state);
     let child = attributes(InodeId::new(10), Kind::Directory, 2);
     state.grant(ticket, &key("d"), &child, at(4));
-    assert_eq!(since(&state, &["d"]), None, "the subdirectory has no watch");
+    assert_eq!(cached_since(&state, &["d"]), None, "the subdirectory has no watch");
     assert_eq!(state.cached_since(InodeId::new(10), std::iter::empty(), at(9)), None);
 }
 
 /// Checks invariant 5.
 #[test]
 fn oldest_names_are_evicted_first() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
-    let look_up = |state: &mut CacheState, number: u64| {
-        let file = attributes(InodeId::new(100 + number), Kind::File, 1);
-        grant(state, ticket, &key(&number.to_string()), &file)
+    let look_up = |state: &mut CacheState, index: u64| {
+        let file = attributes(InodeId::new(100 + index), Kind::File, 1);
+        grant(state, ticket, &key(&index.to_string()), &file)
     };
     // Simulate a nearly full table.
     state.name_count = MAX_NAMES - EVICTION_BATCH - 4;
-    for number in [0, 1, 2] {
-        assert_eq!(look_up(&mut state, number), (true, true));
+    for index in [0, 1, 2] {
+        assert_eq!(look_up(&mut state, index), (true, true));
     }
     assert!(state.evict_oldest().is_empty());
     // A name that is forgotten and looked up again moves to the end of the queue.
     state.forget(InodeId::new(100), 1);
-    for number in [0, 3] {
-        assert_eq!(look_up(&mut state, number), (true, true));
+    for index in [0, 3] {
+        assert_eq!(look_up(&mut state, index), (true, true));
     }
-    let evicted: Vec<_> = state
+    let evictions: Vec<_> = state
         .evict_oldest()
         .into_iter()
         .map(|notice| match notice {
@@ -395,13 +395,13 @@ fn oldest_names_are_evicted_first() {
             other => panic!("{other:?}"),
         })
         .collect();
-    assert_eq!(evicted, [1, 2, 0, 3].map(|number: u64| (number.to_string(), number)));
+    assert_eq!(evictions, [1, 2, 0, 3].map(|index: u64| (index.to_string(), index)));
     assert!(!state.is_fresh(InodeId::new(101), ticket));
     // Evicted names count until the kernel has dropped them.
     state.name_count = MAX_NAMES - 4;
     assert!(state.evict_oldest().is_empty());
     assert_eq!(look_up(&mut state, 4), (false, false));
-    state.evicting = 0;
+    state.pending_evictions = 0;
     assert_eq!(look_up(&mut state, 4), (true, true));
 }
 
@@ -409,17 +409,17 @@ fn oldest_names_are_evicted_first() {
 #[test]
 fn dropped_and_forgotten_names_release_their_memory() {
     let removals: [fn(&mut CacheState, u64); 2] = [
-        |state, number| assert!(state.drop_name(&key(&number.to_string())).is_some()),
-        |state, number| state.forget(InodeId::new(100 + number), 1),
+        |state, index| assert!(state.remove_name(&key(&index.to_string())).is_some()),
+        |state, index| state.forget(InodeId::new(100 + index), 1),
     ];
     for remove in removals {
-        let mut state = watched(&[DIRECTORY]);
+        let mut state = state_watching(&[DIRECTORY]);
         let ticket = now(&state);
-        for number in 0..1000 {
-            let file = attributes(InodeId::new(100 + number), Kind::File, 1);
-            grant(&mut state, ticket, &key(&number.to_string()), &file);
+        for index in 0..1000 {
+            let file = attributes(InodeId::new(100 + index), Kind::File, 1);
+            grant(&mut state, ticket, &key(&index.to_string()), &file);
         }
-        (1..1000).for_each(|number| remove(&mut state, number));
+        (1..1000).for_each(|index| remove(&mut state, index));
         assert!(state.is_file(&key("0")));
         assert!(state.directories[&DIRECTORY].names.capacity() < 8);
     }
@@ -427,12 +427,12 @@ fn dropped_and_forgotten_names_release_their_memory() {
 
 #[test]
 fn local_and_remote_changes_outdate_attributes() {
-    let mut state = watched(&[DIRECTORY]);
-    let early = now(&state);
+    let mut state = state_watching(&[DIRECTORY]);
+    let early_ticket = now(&state);
     state.mark_changing(FILE);
     let ticket = now(&state);
-    grant(&mut state, early, &key("f"), &file());
-    assert!(!state.is_unchanged(FILE, early), "a change before tracking began must count");
+    grant(&mut state, early_ticket, &key("f"), &file());
+    assert!(!state.is_unchanged(FILE, early_ticket), "a change before tracking began must count");
     assert!(state.is_unchanged(FILE, ticket));
     state.mark_changing(InodeId::new(9));
     assert!(state.is_unchanged(FILE, ticket));
@@ -449,7 +449,7 @@ fn local_and_remote_changes_outdate_attributes() {
 
 #[test]
 fn entry_kind_is_known_while_it_is_tracked() {
-    let mut state = watched(&[DIRECTORY]);
+    let mut state = state_watching(&[DIRECTORY]);
     let ticket = now(&state);
     grant(&mut state, ticket, &key("f"), &file());
     grant(&mut state, ticket, &key("d"), &attributes(InodeId::new(9), Kind::Directory, 2));
