@@ -209,19 +209,19 @@ impl Acl {
     /// Encodes the ACL as an extended attribute, with its entries in the order that Linux requires.
     pub fn to_xattr(&self) -> Vec<u8> {
         let mut bytes = VERSION.to_vec();
-        let mut entry = |tag: u16, permissions: Permissions, id: u32| {
+        let mut push_entry = |tag: u16, permissions: Permissions, id: u32| {
             bytes.extend_from_slice(&tag.to_le_bytes());
             bytes.extend_from_slice(&u16::from(permissions.0).to_le_bytes());
             bytes.extend_from_slice(&id.to_le_bytes());
         };
-        entry(USER_OBJ, self.owner, UNDEFINED_ID);
-        self.users.iter().for_each(|user| entry(USER, user.permissions, user.id));
-        entry(GROUP_OBJ, self.group, UNDEFINED_ID);
-        self.groups.iter().for_each(|group| entry(GROUP, group.permissions, group.id));
+        push_entry(USER_OBJ, self.owner, UNDEFINED_ID);
+        self.users.iter().for_each(|user| push_entry(USER, user.permissions, user.id));
+        push_entry(GROUP_OBJ, self.group, UNDEFINED_ID);
+        self.groups.iter().for_each(|group| push_entry(GROUP, group.permissions, group.id));
         if let Some(mask) = self.mask {
-            entry(MASK, mask, UNDEFINED_ID);
+            push_entry(MASK, mask, UNDEFINED_ID);
         }
-        entry(OTHER, self.others, UNDEFINED_ID);
+        push_entry(OTHER, self.others, UNDEFINED_ID);
         bytes
     }
 

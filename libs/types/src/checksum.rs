@@ -32,20 +32,20 @@ pub fn word(block: BlockId, chunk: u64, bytes: &[u8]) -> u32 {
     crc32fast::hash(bytes) ^ mix(block, chunk)
 }
 
-/// Appends the checksums of `data`, which starts at chunk `first` of `block`, to `checksums` as little-endian bytes.
-pub fn append_words(block: BlockId, first: u64, data: &[u8], checksums: &mut Vec<u8>) {
-    for (chunk, bytes) in (first..).zip(data.chunks(CHUNK)) {
+/// Appends the checksums of `data`, which starts at chunk `first_chunk` of `block`, to `checksums` as little-endian bytes.
+pub fn append_words(block: BlockId, first_chunk: u64, data: &[u8], checksums: &mut Vec<u8>) {
+    for (chunk, bytes) in (first_chunk..).zip(data.chunks(CHUNK)) {
         checksums.extend_from_slice(&word(block, chunk, bytes).to_le_bytes());
     }
 }
 
-/// Checks `data`, which starts at chunk `first` of `block`, against `checksums` (4 bytes per chunk, little-endian).
+/// Checks `data`, which starts at chunk `first_chunk` of `block`, against `checksums` (4 bytes per chunk, little-endian).
 ///
 /// # Panics
 /// If `checksums` does not have exactly one entry per chunk. Callers validate the frame first.
-pub fn verify(block: BlockId, first: u64, data: &[u8], checksums: &[u8]) -> Result<(), Mismatch> {
+pub fn verify(block: BlockId, first_chunk: u64, data: &[u8], checksums: &[u8]) -> Result<(), Mismatch> {
     assert_eq!(checksums.len() as u64, 4 * chunks_in(data.len() as u64), "expected one checksum per chunk");
-    for ((chunk, bytes), stored) in (first..).zip(data.chunks(CHUNK)).zip(checksums.chunks_exact(4)) {
+    for ((chunk, bytes), stored) in (first_chunk..).zip(data.chunks(CHUNK)).zip(checksums.chunks_exact(4)) {
         let stored = u32::from_le_bytes(stored.try_into().expect("chunks_exact yields 4 bytes"));
         let computed = word(block, chunk, bytes);
         if stored != computed {
@@ -58,8 +58,8 @@ pub fn verify(block: BlockId, first: u64, data: &[u8], checksums: &[u8]) -> Resu
 /// Hashes a block ID and a chunk number to 32 bits, by applying the SplitMix64 finalizer to each part in turn.
 fn mix(block: BlockId, chunk: u64) -> u32 {
     let seed = scramble(block.inode().get()) ^ u64::from(block.number());
-    let mixed = scramble(scramble(seed) ^ chunk);
-    (mixed >> 32) as u32
+    let hash = scramble(scramble(seed) ^ chunk);
+    (hash >> 32) as u32
 }
 
 const fn scramble(value: u64) -> u64 {

@@ -84,8 +84,8 @@ mod tests {
             let error = parse(text).expect_err("ambiguous").to_string();
             assert!(error.contains(advice), "{error}");
         }
-        for invalid in ["", "10", "10x", "-1s", "m"] {
-            assert!(matches!(parse(invalid), Err(ParseDurationError::Malformed { .. })), "{invalid}");
+        for input in ["", "10", "10x", "-1s", "m"] {
+            assert!(matches!(parse(input), Err(ParseDurationError::Malformed { .. })), "{input}");
         }
     }
 }

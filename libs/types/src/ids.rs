@@ -237,13 +237,13 @@ macro_rules! random_id {
             type Err = ParseIdError;
 
             fn from_str(text: &str) -> Result<Self, ParseIdError> {
-                let invalid = || ParseIdError { text: text.to_owned(), expected: $expected };
+                let parse_error = || ParseIdError { text: text.to_owned(), expected: $expected };
                 if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                    return Err(invalid());
+                    return Err(parse_error());
                 }
                 let mut bytes = [0; 16];
                 for (index, byte) in bytes.iter_mut().enumerate() {
-                    *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).map_err(|_| invalid())?;
+                    *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).map_err(|_| parse_error())?;
                 }
                 Ok(Self(bytes))
             }

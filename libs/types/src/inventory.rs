@@ -90,21 +90,21 @@ impl Digest {
         self.0
     }
 
-    pub fn add(&mut self, stored: &Stored) {
-        self.0 = self.0.wrapping_add(fingerprint(stored));
+    pub fn add(&mut self, replica: &Stored) {
+        self.0 = self.0.wrapping_add(fingerprint(replica));
     }
 
-    pub fn remove(&mut self, stored: &Stored) {
-        self.0 = self.0.wrapping_sub(fingerprint(stored));
+    pub fn remove(&mut self, replica: &Stored) {
+        self.0 = self.0.wrapping_sub(fingerprint(replica));
     }
 }
 
 /// Hashes a replica. Each field passes through the SplitMix64 finalizer, so that similar replicas do not cancel out in
 /// a sum.
-fn fingerprint(stored: &Stored) -> u64 {
-    let Stored { block, generation, length } = stored;
+fn fingerprint(replica: &Stored) -> u64 {
+    let Stored { block, generation, length } = replica;
     let parts = [block.inode().get(), u64::from(block.number()), generation.get(), length.get()];
-    parts.iter().fold(0, |mixed: u64, part| mix(mixed.wrapping_add(*part).wrapping_add(0x9e37_79b9_7f4a_7c15)))
+    parts.iter().fold(0, |hash: u64, part| mix(hash.wrapping_add(*part).wrapping_add(0x9e37_79b9_7f4a_7c15)))
 }
 
 const fn mix(mut value: u64) -> u64 {
@@ -118,21 +118,21 @@ mod tests {
     use super::*;
     use crate::InodeId;
 
-    fn stored(inode: u64, number: u32, generation: u64, length: u64) -> Stored {
+    fn replica(inode: u64, number: u32, generation: u64, length: u64) -> Stored {
         let block = BlockId::new(InodeId::new(inode), number);
         Stored { block, generation: GenStamp::new(generation), length: ByteSize::new(length) }
     }
 
-    fn digest(all: &[Stored]) -> Digest {
+    fn digest(replicas: &[Stored]) -> Digest {
         let mut digest = Digest::default();
-        all.iter().for_each(|stored| digest.add(stored));
+        replicas.iter().for_each(|replica| digest.add(replica));
         digest
     }
 
     /// Golden: nodes of different versions compare these.
     #[test]
     fn digests_are_stable() {
-        assert_eq!(digest(&[stored(42, 1, 2, 300)]).get(), GOLDEN);
+        assert_eq!(digest(&[replica(42, 1, 2, 300)]).get(), GOLDEN);
         assert_eq!(Bucket::of(BlockId::new(InodeId::new(0x12_3456), 0x10)).number(), 0x234);
         assert_eq!(Bucket::directory_of(BlockId::new(InodeId::new(0x12_3456), 0x10)), 0x1234);
     }
@@ -141,25 +141,25 @@ mod tests {
 
     #[test]
     fn digest_is_order_independent_and_supports_removal() {
-        let all = [stored(1, 0, 1, 5), stored(1, 1, 1, 5), stored(2, 0, 3, 0)];
-        let mut backwards = all;
-        backwards.reverse();
-        assert_eq!(digest(&all), digest(&backwards));
-        let mut fewer = digest(&all);
-        fewer.remove(&all[1]);
-        assert_eq!(fewer, digest(&[all[0], all[2]]));
+        let replicas = [replica(1, 0, 1, 5), replica(1, 1, 1, 5), replica(2, 0, 3, 0)];
+        let mut reversed_replicas = replicas;
+        reversed_replicas.reverse();
+        assert_eq!(digest(&replicas), digest(&reversed_replicas));
+        let mut reduced_digest = digest(&replicas);
+        reduced_digest.remove(&replicas[1]);
+        assert_eq!(reduced_digest, digest(&[replicas[0], replicas[2]]));
     }
 
     #[test]
     fn every_field_affects_the_digest() {
-        let one = stored(7, 1, 2, 300);
-        for other in [stored(8, 1, 2, 300), stored(7, 2, 2, 300), stored(7, 1, 3, 300), stored(7, 1, 2, 301)] {
-            assert_ne!(digest(&[one]), digest(&[other]), "{other:?}");
+        let base = replica(7, 1, 2, 300);
+        for other in [replica(8, 1, 2, 300), replica(7, 2, 2, 300), replica(7, 1, 3, 300), replica(7, 1, 2, 301)] {
+            assert_ne!(digest(&[base]), digest(&[other]), "{other:?}");
         }
         // Swapping a field between two replicas changes the digest.
         assert_ne!(
-            digest(&[stored(1, 0, 1, 2), stored(2, 0, 1, 1)]),
-            digest(&[stored(1, 0, 1, 1), stored(2, 0, 1, 2)])
+            digest(&[replica(1, 0, 1, 2), replica(2, 0, 1, 1)]),
+            digest(&[replica(1, 0, 1, 1), replica(2, 0, 1, 2)])
         );
     }
 
@@ -169,9 +169,9 @@ mod tests {
             let block = BlockId::new(InodeId::new(inode), 3);
             assert!(Bucket::of(block).directories().any(|directory| directory == Bucket::directory_of(block)));
         }
-        let mut all: Vec<u64> = Bucket::all().flat_map(Bucket::directories).collect();
-        all.sort_unstable();
-        assert_eq!(all, (0..0x1_0000).collect::<Vec<_>>());
+        let mut directories: Vec<u64> = Bucket::all().flat_map(Bucket::directories).collect();
+        directories.sort_unstable();
+        assert_eq!(directories, (0..0x1_0000).collect::<Vec<_>>());
         assert_eq!((Bucket::new(1023).map(Bucket::number), Bucket::new(1024)), (Some(1023), None));
     }
 }

@@ -27,17 +27,17 @@ pub fn from_path(path: &[u8]) -> Vec<u8> {
 }
 
 fn map_directories(key: &[u8], map: impl Fn(&[u8]) -> Cow<'_, [u8]>) -> Vec<u8> {
-    let mut mapped = Vec::with_capacity(key.len());
+    let mut output = Vec::with_capacity(key.len());
     for component in key.split_inclusive(|byte| *byte == SLASH) {
         match component.strip_suffix(&[SLASH]) {
             Some(directory) => {
-                mapped.extend_from_slice(&map(directory));
-                mapped.push(SLASH);
+                output.extend_from_slice(&map(directory));
+                output.push(SLASH);
             }
-            None => mapped.extend_from_slice(component),
+            None => output.extend_from_slice(component),
         }
     }
-    mapped
+    output
 }
 
 #[cfg(test)]
@@ -63,19 +63,19 @@ mod tests {
     #[test]
     fn mapping_preserves_key_order() {
         let mut keys = vec![String::new()];
-        let mut longest = keys.clone();
+        let mut longest_keys = keys.clone();
         for _ in 0..5 {
-            longest = longest
+            longest_keys = longest_keys
                 .iter()
                 .flat_map(|key| ["-", ".", "/", "0", "\u{10FFFF}"].map(|end| key.to_owned() + end))
                 .collect();
-            keys.extend_from_slice(&longest);
+            keys.extend_from_slice(&longest_keys);
         }
         // Such a key has no path.
         keys.retain(|key| !matches!(key.rsplit('/').next(), Some("." | "..")));
         keys.sort();
         let paths: Vec<_> = keys.iter().map(|key| to_path(key.as_bytes())).collect();
-        assert!(paths.is_sorted_by(|one, next| one < next));
+        assert!(paths.is_sorted_by(|path, next| path < next));
         assert!(keys.iter().zip(&paths).all(|(key, path)| from_path(path) == key.as_bytes()));
     }
 }

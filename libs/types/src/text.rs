@@ -23,8 +23,9 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
         _ => {
             let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            let invalid = |error: std::str::Utf8Error| TextError::NotUtf8 { line: line_at(bytes, error.valid_up_to()) };
-            std::str::from_utf8(bytes).map_err(invalid)?.to_owned()
+            let not_utf8 =
+                |error: std::str::Utf8Error| TextError::NotUtf8 { line: line_at(bytes, error.valid_up_to()) };
+            std::str::from_utf8(bytes).map_err(not_utf8)?.to_owned()
         }
     };
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };

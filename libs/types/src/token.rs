@@ -334,9 +334,8 @@ impl Keys {
         now: Timestamp,
     ) -> Result<(), TokenError> {
         let bytes = self.bytes_of(token)?;
-        let decoded =
-            TokenHeader::decode(bytes).filter(|(header, _)| header.version == VERSION && bytes.len() == LENGTH);
-        let (header, mac) = decoded.ok_or(TokenError::Malformed)?;
+        let parts = TokenHeader::decode(bytes).filter(|(header, _)| header.version == VERSION && bytes.len() == LENGTH);
+        let (header, mac) = parts.ok_or(TokenError::Malformed)?;
         // Verify the MAC before trusting the right and the expiry.
         self.key(&header)?.mac(subject, &header).verify_slice(mac).map_err(|_| TokenError::Forged)?;
         header.check(rights, now)
@@ -423,13 +422,13 @@ mod tests {
         let check = |subject, now| keys().check(&token, &subject, &[Right::Read, Right::Copy], now);
         assert_eq!(check(SUBJECT, NOW), Ok(()));
         assert_eq!(check(SUBJECT, LATER), Err(TokenError::Expired));
-        let others = [
+        let other_subjects = [
             Subject { cluster: ClusterId::from_bytes([8; 16]), ..SUBJECT },
             Subject { block: BlockId::new(InodeId::new(0x12_3456), 4), ..SUBJECT },
             Subject { block: BlockId::new(InodeId::new(0x12_3457), 3), ..SUBJECT },
             Subject { generation: GenStamp::new(6), ..SUBJECT },
         ];
-        for other in others {
+        for other in other_subjects {
             assert_eq!(check(other, NOW), Err(TokenError::Forged), "{other:?}");
         }
     }
@@ -465,18 +464,18 @@ mod tests {
         assert_eq!(check(&Keys::default(), &token), Err(TokenError::NoKeys));
         assert_eq!(check(&Keys::default(), &Token::default()), Err(TokenError::NoKeys));
         assert_eq!(check(&keys(), &Token::default()), Err(TokenError::Missing));
-        let foreign = Key::new(1, &Secret::from_bytes([99; 32])).sign(&SUBJECT, Right::Read, LATER);
-        assert_eq!(check(&keys(), &foreign), Err(TokenError::Forged));
+        let forged_token = Key::new(1, &Secret::from_bytes([99; 32])).sign(&SUBJECT, Right::Read, LATER);
+        assert_eq!(check(&keys(), &forged_token), Err(TokenError::Forged));
     }
 
     #[test]
     fn every_flipped_bit_is_detected() {
-        let good = key(1).sign(&SUBJECT, Right::Read, LATER);
+        let valid_token = key(1).sign(&SUBJECT, Right::Read, LATER);
         for bit in 0..8 * LENGTH {
-            let mut bytes = good.as_bytes().to_vec();
+            let mut bytes = valid_token.as_bytes().to_vec();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let bad = Token::from_bytes(&bytes);
-            assert!(keys().check(&bad, &SUBJECT, &[Right::Read], NOW).is_err(), "bit {bit}");
+            let corrupt_token = Token::from_bytes(&bytes);
+            assert!(keys().check(&corrupt_token, &SUBJECT, &[Right::Read], NOW).is_err(), "bit {bit}");
         }
     }
 

@@ -119,7 +119,7 @@ impl FromStr for ByteSize {
     /// Parses a size. `KiB`..`PiB` and `K`..`P` are powers of two, and `KB`..`PB` powers of ten. Units are
     /// case-insensitive.
     fn from_str(text: &str) -> Result<Self, ParseUnitError> {
-        let invalid = || ParseUnitError { text: text.to_owned() };
+        let parse_error = || ParseUnitError { text: text.to_owned() };
         let trimmed = text.trim();
         let digits = trimmed.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
         let (number, unit) = trimmed.split_at(digits);
@@ -135,16 +135,16 @@ impl FromStr for ByteSize {
             "gb" => 1_000_000_000,
             "tb" => 1_000_000_000_000,
             "pb" => 1_000_000_000_000_000,
-            _ => return Err(invalid()),
+            _ => return Err(parse_error()),
         };
         let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
         if fraction.is_empty() || fraction.len() > MAX_DECIMALS || (scale == 1 && fraction != "0") {
-            return Err(invalid());
+            return Err(parse_error());
         }
-        let count = |digits: &str| digits.parse::<u64>().map(u128::from).map_err(|_| invalid());
-        let bytes = count(whole)? * u128::from(scale)
-            + count(fraction)? * u128::from(scale) / 10_u128.pow(fraction.len() as u32);
-        u64::try_from(bytes).map(Self).map_err(|_| invalid())
+        let parse_digits = |digits: &str| digits.parse::<u64>().map(u128::from).map_err(|_| parse_error());
+        let bytes = parse_digits(whole)? * u128::from(scale)
+            + parse_digits(fraction)? * u128::from(scale) / 10_u128.pow(fraction.len() as u32);
+        u64::try_from(bytes).map(Self).map_err(|_| parse_error())
     }
 }
 
@@ -237,8 +237,8 @@ impl From<std::time::SystemTime> for Timestamp {
     fn from(time: std::time::SystemTime) -> Self {
         let nanos = |duration: std::time::Duration| i64::try_from(duration.as_nanos());
         Self(match time.duration_since(std::time::UNIX_EPOCH) {
-            Ok(since) => nanos(since).unwrap_or(i64::MAX),
-            Err(before) => nanos(before.duration()).map_or(i64::MIN, |nanos| -nanos),
+            Ok(elapsed) => nanos(elapsed).unwrap_or(i64::MAX),
+            Err(error) => nanos(error.duration()).map_or(i64::MIN, |nanos| -nanos),
         })
     }
 }
@@ -271,11 +271,11 @@ mod tests {
             assert_eq!(minicbor::decode::<Timestamp>(&bytes).expect("the timestamp decodes"), time);
         }
         // An older release's value: the CBOR header of a 64-bit integer, and its bytes.
-        let far = [&[0x1b][..], &u64::MAX.to_be_bytes()].concat();
-        let last: Timestamp = minicbor::decode(&far).expect("an out-of-range timestamp still decodes");
-        assert_eq!(last, Timestamp::from_signed_nanos(i64::MAX));
-        let after = Timestamp::EPOCH.since(Timestamp::from_signed_nanos(-5));
-        assert_eq!((after, Timestamp::from_signed_nanos(-5).nanos()), (std::time::Duration::from_nanos(5), 0));
+        let legacy_bytes = [&[0x1b][..], &u64::MAX.to_be_bytes()].concat();
+        let max_time: Timestamp = minicbor::decode(&legacy_bytes).expect("an out-of-range timestamp still decodes");
+        assert_eq!(max_time, Timestamp::from_signed_nanos(i64::MAX));
+        let elapsed = Timestamp::EPOCH.since(Timestamp::from_signed_nanos(-5));
+        assert_eq!((elapsed, Timestamp::from_signed_nanos(-5).nanos()), (std::time::Duration::from_nanos(5), 0));
     }
 
     #[test]

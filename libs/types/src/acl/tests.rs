@@ -47,10 +47,10 @@ proptest! {
     /// mode.
     #[test]
     fn mode_mirrors_the_acl(acl in acl(), mode in 0_u32..0o1000) {
-        let mut changed = acl.clone();
-        changed.set_mode(mode);
-        prop_assert_eq!(changed.mode(), mode);
-        prop_assert_eq!((&changed.users, &changed.groups), (&acl.users, &acl.groups));
+        let mut modified_acl = acl.clone();
+        modified_acl.set_mode(mode);
+        prop_assert_eq!(modified_acl.mode(), mode);
+        prop_assert_eq!((&modified_acl.users, &modified_acl.groups), (&acl.users, &acl.groups));
         prop_assert_eq!(acl.limited_to(mode).mode(), acl.mode() & mode);
         prop_assert_eq!(Acl::of_mode(mode).mode(), mode);
     }
@@ -84,9 +84,9 @@ fn invalid_acls_report_the_reason() {
         let entries = [&minimal[..], &extra].concat();
         assert_eq!(Acl::of_xattr(&xattr(&entries)), Err(reason), "{extra:?}");
     }
-    for (omitted, name) in ["owner", "owning group", "others"].into_iter().enumerate() {
+    for (omitted_index, name) in ["owner", "owning group", "others"].into_iter().enumerate() {
         let mut entries = minimal.to_vec();
-        entries.remove(omitted);
+        entries.remove(omitted_index);
         assert_eq!(Acl::of_xattr(&xattr(&entries)), Err(AclError::Missing(name)));
     }
     assert_eq!(Acl::of_xattr(b""), Err(AclError::Version));

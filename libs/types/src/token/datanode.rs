@@ -59,20 +59,20 @@ impl Token {
     /// unchanged.
     #[must_use]
     pub fn only_for(&self, keep: impl Fn(NodeId) -> bool) -> Self {
-        let Some((header, entries)) = entries(self.as_bytes()) else { return self.clone() };
-        let kept = entries.iter().filter(|entry| keep(node(entry))).flatten().copied();
-        Self::from_bytes(&header.encode().into_iter().chain(kept).collect::<Vec<_>>())
+        let Some((header, entries)) = split_entries(self.as_bytes()) else { return self.clone() };
+        let retained_bytes = entries.iter().filter(|entry| keep(entry_node(entry))).flatten().copied();
+        Self::from_bytes(&header.encode().into_iter().chain(retained_bytes).collect::<Vec<_>>())
     }
 }
 
 /// Splits a version 2 token into its header and entries. Returns `None` for other versions or malformed bytes.
-fn entries(bytes: &[u8]) -> Option<(TokenHeader, &[[u8; ENTRY_BYTES]])> {
+fn split_entries(bytes: &[u8]) -> Option<(TokenHeader, &[[u8; ENTRY_BYTES]])> {
     let (header, rest) = TokenHeader::decode(bytes)?;
     let (entries, rest) = rest.as_chunks();
     (header.version == VERSION && rest.is_empty() && entries.len() <= MAX_DATANODES).then_some((header, entries))
 }
 
-fn node(entry: &[u8; ENTRY_BYTES]) -> NodeId {
+fn entry_node(entry: &[u8; ENTRY_BYTES]) -> NodeId {
     NodeId::new(u64::from_le_bytes(*entry.first_chunk().expect("an entry starts with a node id")))
 }
 
@@ -135,8 +135,8 @@ impl DatanodeKeys {
                 Err(TokenRefusal::ForOthers)
             };
         }
-        let (header, entries) = entries(bytes).ok_or(TokenError::Malformed)?;
-        let entry = entries.iter().find(|entry| node(entry) == self.node).ok_or(TokenRefusal::ForOthers)?;
+        let (header, entries) = split_entries(bytes).ok_or(TokenError::Malformed)?;
+        let entry = entries.iter().find(|entry| entry_node(entry) == self.node).ok_or(TokenRefusal::ForOthers)?;
         let mac = self.keys.key(&header)?.mac_for(self.node, subject, &header);
         mac.verify_slice(&entry[ENTRY_BYTES - 32..]).map_err(|_| TokenError::Forged)?;
         Ok(header.check(rights, now)?)

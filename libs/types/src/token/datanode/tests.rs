@@ -21,16 +21,16 @@ fn key() -> Key {
 }
 
 /// Returns the derived key of a datanode whose public key repeats its ID.
-fn own(node: NodeId) -> Key {
+fn derived_key(node: NodeId) -> Key {
     Key::new(2, &key().secret_of(&[node.get() as u8; 32]))
 }
 
 fn keys_of(node: NodeId) -> DatanodeKeys {
-    DatanodeKeys::own(node, [own(node)].into_iter().collect())
+    DatanodeKeys::own(node, [derived_key(node)].into_iter().collect())
 }
 
 fn sign(right: Right, nodes: &[NodeId]) -> Token {
-    let keys: Vec<_> = nodes.iter().map(|node| (*node, own(*node))).collect();
+    let keys: Vec<_> = nodes.iter().map(|node| (*node, derived_key(*node))).collect();
     key().sign_for(&SUBJECT, right, LATER, keys.iter().map(|(node, key)| (*node, key)))
 }
 
@@ -59,15 +59,20 @@ fn datanode_cannot_forge_tokens_for_another() {
     let token = sign(Right::Write, &[NODE_1, NODE_2]);
     assert_eq!(check(NODE_3, &token), Err(TokenRefusal::ForOthers));
     // A datanode can try to sign for others only with its own key.
-    let forged = [
-        own(NODE_1).sign_for(&SUBJECT, Right::Write, LATER, [(NODE_2, &own(NODE_1))]),
-        own(NODE_1).sign_for(&SUBJECT, Right::Write, LATER, [(NODE_2, &Key::new(2, &own(NODE_1).secret_of(&[2; 32])))]),
+    let forged_tokens = [
+        derived_key(NODE_1).sign_for(&SUBJECT, Right::Write, LATER, [(NODE_2, &derived_key(NODE_1))]),
+        derived_key(NODE_1).sign_for(
+            &SUBJECT,
+            Right::Write,
+            LATER,
+            [(NODE_2, &Key::new(2, &derived_key(NODE_1).secret_of(&[2; 32])))],
+        ),
         Token::from_bytes(&[&token.as_bytes()[..14], &NODE_2.get().to_le_bytes(), &token.as_bytes()[22..54]].concat()),
     ];
-    for forged in forged {
-        assert_eq!(check(NODE_2, &forged), Err(TokenError::Forged.into()));
+    for forgery in forged_tokens {
+        assert_eq!(check(NODE_2, &forgery), Err(TokenError::Forged.into()));
     }
-    assert_eq!(check(NODE_2, &own(NODE_1).sign(&SUBJECT, Right::Write, LATER)), Err(TokenRefusal::ForOthers));
+    assert_eq!(check(NODE_2, &derived_key(NODE_1).sign(&SUBJECT, Right::Write, LATER)), Err(TokenRefusal::ForOthers));
 }
 
 /// Checks invariant 2.
@@ -82,14 +87,14 @@ fn datanode_with_own_keys_rejects_shared_tokens() {
 #[test]
 fn datanodes_without_key_pairs_accept_both_versions() {
     let shared = DatanodeKeys::shared(NODE_2, [key()].into_iter().collect());
-    let mixed = key().sign_for(&SUBJECT, Right::Write, LATER, [(NODE_1, &own(NODE_1)), (NODE_2, &key())]);
+    let mixed_token = key().sign_for(&SUBJECT, Right::Write, LATER, [(NODE_1, &derived_key(NODE_1)), (NODE_2, &key())]);
     let shared_token = key().sign(&SUBJECT, Right::Write, LATER);
-    for token in [&mixed, &shared_token] {
+    for token in [&mixed_token, &shared_token] {
         assert_eq!(shared.check(token, &SUBJECT, &[Right::Write], NOW), Ok(()));
     }
-    assert_eq!(check(NODE_1, &mixed), Ok(()));
+    assert_eq!(check(NODE_1, &mixed_token), Ok(()));
     let other = DatanodeKeys::shared(NODE_3, [key()].into_iter().collect());
-    assert_eq!(other.check(&mixed, &SUBJECT, &[Right::Write], NOW), Err(TokenRefusal::ForOthers));
+    assert_eq!(other.check(&mixed_token, &SUBJECT, &[Right::Write], NOW), Err(TokenRefusal::ForOthers));
 }
 
 #[test]
@@ -98,12 +103,12 @@ fn token_is_bound_to_subject_right_and_expiry() {
     let check = |subject: Subject, right, now| keys_of(NODE_1).check(&token, &subject, &[right], now);
     let other = Subject { generation: GenStamp::new(6), ..SUBJECT };
     assert_eq!(check(other, Right::Write, NOW), Err(TokenError::Forged.into()));
-    let weak = TokenError::TooWeak { have: Right::Write, wanted: Right::Read };
-    assert_eq!(check(SUBJECT, Right::Read, NOW), Err(weak.into()));
+    let wrong_right = TokenError::TooWeak { have: Right::Write, wanted: Right::Read };
+    assert_eq!(check(SUBJECT, Right::Read, NOW), Err(wrong_right.into()));
     assert_eq!(check(SUBJECT, Right::Write, LATER), Err(TokenError::Expired.into()));
     let peer = Peer { cluster: SUBJECT.cluster, address: "10.0.0.7:9866".parse().expect("an address"), key: [3; 32] };
-    let refused = keys_of(NODE_1).check(&token, &peer, &[Right::Write], NOW);
-    assert_eq!(refused, Err(TokenError::Forged.into()));
+    let result = keys_of(NODE_1).check(&token, &peer, &[Right::Write], NOW);
+    assert_eq!(result, Err(TokenError::Forged.into()));
 }
 
 #[test]
@@ -111,18 +116,21 @@ fn unknown_key_is_distinguished_from_forgery() {
     let check =
         |keys: Keys, token: &Token| DatanodeKeys::own(NODE_1, keys).check(token, &SUBJECT, &[Right::Write], NOW);
     let token = sign(Right::Write, &[NODE_1]);
-    let newer = Key::new(3, &Secret::from_bytes([3; 32]));
-    assert_eq!(check([newer].into_iter().collect(), &token), Err(TokenError::UnknownKey { key: 2 }.into()));
+    let newer_key = Key::new(3, &Secret::from_bytes([3; 32]));
+    assert_eq!(check([newer_key].into_iter().collect(), &token), Err(TokenError::UnknownKey { key: 2 }.into()));
     assert_eq!(check(Keys::default(), &token), Err(TokenError::NoKeys.into()));
-    assert_eq!(check([own(NODE_1)].into_iter().collect(), &Token::default()), Err(TokenError::Missing.into()));
+    assert_eq!(check([derived_key(NODE_1)].into_iter().collect(), &Token::default()), Err(TokenError::Missing.into()));
 }
 
 #[test]
 fn token_can_be_restricted_to_some_datanodes() {
     let token = sign(Right::Write, &[NODE_1, NODE_2, NODE_3]);
-    let restricted = token.only_for(|node| node != NODE_1);
-    assert_eq!(restricted, sign(Right::Write, &[NODE_2, NODE_3]));
-    assert_eq!((check(NODE_1, &restricted), check(NODE_3, &restricted)), (Err(TokenRefusal::ForOthers), Ok(())));
+    let restricted_token = token.only_for(|node| node != NODE_1);
+    assert_eq!(restricted_token, sign(Right::Write, &[NODE_2, NODE_3]));
+    assert_eq!(
+        (check(NODE_1, &restricted_token), check(NODE_3, &restricted_token)),
+        (Err(TokenRefusal::ForOthers), Ok(()))
+    );
     let empty = token.only_for(|_| false);
     assert_eq!(check(NODE_1, &empty), Err(TokenRefusal::ForOthers));
     // Anything but a version 2 token is left unchanged.
@@ -137,15 +145,15 @@ fn number_of_datanodes_is_limited() {
     let token = sign(Right::Write, &nodes);
     assert_eq!(check(nodes[MAX_DATANODES - 1], &token), Ok(()));
     assert_eq!(check(nodes[MAX_DATANODES], &token), Err(TokenRefusal::ForOthers));
-    let longer = Token::from_bytes(&[token.as_bytes(), &[0; ENTRY_BYTES]].concat());
-    assert_eq!(check(NODE_1, &longer), Err(TokenError::Malformed.into()));
+    let oversized_token = Token::from_bytes(&[token.as_bytes(), &[0; ENTRY_BYTES]].concat());
+    assert_eq!(check(NODE_1, &oversized_token), Err(TokenError::Malformed.into()));
 }
 
 #[test]
 fn every_flipped_bit_is_detected() {
-    let good = sign(Right::Write, &[NODE_1]);
-    for bit in 0..8 * good.as_bytes().len() {
-        let mut bytes = good.as_bytes().to_vec();
+    let valid_token = sign(Right::Write, &[NODE_1]);
+    for bit in 0..8 * valid_token.as_bytes().len() {
+        let mut bytes = valid_token.as_bytes().to_vec();
         bytes[bit / 8] ^= 1 << (bit % 8);
         assert!(check(NODE_1, &Token::from_bytes(&bytes)).is_err(), "bit {bit}");
     }
