@@ -76,8 +76,8 @@ pub(crate) enum DirtyPiece {
 
 /// Returns the parts of sorted runs within a range.
 pub(crate) fn slices(runs: &[(u64, Bytes)], range: Range<u64>) -> impl Iterator<Item = (u64, Bytes)> {
-    let first = runs.partition_point(|(start, run)| end_of(*start, run) <= range.start);
-    runs[first..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
+    let first_index = runs.partition_point(|(start, run)| end_of(*start, run) <= range.start);
+    runs[first_index..].iter().take_while(move |(start, _)| *start < range.end).map(move |(start, run)| {
         let from = range.start.max(*start);
         let to = range.end.min(end_of(*start, run));
         (from, run.slice(to_usize(from - start)..to_usize(to - start)))
@@ -85,7 +85,7 @@ pub(crate) fn slices(runs: &[(u64, Bytes)], range: Range<u64>) -> impl Iterator<
 }
 
 /// Returns the parts of holes within a range.
-fn overlaps(holes: &[Range<u64>], range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
+fn holes_in_range(holes: &[Range<u64>], range: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     holes.iter().map(move |hole| hole.start.max(range.start)..hole.end.min(range.end)).filter(|part| !part.is_empty())
 }
 
@@ -117,8 +117,8 @@ impl DirtyData {
         let end = end_of(offset, data);
         self.remove_range(offset, end);
         self.bytes += data.len() as u64;
-        let before = self.runs.range_mut(..offset).next_back();
-        let run_start = match before {
+        let previous_run = self.runs.range_mut(..offset).next_back();
+        let run_start = match previous_run {
             Some((start, DirtyRun::Copied(run)))
                 if end_of(*start, run) == offset && run.len() + data.len() <= max_run =>
             {
@@ -179,21 +179,21 @@ impl DirtyData {
         let run = |start, run: &[u8]| (start..end_of(start, run), true);
         let mut changes = Vec::new();
         for batch in &self.batches {
-            changes.extend(overlaps(&batch.holes, range.clone()).map(hole));
+            changes.extend(holes_in_range(&batch.holes, range.clone()).map(hole));
             changes.extend(slices(&batch.runs, range.clone()).map(|(start, data)| run(start, &data)));
         }
-        changes.extend(overlaps(&self.holes, range.clone()).map(hole));
-        let first = self.runs.range(..=range.start).next_back().map_or(range.start, |(start, _)| *start);
-        changes.extend(self.runs.range(first..range.end).map(|(start, data)| run(*start, data)));
+        changes.extend(holes_in_range(&self.holes, range.clone()).map(hole));
+        let first_offset = self.runs.range(..=range.start).next_back().map_or(range.start, |(start, _)| *start);
+        changes.extend(self.runs.range(first_offset..range.end).map(|(start, data)| run(*start, data)));
         changes
     }
 
     /// Removes `from..to` from the runs.
     fn remove_range(&mut self, from: u64, to: u64) {
-        let first = self.runs.range(..from).next_back().filter(|(start, run)| end_of(**start, run) > from);
-        let first = first.map_or(from, |(start, _)| *start);
-        let overlapping: Vec<u64> = self.runs.range(first..to).map(|(start, _)| *start).collect();
-        for start in overlapping {
+        let first_offset = self.runs.range(..from).next_back().filter(|(start, run)| end_of(**start, run) > from);
+        let first_offset = first_offset.map_or(from, |(start, _)| *start);
+        let overlapping_offsets: Vec<u64> = self.runs.range(first_offset..to).map(|(start, _)| *start).collect();
+        for start in overlapping_offsets {
             let mut run = self.runs.remove(&start).expect("the run exists");
             let end = end_of(start, &run);
             self.bytes -= end.min(to) - start.max(from);
@@ -219,12 +219,12 @@ impl DirtyData {
         let mut pieces = Vec::new();
         let zeros = |hole: Range<u64>| (hole.start, DirtyPiece::Zeros(to_usize(hole.end - hole.start)));
         for batch in &self.batches {
-            pieces.extend(overlaps(&batch.holes, offset..end).map(zeros));
+            pieces.extend(holes_in_range(&batch.holes, offset..end).map(zeros));
             pieces.extend(slices(&batch.runs, offset..end).map(|(start, data)| (start, DirtyPiece::Data(data))));
         }
-        pieces.extend(overlaps(&self.holes, offset..end).map(zeros));
-        let first = self.runs.range(..=offset).next_back().map_or(offset, |(start, _)| *start);
-        for (start, run) in self.runs.range(first..end.max(first)) {
+        pieces.extend(holes_in_range(&self.holes, offset..end).map(zeros));
+        let first_offset = self.runs.range(..=offset).next_back().map_or(offset, |(start, _)| *start);
+        for (start, run) in self.runs.range(first_offset..end.max(first_offset)) {
             pieces.extend(
                 part(*start, run).map(|(from, range)| (from, DirtyPiece::Data(Bytes::copy_from_slice(&run[range])))),
             );
@@ -234,9 +234,9 @@ impl DirtyData {
 
     /// Returns the offset and the bytes of a range that was written since the last batch.
     pub(crate) fn newest(&self, Range { start, end }: Range<u64>) -> (u64, Bytes) {
-        let first = self.runs.range(..=start).next_back().map_or(start, |(first, _)| *first);
+        let first_offset = self.runs.range(..=start).next_back().map_or(start, |(first_offset, _)| *first_offset);
         let mut data = BytesMut::with_capacity(to_usize(end - start));
-        for (run_start, run) in self.runs.range(first..end) {
+        for (run_start, run) in self.runs.range(first_offset..end) {
             data.extend_from_slice(
                 &run[to_usize(start.max(*run_start) - run_start)
                     ..to_usize(end.min(end_of(*run_start, run)) - run_start)],
@@ -269,7 +269,7 @@ impl DirtyData {
                     .max()
             };
             match run.or_else(batch) {
-                Some(covered) => position = covered,
+                Some(covered_end) => position = covered_end,
                 None => return false,
             }
         }
@@ -288,8 +288,9 @@ impl DirtyData {
         let groups = runs.chunk_by(|(start, run), (next_start, next)| {
             matches!((run, next), (DirtyRun::Adopted(run), DirtyRun::Adopted(_)) if end_of(**start, run) == **next_start)
         });
-        let eligible = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
-        let offsets: Vec<u64> = eligible.flatten().map(|(start, _)| **start).collect();
+        let eligible_groups =
+            groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
+        let offsets: Vec<u64> = eligible_groups.flatten().map(|(start, _)| **start).collect();
         if offsets.is_empty() && (min_length > 0 || self.holes.is_empty()) {
             return None;
         }
@@ -304,9 +305,9 @@ impl DirtyData {
     /// Drops a batch that was stored or discarded, and returns the number of bytes freed.
     pub(crate) fn release(&mut self, id: u64) -> u64 {
         let position = self.batches.iter().position(|batch| batch.id == id).expect("a batch is released once");
-        let freed = self.batches.remove(position).expect("the index is in range").bytes();
-        self.bytes -= freed;
-        freed
+        let freed_bytes = self.batches.remove(position).expect("the index is in range").bytes();
+        self.bytes -= freed_bytes;
+        freed_bytes
     }
 }
 

@@ -41,10 +41,12 @@ impl Outage {
     /// Resolves while there is an outage.
     pub async fn declared(&self) {
         let mut state = self.state.subscribe();
-        let mut notified = pin!(state.wait_for(|state| *state == OutageState::Declared));
+        let mut notification = pin!(state.wait_for(|state| *state == OutageState::Declared));
         // Waiters are notified one after the other. Once one has resolved, the others must do so at their next poll.
-        poll_fn(|context| if self.is_declared() { Poll::Ready(()) } else { notified.as_mut().poll(context).map(drop) })
-            .await;
+        poll_fn(
+            |context| if self.is_declared() { Poll::Ready(()) } else { notification.as_mut().poll(context).map(drop) },
+        )
+        .await;
     }
 
     /// Starts probing after a request has timed out. Must be called on a runtime.

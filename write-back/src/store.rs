@@ -57,15 +57,15 @@ pub(crate) async fn upload(
     runs: &[(u64, Bytes)],
 ) -> Result<UploadedBlocks, Error> {
     let client = &client.for_blocks_of(target.inode);
-    let packed = pack(runs, target.max_block_length());
-    let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));
-    Ok(UploadedBlocks { blocks: try_join_all(blocks).await?, edits: packed.edits })
+    let packed_runs = pack(runs, target.max_block_length());
+    let blocks = packed_runs.blocks.into_iter().map(|chunks| client.store_block_from(chunks, target.copies, None));
+    Ok(UploadedBlocks { blocks: try_join_all(blocks).await?, edits: packed_runs.edits })
 }
 
 /// Runs that are packed into blocks, with the edits that place them in the file.
 #[derive(Debug, Default)]
 struct PackedRuns {
-    /// The pieces of each block.
+    /// The chunks of each block.
     blocks: Vec<Vec<Bytes>>,
     edits: Vec<Edit>,
 }
@@ -74,47 +74,47 @@ struct PackedRuns {
 /// copied.
 fn pack(runs: &[(u64, Bytes)], max_length: usize) -> PackedRuns {
     let max_length = max_length.max(1);
-    let mut packed = PackedRuns::default();
-    let mut pieces = Vec::new();
-    let mut copied = BytesMut::new();
-    let mut filled = 0;
-    let end_copy = |pieces: &mut Vec<Bytes>, copied: &mut BytesMut| {
-        pieces.extend(Some(copied.split().freeze()).filter(|piece| !piece.is_empty()));
+    let mut packed_runs = PackedRuns::default();
+    let mut chunks = Vec::new();
+    let mut copy_buffer = BytesMut::new();
+    let mut block_length = 0;
+    let flush_copy_buffer = |chunks: &mut Vec<Bytes>, copy_buffer: &mut BytesMut| {
+        chunks.extend(Some(copy_buffer.split().freeze()).filter(|chunk| !chunk.is_empty()));
     };
     for (mut offset, mut data) in runs.iter().cloned() {
         while !data.is_empty() {
-            let piece = data.split_to(data.len().min(max_length));
-            if filled + piece.len() > max_length {
-                end_copy(&mut pieces, &mut copied);
-                packed.blocks.push(std::mem::take(&mut pieces));
-                filled = 0;
+            let chunk = data.split_to(data.len().min(max_length));
+            if block_length + chunk.len() > max_length {
+                flush_copy_buffer(&mut chunks, &mut copy_buffer);
+                packed_runs.blocks.push(std::mem::take(&mut chunks));
+                block_length = 0;
             }
-            let added = piece.len() as u64;
-            match packed.edits.last_mut() {
-                Some(Edit::Block { offset: start, length, .. }) if filled > 0 && *start + *length == offset => {
-                    *length += added
+            let chunk_length = chunk.len() as u64;
+            match packed_runs.edits.last_mut() {
+                Some(Edit::Block { offset: start, length, .. }) if block_length > 0 && *start + *length == offset => {
+                    *length += chunk_length
                 }
-                _ => packed.edits.push(Edit::Block {
+                _ => packed_runs.edits.push(Edit::Block {
                     offset,
-                    length: added,
-                    block: packed.blocks.len(),
-                    block_offset: filled as u64,
+                    length: chunk_length,
+                    block: packed_runs.blocks.len(),
+                    block_offset: block_length as u64,
                 }),
             }
-            let is_shared = runs.len() == 1 || (filled.is_multiple_of(PAGE) && is_zero_copy(&piece));
-            offset += added;
-            filled += piece.len();
+            let is_shared = runs.len() == 1 || (block_length.is_multiple_of(PAGE) && is_zero_copy(&chunk));
+            offset += chunk_length;
+            block_length += chunk.len();
             if is_shared {
-                end_copy(&mut pieces, &mut copied);
-                pieces.push(piece);
+                flush_copy_buffer(&mut chunks, &mut copy_buffer);
+                chunks.push(chunk);
             } else {
-                copied.extend_from_slice(&piece);
+                copy_buffer.extend_from_slice(&chunk);
             }
         }
     }
-    end_copy(&mut pieces, &mut copied);
-    packed.blocks.extend(Some(pieces).filter(|pieces| !pieces.is_empty()));
-    packed
+    flush_copy_buffer(&mut chunks, &mut copy_buffer);
+    packed_runs.blocks.extend(Some(chunks).filter(|chunks| !chunks.is_empty()));
+    packed_runs
 }
 
 /// Appends data atomically. It saves the lookup of the file if that is known to be stored in blocks.
@@ -144,7 +144,7 @@ mod tests {
         let data = Bytes::from(vec![7; 1 << 20]);
         let PackedRuns { blocks, edits } = pack(&[0, 1, 2].map(|index| (index << 20, data.clone())), MAX_SHARED_BLOCK);
         assert_eq!(edits, [Edit::Block { offset: 0, length: 3 << 20, block: 0, block_offset: 0 }]);
-        assert_eq!(blocks.concat().iter().map(|piece| piece.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 3]);
+        assert_eq!(blocks.concat().iter().map(|chunk| chunk.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 3]);
     }
 
     proptest! {
@@ -155,29 +155,29 @@ mod tests {
             max_length in 1_usize..32,
         ) {
             let mut position = 0;
-            let mut next = 0_u8;
+            let mut next_byte = 0_u8;
             let mut expected = Vec::new();
             let mut runs = Vec::new();
             for (gap, length) in lengths {
                 position += gap;
-                let data: Vec<u8> = (0..length).map(|_| { next = next.wrapping_add(1); next }).collect();
+                let data: Vec<u8> = (0..length).map(|_| { next_byte = next_byte.wrapping_add(1); next_byte }).collect();
                 expected.extend(data.iter().enumerate().map(|(index, byte)| (position + index as u64, *byte)));
                 runs.push((position, Bytes::from(data)));
                 position += length as u64;
             }
             let PackedRuns { blocks, edits } = pack(&runs, max_length);
-            let blocks: Vec<_> = blocks.iter().map(|pieces| pieces.concat()).collect();
+            let blocks: Vec<_> = blocks.iter().map(|chunks| chunks.concat()).collect();
             prop_assert!(blocks.iter().all(|block| !block.is_empty() && block.len() <= max_length));
             let mut actual = Vec::new();
-            let mut used = std::collections::BTreeSet::new();
+            let mut used_blocks = std::collections::BTreeSet::new();
             for edit in edits {
                 let Edit::Block { offset, length, block, block_offset } = edit else { panic!("expected a block edit") };
-                used.insert(block);
+                used_blocks.insert(block);
                 let bytes = &blocks[block][block_offset as usize..(block_offset + length) as usize];
                 actual.extend(bytes.iter().enumerate().map(|(index, byte)| (offset + index as u64, *byte)));
             }
             prop_assert_eq!(actual, expected);
-            prop_assert_eq!(used.len(), blocks.len(), "every block is used");
+            prop_assert_eq!(used_blocks.len(), blocks.len(), "every block is used");
         }
     }
 }

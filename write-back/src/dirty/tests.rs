@@ -26,7 +26,7 @@ enum DirtyDataOp {
     },
 }
 
-fn step() -> impl Strategy<Value = DirtyDataOp> {
+fn any_op() -> impl Strategy<Value = DirtyDataOp> {
     let write = (0..OFFSET_RANGE, proptest::collection::vec(1_u8.., 0..60), any::<bool>());
     prop_oneof![
         6 => write.prop_map(|(offset, data, is_adopted)| DirtyDataOp::Write { offset, data, is_adopted }),
@@ -48,14 +48,14 @@ impl DirtyDataModel {
         self.batches.iter().map(|(_, layer)| layer).chain([&self.runs])
     }
 
-    fn visible(&self) -> Vec<Option<u8>> {
-        let mut visible = vec![None; 300];
+    fn visible_bytes(&self) -> Vec<Option<u8>> {
+        let mut visible_bytes = vec![None; 300];
         for layer in self.layers() {
             for (position, byte) in layer.iter().enumerate() {
-                visible[position] = byte.or(visible[position]);
+                visible_bytes[position] = byte.or(visible_bytes[position]);
             }
         }
-        visible
+        visible_bytes
     }
 
     fn dirty_bytes(&self) -> u64 {
@@ -74,11 +74,11 @@ fn hole_costs(dirty: &DirtyData) -> u64 {
 proptest! {
     /// Checks invariants 1 to 3 against the byte-wise model.
     #[test]
-    fn every_byte_is_the_newest_and_counted_once(steps in proptest::collection::vec(step(), 0..40)) {
+    fn every_byte_is_the_newest_and_counted_once(ops in proptest::collection::vec(any_op(), 0..40)) {
         let mut dirty = DirtyData::default();
         let mut model = DirtyDataModel { runs: vec![None; 300], batches: Vec::new() };
-        for step in steps {
-            match step {
+        for op in ops {
+            match op {
                 DirtyDataOp::Write { offset, data, is_adopted } => {
                     match is_adopted && !data.is_empty() {
                         true => dirty.adopt(offset, data.clone().into()),
@@ -99,8 +99,8 @@ proptest! {
                             model.runs[position as usize].take_if(|byte| *byte == 0);
                             layer[position as usize] = Some(0);
                         }
-                        for adjacent in batch.runs.chunk_by(|(position, run), (next, _)| end_of(*position, run) == *next) {
-                            prop_assert!(adjacent.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
+                        for adjacent_runs in batch.runs.chunk_by(|(position, run), (next, _)| end_of(*position, run) == *next) {
+                            prop_assert!(adjacent_runs.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
                         }
                         for (offset, data) in &batch.runs {
                             for (position, byte) in data.iter().enumerate() {
@@ -114,26 +114,26 @@ proptest! {
                 DirtyDataOp::Release { index } if !model.batches.is_empty() => {
                     let (id, layer) = model.batches.remove(index % model.batches.len());
                     let costs = hole_costs(&dirty);
-                    let freed = dirty.release(id) - (costs - hole_costs(&dirty));
-                    prop_assert_eq!(freed, layer.into_iter().filter(|byte| is_data(*byte)).count() as u64);
+                    let freed_bytes = dirty.release(id) - (costs - hole_costs(&dirty));
+                    prop_assert_eq!(freed_bytes, layer.into_iter().filter(|byte| is_data(*byte)).count() as u64);
                 }
                 DirtyDataOp::Release { .. } => {}
             }
-            let visible = model.visible();
+            let visible_bytes = model.visible_bytes();
             let mut buffer = vec![u8::MAX; 250];
             overlay(&dirty.pieces(10, 250), 10, &mut buffer);
-            let expected: Vec<u8> = visible[10..260].iter().map(|byte| byte.unwrap_or(u8::MAX)).collect();
+            let expected: Vec<u8> = visible_bytes[10..260].iter().map(|byte| byte.unwrap_or(u8::MAX)).collect();
             prop_assert_eq!(buffer, expected);
             let mut has_data = vec![None; 300];
             for (range, is_data) in dirty.changes(10..260) {
                 has_data[range.start as usize..range.end as usize].fill(Some(is_data));
             }
-            prop_assert!((10..260).all(|position| has_data[position] == visible[position].map(|byte| byte != 0)));
+            prop_assert!((10..260).all(|position| has_data[position] == visible_bytes[position].map(|byte| byte != 0)));
             prop_assert_eq!(dirty.bytes(), model.dirty_bytes() + hole_costs(&dirty));
-            let written: Vec<bool> = (0..300).map(|position| model.layers().any(|layer| is_data(layer[position]))).collect();
-            prop_assert_eq!(dirty.end(), written.iter().rposition(|is_written| *is_written).map_or(0, |position| position as u64 + 1));
+            let dirty_mask: Vec<bool> = (0..300).map(|position| model.layers().any(|layer| is_data(layer[position]))).collect();
+            prop_assert_eq!(dirty.end(), dirty_mask.iter().rposition(|is_written| *is_written).map_or(0, |position| position as u64 + 1));
             for (from, to) in [(0, 20), (30, 31), (50, 120)] {
-                prop_assert_eq!(dirty.covers(from as u64, (to - from) as u64), !written[from..to].contains(&false));
+                prop_assert_eq!(dirty.covers(from as u64, (to - from) as u64), !dirty_mask[from..to].contains(&false));
             }
             prop_assert!(dirty.runs.values().all(|run| !run.is_empty()));
         }
