@@ -25,8 +25,9 @@ fn key_prefix(prefix: Option<&Path>) -> Vec<u8> {
 async fn fetch_page(store: &AshlarStore, request: ListKeys) -> Result<(KeyPage, Option<ListKeys>)> {
     let prefix = Path::from(String::from_utf8_lossy(&request.prefix).into_owned());
     let page = store.objects.list(&store.bucket, request.clone()).await.map_err(|error| store_error(&prefix, error))?;
-    let next = page.items.last().filter(|_| page.more).map(|last| ListKeys { after: last.name().to_vec(), ..request });
-    Ok((page, next))
+    let next_request =
+        page.items.last().filter(|_| page.more).map(|last| ListKeys { after: last.name().to_vec(), ..request });
+    Ok((page, next_request))
 }
 
 /// Converts a key or prefix to a location.
@@ -57,12 +58,12 @@ pub(crate) fn objects(
     offset: Option<&Path>,
 ) -> BoxStream<'static, Result<ObjectMeta>> {
     let after = offset.map(|offset| offset.as_ref().as_bytes().to_vec()).unwrap_or_default();
-    let first = ListKeys { prefix: key_prefix(prefix), after, max: MAX_KEYS, ..ListKeys::default() };
-    let pages = stream::try_unfold((store, Some(first)), |(store, next)| async move {
-        let Some(request) = next else { return Ok(None) };
-        let (page, next) = fetch_page(&store, request).await?;
+    let first_request = ListKeys { prefix: key_prefix(prefix), after, max: MAX_KEYS, ..ListKeys::default() };
+    let pages = stream::try_unfold((store, Some(first_request)), |(store, next_request)| async move {
+        let Some(request) = next_request else { return Ok(None) };
+        let (page, next_request) = fetch_page(&store, request).await?;
         let objects = stream::iter(page.items.into_iter().filter_map(item_meta).map(Ok).collect::<Vec<_>>());
-        Ok::<_, object_store::Error>(Some((objects, (store, next))))
+        Ok::<_, object_store::Error>(Some((objects, (store, next_request))))
     });
     pages.try_flatten().boxed()
 }
@@ -102,10 +103,10 @@ impl PaginatedListStore for AshlarStore {
         let max = max_keys.and_then(|max| u32::try_from(max).ok()).unwrap_or(MAX_KEYS).clamp(1, MAX_KEYS);
         let prefix = prefix.unwrap_or_default().into();
         let delimiter = delimiter.unwrap_or_default().as_bytes().to_vec();
-        let (page, next) = fetch_page(self, ListKeys { prefix, delimiter, after, max }).await?;
+        let (page, next_request) = fetch_page(self, ListKeys { prefix, delimiter, after, max }).await?;
         let mut result = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
         append_page(&mut result, page);
-        Ok(PaginatedListResult { result, page_token: next.map(|next| hex::encode(next.after)) })
+        Ok(PaginatedListResult { result, page_token: next_request.map(|next_request| hex::encode(next_request.after)) })
     }
 }
 

@@ -74,9 +74,9 @@ async fn complete(
 ) -> Result<PutResult> {
     if parts.is_empty() {
         // An upload needs at least one part, so an empty object gets an empty part.
-        let empty =
+        let empty_part =
             store_part(store, name, 1, PutPayload::default()).await.map_err(|error| store_error(location, error))?;
-        parts.push((1, empty));
+        parts.push((1, empty_part));
     }
     let completion = Completion {
         etag: etag(name, parts.len()),
@@ -86,8 +86,8 @@ async fn complete(
         condition: None,
         part_list: Vec::new(),
     };
-    let stored = store.objects.complete_upload(name, completion).await.map_err(|error| store_error(location, error))?;
-    Ok(PutResult { e_tag: Some(stored.etag), version: None })
+    let object = store.objects.complete_upload(name, completion).await.map_err(|error| store_error(location, error))?;
+    Ok(PutResult { e_tag: Some(object.etag), version: None })
 }
 
 #[async_trait]
