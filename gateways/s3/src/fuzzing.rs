@@ -18,7 +18,7 @@ use crate::protocol::{document, form as forms, tagging};
 
 const BUCKET: &str = "photos";
 
-fn text(input: &[u8]) -> Option<&str> {
+fn as_utf8(input: &[u8]) -> Option<&str> {
     str::from_utf8(input).ok()
 }
 
@@ -42,7 +42,7 @@ pub fn form(input: &[u8]) -> bool {
 /// Fuzzes the checks of a request head. The first line is the query, and each further line is a header.
 pub fn headers(input: &[u8]) -> bool {
     let mut lines = input.split(|byte| *byte == b'\n');
-    let query = lines.next().and_then(text).unwrap_or_default();
+    let query = lines.next().and_then(as_utf8).unwrap_or_default();
     let mut headers = HeaderMap::new();
     for line in lines {
         let Some(colon) = line.iter().position(|byte| *byte == b':') else { continue };
@@ -78,7 +78,8 @@ pub fn part_list(input: &[u8]) -> bool {
 /// Fuzzes the JSON text of a policy.
 pub fn policy(input: &[u8]) -> bool {
     let user = |name: &str| (name == "ann").then_some(7);
-    let Some(Ok((record, policy))) = text(input).map(|text| PolicyRecord::create(text.to_owned(), BUCKET, user)) else {
+    let Some(Ok((record, policy))) = as_utf8(input).map(|text| PolicyRecord::create(text.to_owned(), BUCKET, user))
+    else {
         return false;
     };
     decide(&policy);
@@ -121,11 +122,11 @@ fn decide(policy: &Policy) {
 
 /// Fuzzes tags, given as a query string or as XML. They are always stored as a query string.
 pub fn tags(input: &[u8]) -> bool {
-    let Some(Ok(tags)) = text(input).map(|text| put::tags(Some(text))) else { return false };
-    for (_, stored) in tags {
-        let stored = String::from_utf8(stored).expect("the query is UTF-8");
-        let parsed = tagging::parse(&stored).expect("stored tags are valid");
-        assert_eq!(tagging::query(&parsed), stored.as_bytes());
+    let Some(Ok(tags)) = as_utf8(input).map(|text| put::tags(Some(text))) else { return false };
+    for (_, query) in tags {
+        let query = String::from_utf8(query).expect("the query is UTF-8");
+        let parsed_tags = tagging::parse(&query).expect("stored tags are valid");
+        assert_eq!(tagging::query(&parsed_tags), query.as_bytes());
     }
     true
 }

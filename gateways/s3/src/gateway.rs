@@ -80,23 +80,23 @@ impl S3Gateway {
     pub async fn start(settings: S3Settings, config: client::Config) -> Result<Self, Error> {
         settings.check()?;
         let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
-        let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: access_log(&settings)? });
-        let sealing = SealingKey::load(&settings.secrets_key)?;
+        let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: open_access_log(&settings)? });
+        let sealing_key = SealingKey::load(&settings.secrets_key)?;
         let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
         let host = config.host.clone();
         let client = Client::connect(client::Config { user: superuser, ..config }).await?;
         let root = ensure_root(&client, &settings.root).await?;
-        let identities = Identities::new(client.clone(), sealing.clone());
+        let identities = Identities::new(client.clone(), sealing_key.clone());
         let buckets = Buckets::new(client.clone());
         let region = settings.region.clone();
         let md5_etags = settings.md5_etags;
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags };
-        let access = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };
-        let lenient = LenientRoute(service(context.clone(), access.clone(), &settings)?.build());
-        let mut service = service(context, access, &settings)?;
-        service.set_route(lenient);
+        let authorizer = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };
+        let lenient_route = LenientRoute(service_builder(context.clone(), authorizer.clone(), &settings)?.build());
+        let mut service = service_builder(context, authorizer, &settings)?;
+        service.set_route(lenient_route);
         let service = service.build();
-        let preflight = CorsHandler { buckets, domains: domains(&settings)? };
+        let preflight = CorsHandler { buckets, domains: parse_domains(&settings)? };
         let listener = TcpListener::bind(settings.listen)
             .await
             .map_err(|error| Error::Listen { address: settings.listen, error })?;
@@ -113,7 +113,7 @@ impl S3Gateway {
         };
         info!(%address, tls = certificate.is_some(), "S3 gateway started");
         let server_task = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
-        let check = self_check::run(client.clone(), sealing, format!("the S3 gateway on {host} ({address})"));
+        let check = self_check::run(client.clone(), sealing_key, format!("the S3 gateway on {host} ({address})"));
         tokio::spawn(stop.clone().run_until_cancelled_owned(check));
         Ok(Self { address, certificate, stop, server_task, client })
     }
@@ -156,7 +156,11 @@ async fn ensure_root(client: &Client, root: &str) -> Result<Path, Error> {
     Ok(path)
 }
 
-fn service(context: OperationContext, access: S3Authorizer, settings: &S3Settings) -> Result<S3ServiceBuilder, Error> {
+fn service_builder(
+    context: OperationContext,
+    authorizer: S3Authorizer,
+    settings: &S3Settings,
+) -> Result<S3ServiceBuilder, Error> {
     let mut config = S3Config::default();
     config.xml_max_body_size = document::MAX_LENGTH;
     config.aws_chunked_stream_max_chunk_size = MAX_CHUNK_SIZE;
@@ -170,15 +174,15 @@ fn service(context: OperationContext, access: S3Authorizer, settings: &S3Setting
     config.unsigned_amz_header_allowlist = vec![signature::DATE.to_owned()];
     let mut builder = S3ServiceBuilder::new(context);
     builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
-    builder.set_auth(access.identities.clone());
-    builder.set_access(access);
-    if let Some(domains) = domains(settings)? {
+    builder.set_auth(authorizer.identities.clone());
+    builder.set_access(authorizer);
+    if let Some(domains) = parse_domains(settings)? {
         builder.set_host(domains);
     }
     Ok(builder)
 }
 
-fn domains(settings: &S3Settings) -> Result<Option<MultiDomain>, Error> {
+fn parse_domains(settings: &S3Settings) -> Result<Option<MultiDomain>, Error> {
     if settings.domains.is_empty() {
         return Ok(None);
     }
@@ -186,10 +190,10 @@ fn domains(settings: &S3Settings) -> Result<Option<MultiDomain>, Error> {
     domains.map(Some).map_err(|error| Error::Domain(settings.domains.clone(), error.to_string()))
 }
 
-fn access_log(settings: &S3Settings) -> Result<Option<AccessLog>, Error> {
+fn open_access_log(settings: &S3Settings) -> Result<Option<AccessLog>, Error> {
     let Some(path) = &settings.access_log else { return Ok(None) };
-    let opened = AccessLog::open(path.clone());
-    opened.map(Some).map_err(|error| Error::AccessLog { path: path.display().to_string(), error })
+    let result = AccessLog::open(path.clone());
+    result.map(Some).map_err(|error| Error::AccessLog { path: path.display().to_string(), error })
 }
 
 /// Returns a random prefix that keeps request ids unique across restarts.

@@ -71,15 +71,15 @@ fn caller_of<T>(request: &S3Request<T>) -> S3Result<S3Caller> {
 #[async_trait::async_trait]
 impl S3 for OperationContext {
     async fn create_bucket(&self, request: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
-        let created = bucket::create(&caller_of(&request)?, &self.root, &self.region, &request.input).await;
+        let result = bucket::create(&caller_of(&request)?, &self.root, &self.region, &request.input).await;
         self.buckets.invalidate(&request.input.bucket);
-        created.map(S3Response::new)
+        result.map(S3Response::new)
     }
 
     async fn delete_bucket(&self, request: S3Request<DeleteBucketInput>) -> S3Result<S3Response<DeleteBucketOutput>> {
-        let deleted = bucket::delete(&caller_of(&request)?, &request.input).await;
+        let result = bucket::delete(&caller_of(&request)?, &request.input).await;
         self.buckets.invalidate(&request.input.bucket);
-        deleted?;
+        result?;
         Ok(S3Response::new(DeleteBucketOutput {}))
     }
 
@@ -366,15 +366,15 @@ impl S3 for OperationContext {
 
     async fn put_bucket_acl(&self, request: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
         let input = &request.input;
-        let requested = (acl_headers!(input), input.access_control_policy.as_ref());
-        acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, requested).await?;
+        let requested_acl = (acl_headers!(input), input.access_control_policy.as_ref());
+        acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, requested_acl).await?;
         Ok(S3Response::new(PutBucketAclOutput {}))
     }
 
     async fn put_object_acl(&self, request: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
         let input = &request.input;
-        let requested = (acl_headers!(input), input.access_control_policy.as_ref());
-        acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, requested).await?;
+        let requested_acl = (acl_headers!(input), input.access_control_policy.as_ref());
+        acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, requested_acl).await?;
         Ok(S3Response::new(PutObjectAclOutput::default()))
     }
 

@@ -71,8 +71,8 @@ struct AccessRequest {
 impl S3Caller {
     /// Authorizes further actions of the same request on `key`, and returns the principal that performs them.
     pub(crate) async fn authorize(&self, actions: &[String], bucket: &str, key: &str) -> S3Result<Self> {
-        let cached = self.access.buckets.find(bucket).await?;
-        AccessRequest::caller(&self.access, &cached, actions, (bucket, Some(key))).await
+        let cached_bucket = self.access.buckets.find(bucket).await?;
+        AccessRequest::caller(&self.access, &cached_bucket, actions, (bucket, Some(key))).await
     }
 
     /// Returns a caller whose further decisions concern a version other than the one in the request's query.
@@ -85,14 +85,14 @@ impl S3Caller {
 
     /// Returns whether another operation on an object would be authorized as the same user.
     pub(crate) async fn is_also_authorized(&self, operation: &str, bucket: &str, key: &str) -> bool {
-        let other = self.authorize(&actions(operation, ActionModifiers::default()), bucket, key).await;
-        other.is_ok_and(|other| other.user.uid == self.user.uid)
+        let caller = self.authorize(&actions(operation, ActionModifiers::default()), bucket, key).await;
+        caller.is_ok_and(|caller| caller.user.uid == self.user.uid)
     }
 
     /// Returns a copy with additional facts, such as those that are known only from the request body.
-    fn with_facts(&self, add: impl FnOnce(&mut RequestFacts)) -> Self {
+    fn with_facts(&self, update: impl FnOnce(&mut RequestFacts)) -> Self {
         let mut access = (*self.access).clone();
-        add(&mut access.facts);
+        update(&mut access.facts);
         Self { access: Arc::new(access), ..self.clone() }
     }
 
@@ -101,31 +101,31 @@ impl S3Caller {
     }
 
     /// Fails with `ServiceUnavailable` if the object was replaced after the request was authorized.
-    pub(crate) fn check_not_replaced(&self, found: &Found) -> S3Result<()> {
+    pub(crate) fn check_not_replaced(&self, object: &Found) -> S3Result<()> {
         match self.authorized_inode {
             // Clients retry on this error.
-            Some(inode) if inode != found.attributes.inode => Err(S3Error::new(S3ErrorCode::ServiceUnavailable)),
+            Some(inode) if inode != object.attributes.inode => Err(S3Error::new(S3ErrorCode::ServiceUnavailable)),
             Some(_) | None => Ok(()),
         }
     }
 
     /// Validates the ACL requested for a new object against the bucket's settings, and returns it.
-    pub(crate) async fn check_acl(&self, bucket: &str, requested: acl::RequestedAcl<'_>) -> S3Result<CannedAcl> {
-        if requested == acl::RequestedAcl::default() {
+    pub(crate) async fn check_acl(&self, bucket: &str, requested_acl: acl::RequestedAcl<'_>) -> S3Result<CannedAcl> {
+        if requested_acl == acl::RequestedAcl::default() {
             return Ok(CannedAcl::Owner);
         }
         let bucket = self.access.buckets.find(bucket).await?;
-        let canned_acl = requested.check(bucket.ownership)?;
+        let canned_acl = requested_acl.check(bucket.ownership)?;
         bucket.check_acl_allowed(canned_acl)?;
         Ok(canned_acl)
     }
 
     /// Sets the ACL of a newly stored object, which is private until then.
-    pub(crate) async fn set_new_acl(&self, canned_acl: CannedAcl, stored: InodeId) -> S3Result<()> {
+    pub(crate) async fn set_new_acl(&self, canned_acl: CannedAcl, inode: InodeId) -> S3Result<()> {
         match canned_acl {
             CannedAcl::Owner => Ok(()),
             CannedAcl::Users | CannedAcl::Everyone => {
-                canned_acl.store(&self.access.buckets.superuser().objects(), stored).await
+                canned_acl.store(&self.access.buckets.superuser().objects(), inode).await
             }
         }
     }
@@ -178,12 +178,12 @@ impl AccessRequest {
             }
             Some(_) | None => None,
         };
-        let tags = object.as_ref().map(|found| tagging::pairs(&String::from_utf8_lossy(&found.tags)));
+        let tags = object.as_ref().map(|object| tagging::pairs(&String::from_utf8_lossy(&object.tags)));
         // As in S3, existing tags are ignored for actions that replace or delete the object.
         let write_actions = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
         let tags = tags.filter(|_| !actions.iter().any(|action| write_actions.contains(&action.as_str())));
         let facts = RequestFacts { tags: tags.unwrap_or_default(), ..access.facts.clone() };
-        let object = object.map(|found| found.attributes.inode);
+        let object = object.map(|object| object.attributes.inode);
         let decision = access.decide(bucket, actions, &resource, &facts);
         if decision == PolicyDecision::Denied {
             return Err(S3Error::new(S3ErrorCode::AccessDenied));
@@ -225,7 +225,7 @@ impl AccessRequest {
         let parameter = self.facts.query.iter().find(|(name, _)| name == VERSION_ID);
         let Ok(version) = version::parse(parameter.map(|(_, version)| version.as_str())) else { return Ok(None) };
         match self.buckets.superuser().objects().head_version(bucket, key.as_bytes(), version, false).await {
-            Ok(found) => Ok(found.value),
+            Ok(lookup) => Ok(lookup.value),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => Ok(None),
             Err(error) => Err(failure::to_s3(error)),
         }
@@ -274,17 +274,17 @@ impl S3Access for S3Authorizer {
     }
 
     async fn copy_object(&self, request: &mut S3Request<CopyObjectInput>) -> S3Result<()> {
-        let expected = request.input.expected_source_bucket_owner.clone();
+        let expected_owner = request.input.expected_source_bucket_owner.clone();
         let source = request.input.copy_source.clone();
-        let reader = source_reader(request, &source, expected.as_deref()).await?;
+        let reader = source_reader(request, &source, expected_owner.as_deref()).await?;
         request.extensions.insert(reader);
         Ok(())
     }
 
     async fn upload_part_copy(&self, request: &mut S3Request<UploadPartCopyInput>) -> S3Result<()> {
-        let expected = request.input.expected_source_bucket_owner.clone();
+        let expected_owner = request.input.expected_source_bucket_owner.clone();
         let source = request.input.copy_source.clone();
-        let reader = source_reader(request, &source, expected.as_deref()).await?;
+        let reader = source_reader(request, &source, expected_owner.as_deref()).await?;
         request.extensions.insert(reader);
         Ok(())
     }
@@ -372,7 +372,7 @@ fn require_same_user(first: &S3Caller, second: &S3Caller) -> S3Result<()> {
 async fn source_reader<T>(
     request: &S3Request<T>,
     source: &CopySource,
-    expected: Option<&str>,
+    expected_owner: Option<&str>,
 ) -> S3Result<SourceReader> {
     let caller = caller_of(request)?;
     let (bucket, key, version) = match source {
@@ -380,23 +380,23 @@ async fn source_reader<T>(
         CopySource::AccessPoint { .. } => return Err(not_implemented("an access point")),
         CopySource::Outpost { .. } => return Err(not_implemented("an outpost")),
     };
-    if let Some(expected) = expected {
-        check_owner(&*caller.access.buckets.find(bucket).await?, expected)?;
+    if let Some(expected_owner) = expected_owner {
+        check_owner(&*caller.access.buckets.find(bucket).await?, expected_owner)?;
     }
     let version = version.as_deref().filter(|version| !version.is_empty());
     let modifiers = ActionModifiers { version: version.is_some(), ..ActionModifiers::default() };
     caller.for_version(version).authorize(&actions("GetObject", modifiers), bucket, key).await.map(SourceReader)
 }
 
-fn check_owner(bucket: &CachedBucket, expected: &str) -> S3Result<()> {
-    if expected.parse() == Ok(bucket.owner.uid) { Ok(()) } else { Err(S3Error::new(S3ErrorCode::AccessDenied)) }
+fn check_owner(bucket: &CachedBucket, expected_owner: &str) -> S3Result<()> {
+    if expected_owner.parse() == Ok(bucket.owner.uid) { Ok(()) } else { Err(S3Error::new(S3ErrorCode::AccessDenied)) }
 }
 
 impl S3Authorizer {
     async fn caller(&self, context: &mut S3AccessContext<'_>) -> S3Result<S3Caller> {
-        let verified =
-            context.extensions_mut().get::<VerifiedSigner>().and_then(|verified| verified.access_key.clone());
-        let access_key = context.credentials().map(|credentials| credentials.access_key.clone()).or(verified);
+        let verified_key =
+            context.extensions_mut().get::<VerifiedSigner>().and_then(|signer| signer.access_key.clone());
+        let access_key = context.credentials().map(|credentials| credentials.access_key.clone()).or(verified_key);
         let identity = match access_key {
             Some(access_key) => Some(self.identities.find(&access_key).await?),
             None => None,
@@ -407,10 +407,10 @@ impl S3Authorizer {
         let mut facts = facts(context, peer.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))?);
         facts.user = identity.as_ref().and_then(|identity| identity.name.clone());
         if identity.is_some() {
-            let verified =
-                context.extensions_mut().get::<VerifiedSigner>().and_then(|verified| verified.signature.clone());
+            let verified_signature =
+                context.extensions_mut().get::<VerifiedSigner>().and_then(|signer| signer.signature.clone());
             let from_request = || signature::signature(context.headers(), context.uri(), facts.now);
-            facts.signature = Some(verified.unwrap_or_else(from_request));
+            facts.signature = Some(verified_signature.unwrap_or_else(from_request));
         }
         let access = Arc::new(AccessRequest { buckets: self.buckets.clone(), identity, facts });
         let operation = context.s3_op().name();
@@ -420,8 +420,8 @@ impl S3Authorizer {
         };
         let bucket = self.buckets.find(name).await?;
         details.lock().owner = Some(bucket.owner.uid);
-        if let Some(expected) = context.headers().get(EXPECTED_OWNER) {
-            check_owner(&bucket, &String::from_utf8_lossy(expected.as_bytes()))?;
+        if let Some(expected_owner) = context.headers().get(EXPECTED_OWNER) {
+            check_owner(&bucket, &String::from_utf8_lossy(expected_owner.as_bytes()))?;
         }
         if matches!(operation, "DeleteObjects" | "PutObjectTagging") && matches!(bucket.policy, BucketPolicy::Absent) {
             // Only a policy can allow an anonymous request.

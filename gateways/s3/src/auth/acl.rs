@@ -89,23 +89,23 @@ impl CannedAcl {
 
     /// Returns the canned ACL that has exactly the grants of `policy`, or `None` if there is none.
     pub(crate) fn from_policy(policy: &AccessControlPolicy, uid: u32) -> Option<Self> {
-        let requested = policy.grants.as_deref()?;
+        let requested_grants = policy.grants.as_deref()?;
         let is_same_grant = |candidate: &Grant, other: &Grant| {
             let grantee = |grant: &Grant| grant.grantee.clone().map(|grantee| (grantee.id, grantee.uri));
             candidate.permission == other.permission && grantee(candidate) == grantee(other)
         };
         [Self::Owner, Self::Users, Self::Everyone].into_iter().find(|canned_acl| {
             let grants = canned_acl.grants(uid);
-            grants.len() == requested.len()
-                && grants.iter().all(|grant| requested.iter().any(|candidate| is_same_grant(candidate, grant)))
+            grants.len() == requested_grants.len()
+                && grants.iter().all(|grant| requested_grants.iter().any(|candidate| is_same_grant(candidate, grant)))
         })
     }
 
     /// Loads the ACL of an inode. `objects` must act as the superuser.
     pub(crate) async fn load(objects: &Objects, inode: InodeId) -> S3Result<Self> {
-        let stored = objects.attribute(inode, ACL_XATTR).await.map_err(failure::to_s3)?;
+        let xattr = objects.attribute(inode, ACL_XATTR).await.map_err(failure::to_s3)?;
         // An unparsable value is treated as private.
-        Ok(stored.and_then(|name| Self::from_name(str::from_utf8(&name).ok()?)).unwrap_or(Self::Owner))
+        Ok(xattr.and_then(|name| Self::from_name(str::from_utf8(&name).ok()?)).unwrap_or(Self::Owner))
     }
 
     pub(crate) async fn store(self, objects: &Objects, inode: InodeId) -> S3Result<()> {
@@ -147,8 +147,8 @@ impl OwnershipMode {
     }
 
     pub(crate) async fn load(objects: &Objects, bucket: InodeId) -> S3Result<Self> {
-        let stored = objects.attribute(bucket, OWNERSHIP_XATTR).await.map_err(failure::to_s3)?;
-        Ok(match stored.as_deref() {
+        let xattr = objects.attribute(bucket, OWNERSHIP_XATTR).await.map_err(failure::to_s3)?;
+        Ok(match xattr.as_deref() {
             Some(b"") => Self::Removed,
             Some(name) => str::from_utf8(name).ok().and_then(Self::from_name).unwrap_or_default(),
             None => Self::default(),
@@ -196,9 +196,9 @@ mod tests {
             assert_eq!(CannedAcl::from_policy(&policy(grants), 7), Some(canned_acl));
             assert_eq!(CannedAcl::from_policy(&policy(canned_acl.grants(8)), 7), None);
         }
-        let both = [CannedAcl::Users.grants(7), CannedAcl::Everyone.grants(7)].concat();
+        let combined_grants = [CannedAcl::Users.grants(7), CannedAcl::Everyone.grants(7)].concat();
         assert_eq!(
-            [CannedAcl::from_policy(&policy(both), 7), CannedAcl::from_policy(&policy(Vec::new()), 7)],
+            [CannedAcl::from_policy(&policy(combined_grants), 7), CannedAcl::from_policy(&policy(Vec::new()), 7)],
             [None, None]
         );
     }

@@ -58,14 +58,14 @@ pub(crate) enum BucketPolicy {
 impl CachedBucket {
     /// Returns whether the policy is public and the public access block therefore disables its grants.
     pub(crate) fn is_restricted(&self) -> bool {
-        let restricts = self.block.is_some_and(|block| block.restrict_public_buckets);
-        restricts && matches!(&self.policy, BucketPolicy::Known { policy, .. } if policy.is_public())
+        let restricts_public = self.block.is_some_and(|block| block.restrict_public_buckets);
+        restricts_public && matches!(&self.policy, BucketPolicy::Known { policy, .. } if policy.is_public())
     }
 
     /// Returns whether the ACLs of the bucket and of its objects can grant access.
     pub(crate) fn acls_enabled(&self) -> bool {
-        let ignored = self.block.is_some_and(|block| block.ignore_public_acls || block.restrict_public_buckets);
-        self.ownership != OwnershipMode::Enforced && !ignored
+        let ignores_acls = self.block.is_some_and(|block| block.ignore_public_acls || block.restrict_public_buckets);
+        self.ownership != OwnershipMode::Enforced && !ignores_acls
     }
 
     /// Fails with `AccessDenied` if the ACL is not private and the bucket blocks public ACLs.
@@ -122,8 +122,8 @@ impl Buckets {
 
     /// Returns a bucket, from the cache if its entry is younger than [`CACHE_TTL`].
     pub(crate) async fn find(&self, name: &str) -> S3Result<Arc<CachedBucket>> {
-        let cached = self.cache().buckets.get(name).filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL).cloned();
-        match cached {
+        let entry = self.cache().buckets.get(name).filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL).cloned();
+        match entry {
             Some((_, bucket)) => Ok(bucket),
             None => self.look_up(name).await,
         }
@@ -134,15 +134,15 @@ impl Buckets {
         let fetched_at = Instant::now();
         let invalidations = self.cache().invalidations;
         let superuser = self.0.client.objects();
-        let BucketDetails { bucket: found, versioning, lifecycle, .. } =
+        let BucketDetails { bucket: info, versioning, lifecycle, .. } =
             superuser.bucket_details(name).await.map_err(failure::to_s3)?;
-        let inode = found.attributes.inode;
-        let (ownership, canned_acl) = if found.attributes.no_xattrs {
+        let inode = info.attributes.inode;
+        let (ownership, canned_acl) = if info.attributes.no_xattrs {
             (OwnershipMode::default(), CannedAcl::Owner)
         } else {
             tokio::try_join!(OwnershipMode::load(&superuser, inode), CannedAcl::load(&superuser, inode))?
         };
-        let owner = User { uid: found.attributes.uid, gid: found.attributes.gid, groups: Vec::new() };
+        let owner = User { uid: info.attributes.uid, gid: info.attributes.gid, groups: Vec::new() };
         let mut bucket = CachedBucket {
             inode,
             objects: self.objects_of(owner.clone()),
@@ -155,7 +155,7 @@ impl Buckets {
             is_versioned: versioning.is_some(),
             lifecycle,
         };
-        for (setting, value) in found.settings {
+        for (setting, value) in info.settings {
             bucket.apply_setting(name, setting, &value);
         }
         let bucket = Arc::new(bucket);
@@ -189,18 +189,18 @@ impl CachedBucket {
         };
         match setting {
             BucketSetting::Policy => {
-                let decoded = PolicyRecord::decode(value).and_then(|record| {
+                let bucket_policy = PolicyRecord::decode(value).and_then(|record| {
                     let policy = record.policy(name).ok()?;
                     Some(BucketPolicy::Known { record, policy })
                 });
-                self.policy = decoded.unwrap_or_else(|| {
+                self.policy = bucket_policy.unwrap_or_else(|| {
                     log_unreadable("policy");
                     BucketPolicy::Unreadable
                 });
             }
             BucketSetting::PublicAccessBlock => {
-                let decoded = PublicAccessBlock::decode(value);
-                self.block = decoded.or_else(|| {
+                let access_block = PublicAccessBlock::decode(value);
+                self.block = access_block.or_else(|| {
                     log_unreadable("public access block");
                     Some(PublicAccessBlock::ALL)
                 });

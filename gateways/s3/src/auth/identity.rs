@@ -46,7 +46,7 @@ pub(crate) struct Identities(Arc<IdentityState>);
 struct IdentityState {
     /// A client that acts as the superuser.
     client: Client,
-    sealing: SealingKey,
+    sealing_key: SealingKey,
     cache: Mutex<HashMap<String, CachedKey>>,
 }
 
@@ -57,8 +57,8 @@ impl fmt::Debug for Identities {
 }
 
 impl Identities {
-    pub(crate) fn new(client: Client, sealing: SealingKey) -> Self {
-        Self(Arc::new(IdentityState { client, sealing, cache: Mutex::default() }))
+    pub(crate) fn new(client: Client, sealing_key: SealingKey) -> Self {
+        Self(Arc::new(IdentityState { client, sealing_key, cache: Mutex::default() }))
     }
 
     /// Returns the user of an access key. Fails with `InvalidAccessKeyId` if the key is unknown or disabled.
@@ -67,8 +67,8 @@ impl Identities {
     }
 
     async fn look_up(&self, id: &str) -> S3Result<(SecretKey, KeyIdentity)> {
-        if let Some(found) = self.cached(id) {
-            return Ok(found);
+        if let Some(credentials) = self.get_cached(id) {
+            return Ok(credentials);
         }
         let key = self.0.client.objects().access_key(id).await.map_err(|error| match error.code() {
             Code::NotFound | Code::InvalidArgument => S3Error::new(S3ErrorCode::InvalidAccessKeyId),
@@ -79,7 +79,7 @@ impl Identities {
             return Err(S3Error::new(S3ErrorCode::InvalidAccessKeyId));
         }
         let ttl = if key.name.is_some() { USER_KEY_TTL } else { KEY_TTL };
-        let secret = self.0.sealing.open(id, &key.sealed).map_err(|error| {
+        let secret = self.0.sealing_key.open(id, &key.sealed).map_err(|error| {
             tracing::error!(access_key = id, %error, "cannot decrypt a secret");
             S3Error::new(S3ErrorCode::InternalError)
         })?;
@@ -90,15 +90,15 @@ impl Identities {
         if cache.len() >= CACHE_CAPACITY {
             cache.clear();
         }
-        let cached = CachedKey { secret: secret.clone(), identity: identity.clone(), expires_at: Instant::now() + ttl };
-        cache.insert(id.to_owned(), cached);
+        let entry = CachedKey { secret: secret.clone(), identity: identity.clone(), expires_at: Instant::now() + ttl };
+        cache.insert(id.to_owned(), entry);
         Ok((secret, identity))
     }
 
-    fn cached(&self, id: &str) -> Option<(SecretKey, KeyIdentity)> {
+    fn get_cached(&self, id: &str) -> Option<(SecretKey, KeyIdentity)> {
         let cache = self.0.cache.lock();
-        let found = cache.get(id).filter(|entry| Instant::now() < entry.expires_at)?;
-        Some((found.secret.clone(), found.identity.clone()))
+        let cached_key = cache.get(id).filter(|entry| Instant::now() < entry.expires_at)?;
+        Some((cached_key.secret.clone(), cached_key.identity.clone()))
     }
 }
 

@@ -22,7 +22,7 @@ const DIGEST: &str = "x-amz-content-sha256";
 /// `x-amz-date` from `Date`.
 pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
     let Some(value) = headers.get(AUTHORIZATION) else { return Ok(()) };
-    let value = value.to_str().map_err(|_| unsupported())?;
+    let value = value.to_str().map_err(|_| unsupported_auth_error())?;
     if value.trim().is_empty() {
         headers.remove(AUTHORIZATION);
         return Ok(());
@@ -33,7 +33,7 @@ pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
             let message = "Signature Version 2 is not supported in headers. Please use AWS4-HMAC-SHA256.";
             return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
         }
-        Some(_) | None => return Err(unsupported()),
+        Some(_) | None => return Err(unsupported_auth_error()),
     }
     match AuthorizationV4::parse(value) {
         Ok(_) | Err(ParseAuthorizationError::InvalidSignature) => {}
@@ -44,7 +44,7 @@ pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
         }
     }
     if !headers.contains_key(DATE)
-        && let Some(date) = headers.get(http::header::DATE).and_then(amz_date)
+        && let Some(date) = headers.get(http::header::DATE).and_then(to_amz_date)
     {
         headers.insert(DATE, date);
     }
@@ -85,7 +85,7 @@ pub(crate) fn age(date: Option<&str>, now: f64) -> Option<f64> {
 }
 
 /// Converts a `Date` header to the format of `x-amz-date`, the only header in which `s3s` looks for the time.
-fn amz_date(value: &HeaderValue) -> Option<HeaderValue> {
+fn to_amz_date(value: &HeaderValue) -> Option<HeaderValue> {
     let date = value.to_str().ok()?;
     if AmzDate::parse(date).is_ok() {
         return Some(value.clone());
@@ -95,7 +95,7 @@ fn amz_date(value: &HeaderValue) -> Option<HeaderValue> {
     HeaderValue::from_str(&timestamp.fmt_iso8601()).ok()
 }
 
-fn unsupported() -> S3Error {
+fn unsupported_auth_error() -> S3Error {
     let mut error = failure::invalid("Unsupported Authorization Type");
     error.set_status_code(StatusCode::BAD_REQUEST);
     error

@@ -66,10 +66,10 @@ pub(crate) fn check(query: Option<&str>, headers: &mut HeaderMap, now: SystemTim
 }
 
 fn is_signed(name: &str) -> bool {
-    let text = |query: &[(String, String)]| {
+    let string_to_sign = |query: &[(String, String)]| {
         s3s_sigv2::create_string_to_sign(Mode::PresignedUrl, "GET", "/", Some(query), &[], None)
     };
-    text(&[(name.to_owned(), "value".to_owned())]) != text(&[])
+    string_to_sign(&[(name.to_owned(), "value".to_owned())]) != string_to_sign(&[])
 }
 
 #[cfg(test)]
@@ -106,15 +106,15 @@ mod tests {
     #[test]
     fn unsigned_parameters_are_rejected() {
         let url = "AWSAccessKeyId=K&Signature=s&Expires=1";
-        for valid in
+        for parameters in
             ["", "&versionId=null&response-content-type=a%2Fb", "&prefix=a&marker=b", "&uploadId=1&partNumber=2"]
         {
-            assert!(check(Some(&format!("{url}{valid}"))).is_ok(), "{valid}");
+            assert!(check(Some(&format!("{url}{parameters}"))).is_ok(), "{parameters}");
         }
-        for uncovered in
+        for unsigned_parameters in
             ["&x-id=DeleteObject", "&publicAccessBlock", "&renameObject=", "&%78-id=PutObjectAcl", "&acl&acl"]
         {
-            assert!(check(Some(&format!("{url}{uncovered}"))).is_err(), "{uncovered}");
+            assert!(check(Some(&format!("{url}{unsigned_parameters}"))).is_err(), "{unsigned_parameters}");
         }
         assert!(check(Some("x-id=GetObject&X-Amz-Signature=s")).is_ok() && check(None).is_ok());
     }

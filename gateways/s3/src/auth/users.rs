@@ -23,11 +23,11 @@ impl ResolvedUsers {
         if self.0.contains_key(name) {
             return Ok(false);
         }
-        let found = accounts::resolve(client, name, Precedence::Cluster).await.map_err(|error| match error {
+        let account = accounts::resolve(client, name, Precedence::Cluster).await.map_err(|error| match error {
             ResolveError::Cluster(error) => failure::to_s3(error),
             ResolveError::Host { .. } => S3Error::with_message(S3ErrorCode::ServiceUnavailable, error.to_string()),
         })?;
-        self.0.insert(name.to_owned(), found.map(|found| found.into_user().uid));
+        self.0.insert(name.to_owned(), account.map(|account| account.into_user().uid));
         Ok(true)
     }
 }

@@ -56,8 +56,7 @@ impl AccessLogEntry {
             Some(text) if !text.is_empty() => format!("\"{}\"", escape_quoted(text)),
             Some(_) | None => ABSENT.to_owned(),
         };
-        let number =
-            |number: Option<u64>| number.filter(|number| *number > 0).map_or(ABSENT.to_owned(), |n| n.to_string());
+        let count = |count: Option<u64>| count.filter(|count| *count > 0).map_or(ABSENT.to_owned(), |n| n.to_string());
         let fields = [
             unquoted(self.owner.as_deref()),
             unquoted(self.bucket.as_deref()),
@@ -70,8 +69,8 @@ impl AccessLogEntry {
             quoted(Some(&self.request)),
             self.status.to_string(),
             unquoted(self.error.as_deref()),
-            number(Some(self.sent)),
-            number(self.object_size),
+            count(Some(self.sent)),
+            count(self.object_size),
             self.total.as_millis().to_string(),
             self.turn_around.as_millis().to_string(),
             quoted(self.referer.as_deref()),
@@ -169,9 +168,11 @@ impl AccessLogFile {
 
     /// Reopens the file if its path has been removed or refers to another file.
     fn reopen_if_rotated(&mut self) -> io::Result<()> {
-        let current = self.file.metadata()?;
+        let file_metadata = self.file.metadata()?;
         let is_same_file = match std::fs::metadata(&self.path) {
-            Ok(at_path) => (at_path.dev(), at_path.ino()) == (current.dev(), current.ino()),
+            Ok(path_metadata) => {
+                (path_metadata.dev(), path_metadata.ino()) == (file_metadata.dev(), file_metadata.ino())
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
@@ -187,12 +188,12 @@ fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o640).open(path)
 }
 
-fn write(mut target: AccessLogFile, lines: &Receiver<String>) {
-    while let Ok(first) = lines.recv() {
-        let mut batch = first;
+fn write(mut log_file: AccessLogFile, lines: &Receiver<String>) {
+    while let Ok(first_line) = lines.recv() {
+        let mut batch = first_line;
         batch.extend(lines.try_iter().take(QUEUE_CAPACITY));
-        if let Err(error) = target.reopen_if_rotated().and_then(|()| target.file.write_all(batch.as_bytes())) {
-            tracing::error!(path = %target.path.display(), %error, "access log lines lost");
+        if let Err(error) = log_file.reopen_if_rotated().and_then(|()| log_file.file.write_all(batch.as_bytes())) {
+            tracing::error!(path = %log_file.path.display(), %error, "access log lines lost");
         }
     }
 }
@@ -243,16 +244,16 @@ mod tests {
     fn log_is_reopened_after_rotation() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("access.log");
-        let moved = dir.path().join("access.log.1");
+        let rotated_path = dir.path().join("access.log.1");
         let log = AccessLog::open(path.clone()).expect("opened");
         assert!(log.write(&entry()));
         drop(log);
         let log = AccessLog::open(path.clone()).expect("reopened");
-        std::fs::rename(&path, &moved).expect("moved");
+        std::fs::rename(&path, &rotated_path).expect("the log is renamed");
         assert!(log.write(&AccessLogEntry { status: 200, ..entry() }));
         drop(log);
         let lines = |path: &Path| std::fs::read_to_string(path).expect("the log is readable").lines().count();
-        assert_eq!([lines(&moved), lines(&path)], [1, 1]);
+        assert_eq!([lines(&rotated_path), lines(&path)], [1, 1]);
         assert!(AccessLog::open(dir.path().join("no/such/dir")).is_err());
     }
 }

@@ -37,7 +37,7 @@ struct UnreadBody<B> {
     /// Whether the body was polled, which sends `100 Continue`.
     was_polled: bool,
     /// Whether reading failed before the end of the body.
-    broken: bool,
+    has_failed: bool,
 }
 
 /// A body that passes its unread remainder to a [`BodyDrainer`] when it is dropped.
@@ -51,22 +51,23 @@ pub(crate) fn make_drainable<B: Body<Data = Bytes> + Unpin>(
 ) -> (Request<DrainableBody<B>>, BodyDrainer<B>) {
     let slot = Arc::default();
     let version = request.version();
-    let expects = request.headers().get(EXPECT);
-    let expects_continue = expects.is_some_and(|expects| expects.as_bytes().eq_ignore_ascii_case(b"100-continue"));
+    let expect_header = request.headers().get(EXPECT);
+    let expects_continue =
+        expect_header.is_some_and(|expect_header| expect_header.as_bytes().eq_ignore_ascii_case(b"100-continue"));
     let drainer = BodyDrainer {
         slot: Arc::clone(&slot),
         expects_continue: expects_continue && version == Version::HTTP_11,
         version,
     };
-    let request =
-        request.map(|body| DrainableBody { unread: Some(UnreadBody { body, was_polled: false, broken: false }), slot });
+    let request = request
+        .map(|body| DrainableBody { unread: Some(UnreadBody { body, was_polled: false, has_failed: false }), slot });
     (request, drainer)
 }
 
 impl<B: Body<Data = Bytes> + Unpin> BodyDrainer<B> {
     /// Returns whether reading the body has failed.
     pub(crate) fn is_broken(&self) -> bool {
-        self.slot.lock().as_ref().is_some_and(|unread| unread.broken)
+        self.slot.lock().as_ref().is_some_and(|unread| unread.has_failed)
     }
 
     /// Drains the body. If that does not reach its end, adds `Connection: close`, so that the client does not send its
@@ -82,17 +83,19 @@ impl<B: Body<Data = Bytes> + Unpin> BodyDrainer<B> {
     /// still waiting for `100 Continue`.
     async fn drain(self) -> bool {
         let unread = self.slot.lock().take();
-        let Some(UnreadBody { mut body, was_polled, broken }) = unread else { return true };
-        if broken || body.is_end_stream() || (self.expects_continue && !was_polled) {
-            return !broken && body.is_end_stream();
+        let Some(UnreadBody { mut body, was_polled, has_failed }) = unread else { return true };
+        if has_failed || body.is_end_stream() || (self.expects_continue && !was_polled) {
+            return !has_failed && body.is_end_stream();
         }
-        let mut drained = 0;
+        let mut drained_bytes = 0;
         let started = Instant::now();
-        while drained < MAX_DRAIN_BYTES {
-            match timeout_at(started + DRAIN_TIMEOUT + Duration::from_secs(drained / DRAIN_RATE), body.frame()).await {
+        while drained_bytes < MAX_DRAIN_BYTES {
+            match timeout_at(started + DRAIN_TIMEOUT + Duration::from_secs(drained_bytes / DRAIN_RATE), body.frame())
+                .await
+            {
                 Ok(None) => return true,
                 Ok(Some(Err(_))) | Err(_) => return false,
-                Ok(Some(Ok(frame))) => drained += frame.data_ref().map_or(0, |data| data.len() as u64),
+                Ok(Some(Ok(frame))) => drained_bytes += frame.data_ref().map_or(0, |data| data.len() as u64),
             }
         }
         body.is_end_stream()
@@ -108,19 +111,19 @@ impl<B: Body<Data = Bytes> + Unpin> Body for DrainableBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
-        let Some(unread) = this.unread.as_mut().filter(|unread| !unread.broken) else { return Poll::Ready(None) };
+        let Some(unread) = this.unread.as_mut().filter(|unread| !unread.has_failed) else { return Poll::Ready(None) };
         unread.was_polled = true;
-        let polled = Pin::new(&mut unread.body).poll_frame(context);
-        match polled {
+        let poll = Pin::new(&mut unread.body).poll_frame(context);
+        match poll {
             Poll::Ready(None) => this.unread = None,
-            Poll::Ready(Some(Err(_))) => unread.broken = true,
+            Poll::Ready(Some(Err(_))) => unread.has_failed = true,
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }
-        polled
+        poll
     }
 
     fn is_end_stream(&self) -> bool {
-        self.unread.as_ref().is_none_or(|unread| unread.broken || unread.body.is_end_stream())
+        self.unread.as_ref().is_none_or(|unread| unread.has_failed || unread.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
@@ -169,8 +172,8 @@ mod tests {
             count.fetch_add(1, Ordering::Relaxed);
             Ok(Frame::data(Bytes::from(vec![0; 1 << 20])))
         });
-        let expects = if expects_continue { "100-continue" } else { "" };
-        let request = Request::builder().header(EXPECT, expects).body(StreamBody::new(Box::pin(chunks)));
+        let expect_header = if expects_continue { "100-continue" } else { "" };
+        let request = Request::builder().header(EXPECT, expect_header).body(StreamBody::new(Box::pin(chunks)));
         (request.expect("valid"), chunks_read)
     }
 
@@ -205,8 +208,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stalled_body_does_not_delay_response() {
-        let stalled = stream::pending::<Result<Frame<Bytes>, Infallible>>();
-        let (request, drainer) = make_drainable(Request::new(StreamBody::new(stalled)));
+        let frames = stream::pending::<Result<Frame<Bytes>, Infallible>>();
+        let (request, drainer) = make_drainable(Request::new(StreamBody::new(frames)));
         let started = Instant::now();
         drop(request);
         assert!(!drainer.drain().await);
@@ -215,8 +218,8 @@ mod tests {
 
     #[tokio::test]
     async fn failed_body_is_not_polled_again() {
-        let broken = stream::iter([Err::<Frame<Bytes>, _>("it broke"), Ok(Frame::data(Bytes::from_static(b"x")))]);
-        let (mut request, drainer) = make_drainable(Request::new(StreamBody::new(broken)));
+        let frames = stream::iter([Err::<Frame<Bytes>, _>("it broke"), Ok(Frame::data(Bytes::from_static(b"x")))]);
+        let (mut request, drainer) = make_drainable(Request::new(StreamBody::new(frames)));
         assert!(request.body_mut().frame().await.expect("an error frame").is_err());
         assert!(request.body_mut().frame().await.is_none());
         drop(request);
@@ -249,16 +252,16 @@ mod tests {
 
     #[tokio::test]
     async fn undrained_body_sets_connection_close() {
-        let undrained =
+        let response =
             responses_to(&[b"PUT / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 9\r\n\r\n"]).await;
-        assert!(undrained.starts_with("HTTP/1.1 403") && undrained.contains("connection: close\r\n"), "{undrained}");
+        assert!(response.starts_with("HTTP/1.1 403") && response.contains("connection: close\r\n"), "{response}");
 
         let body = vec![0; 3 << 20];
         let head = format!("PUT / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", body.len());
-        let drained =
+        let responses =
             responses_to(&[head.as_bytes(), &body, b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"]).await;
-        assert_eq!(drained.matches("HTTP/1.1 403").count(), 2, "{drained}");
-        let (first, _) = drained.split_once("\r\n\r\n").expect("the response has headers");
-        assert!(!first.contains("connection: close"), "{drained}");
+        assert_eq!(responses.matches("HTTP/1.1 403").count(), 2, "{responses}");
+        let (first_head, _) = responses.split_once("\r\n\r\n").expect("the response has headers");
+        assert!(!first_head.contains("connection: close"), "{responses}");
     }
 }

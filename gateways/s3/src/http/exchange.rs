@@ -74,10 +74,10 @@ impl RequestTracker {
     pub(crate) fn track_response(mut self, response: Response<Body>) -> Response<TrackedBody> {
         self.entry.turn_around = self.started.elapsed();
         self.entry.status = response.status().as_u16();
-        let failed = response.status().is_client_error() || response.status().is_server_error();
-        self.entry.error = if failed { response.body().bytes().as_deref().and_then(error_code) } else { None };
+        let is_error = response.status().is_client_error() || response.status().is_server_error();
+        self.entry.error = if is_error { response.body().bytes().as_deref().and_then(error_code) } else { None };
         let size = match self.method {
-            Method::GET | Method::HEAD if !failed => object_size(response.headers()),
+            Method::GET | Method::HEAD if !is_error => object_size(response.headers()),
             Method::PUT => self.request_length,
             _ => None,
         };
@@ -169,11 +169,11 @@ impl hyper::body::Body for TrackedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
-        let polled = Pin::new(&mut this.body).poll_frame(context);
-        if let Poll::Ready(Some(Ok(frame))) = &polled {
+        let poll = Pin::new(&mut this.body).poll_frame(context);
+        if let Poll::Ready(Some(Ok(frame))) = &poll {
             this.tracker.entry.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
         }
-        polled
+        poll
     }
 
     fn is_end_stream(&self) -> bool {
@@ -214,8 +214,8 @@ pub(crate) fn strip_credentials(uri: &http::Uri) -> String {
     match uri.query() {
         None => uri.path().to_owned(),
         Some(query) => {
-            let kept: Vec<&str> = query.split('&').filter(|pair| !is_secret(pair)).collect();
-            format!("{}?{}", uri.path(), kept.join("&"))
+            let parameters: Vec<&str> = query.split('&').filter(|pair| !is_secret(pair)).collect();
+            format!("{}?{}", uri.path(), parameters.join("&"))
         }
     }
 }
@@ -259,7 +259,7 @@ fn operation_name(method: &Method, operation: &str, has_key: bool) -> String {
         _ => "BUCKET",
     };
     match resource.strip_prefix("COPY.") {
-        Some(copied) => format!("REST.COPY.{copied}"),
+        Some(target) => format!("REST.COPY.{target}"),
         None => format!("REST.{method}.{resource}"),
     }
 }
@@ -309,9 +309,9 @@ mod tests {
         let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: None });
         let peer = HttpPeer { address: ([192, 0, 2, 1], 1).into(), tls: None };
         let request = Request::builder().uri("/b/k").body(()).expect("valid");
-        let completed = RequestTracker::begin(Arc::clone(&recorder), &request, peer, "1");
-        "GetObject".clone_into(&mut completed.details().lock().operation);
-        drop(completed.track_response(Response::new(Body::from(Bytes::from_static(b"abc")))));
+        let tracker = RequestTracker::begin(Arc::clone(&recorder), &request, peer, "1");
+        "GetObject".clone_into(&mut tracker.details().lock().operation);
+        drop(tracker.track_response(Response::new(Body::from(Bytes::from_static(b"abc")))));
         drop(RequestTracker::begin(Arc::clone(&recorder), &request, peer, "2"));
         let text = recorder.metrics.text();
         for line in [
@@ -319,7 +319,7 @@ mod tests {
             "ashlar_s3_requests_total{operation=\"unknown\",status=\"499\"} 1",
             "ashlar_s3_requests_in_flight 0",
         ] {
-            assert!(text.lines().any(|found| found == line), "{line} in {text}");
+            assert!(text.lines().any(|sample| sample == line), "{line} in {text}");
         }
     }
 }

@@ -49,12 +49,12 @@ impl S3Route for LenientRoute {
         }
         headers.remove(AUTHORIZATION);
         extensions.insert(VerifiedSigner { access_key, signature });
-        let mut rewritten = Request::new(input);
-        *rewritten.method_mut() = method;
-        *rewritten.uri_mut() = strip_credentials(&uri).parse().map_err(S3Error::internal_error)?;
-        *rewritten.headers_mut() = headers;
-        *rewritten.extensions_mut() = extensions;
-        let (head, body) = self.0.call(rewritten).await.map_err(S3Error::internal_error)?.into_parts();
+        let mut inner_request = Request::new(input);
+        *inner_request.method_mut() = method;
+        *inner_request.uri_mut() = strip_credentials(&uri).parse().map_err(S3Error::internal_error)?;
+        *inner_request.headers_mut() = headers;
+        *inner_request.extensions_mut() = extensions;
+        let (head, body) = self.0.call(inner_request).await.map_err(S3Error::internal_error)?.into_parts();
         let mut response = S3Response::with_status(body, head.status);
         response.headers = head.headers;
         response.extensions = head.extensions;

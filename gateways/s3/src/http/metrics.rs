@@ -25,7 +25,7 @@ struct S3OperationLabels {
 pub(crate) struct S3Metrics {
     registry: Registry,
     requests: Family<S3RequestLabels, Counter>,
-    seconds: Family<S3OperationLabels, Histogram, fn() -> Histogram>,
+    durations: Family<S3OperationLabels, Histogram, fn() -> Histogram>,
     pub(crate) received: Counter,
     pub(crate) sent: Counter,
     pub(crate) in_flight: Gauge,
@@ -44,7 +44,7 @@ impl S3Metrics {
         let mut metrics = Self {
             registry: Registry::with_prefix("ashlar_s3"),
             requests: Family::default(),
-            seconds: Family::new_with_constructor(telemetry::latencies),
+            durations: Family::new_with_constructor(telemetry::latencies),
             received: Counter::default(),
             sent: Counter::default(),
             in_flight: Gauge::default(),
@@ -56,7 +56,7 @@ impl S3Metrics {
         registry.register(
             "request_duration_seconds",
             "Time from the request headers to the last byte of the response",
-            metrics.seconds.clone(),
+            metrics.durations.clone(),
         );
         registry.register("received_bytes", "Bytes received in request bodies", metrics.received.clone());
         registry.register("sent_bytes", "Bytes sent in response bodies", metrics.sent.clone());
@@ -72,7 +72,7 @@ impl S3Metrics {
 
     pub(crate) fn record_request(&self, operation: &str, status: u16, elapsed: Duration) {
         self.requests.get_or_create(&S3RequestLabels { operation: operation.to_owned(), status }).inc();
-        self.seconds
+        self.durations
             .get_or_create(&S3OperationLabels { operation: operation.to_owned() })
             .observe(elapsed.as_secs_f64());
     }
@@ -91,12 +91,12 @@ mod tests {
         let metrics = S3Metrics::new();
         metrics.record_request("GetObject", 200, Duration::ZERO);
         let exposition = metrics.text();
-        let exported = telemetry::names_in(&exposition, "ashlar_s3_");
+        let exported_names = telemetry::names_in(&exposition, "ashlar_s3_");
         for text in [
             include_str!("../../../../docs/operations/alerts.yml"),
             include_str!("../../../../docs/operations/grafana.json"),
         ] {
-            assert!(telemetry::names_in(text, "ashlar_s3_").is_subset(&exported));
+            assert!(telemetry::names_in(text, "ashlar_s3_").is_subset(&exported_names));
         }
     }
 
@@ -114,7 +114,7 @@ mod tests {
             "ashlar_s3_sent_bytes_total 7",
             "ashlar_s3_requests_in_flight 0",
         ] {
-            assert!(text.lines().any(|found| found == line), "{line} in {text}");
+            assert!(text.lines().any(|sample| sample == line), "{line} in {text}");
         }
     }
 }

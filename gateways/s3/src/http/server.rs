@@ -70,13 +70,14 @@ impl S3Server {
     }
 
     async fn handle(&self, request: Request<Incoming>, peer: HttpPeer) -> Response<TrackedBody> {
-        let number = self.requests.fetch_add(1, Ordering::Relaxed);
-        let id = format!("{:08X}{number:08X}", self.id_prefix);
+        let sequence = self.requests.fetch_add(1, Ordering::Relaxed);
+        let id = format!("{:08X}{sequence:08X}", self.id_prefix);
         let tracker = RequestTracker::begin(Arc::clone(&self.recorder), &request, peer, &id);
         let path = request.uri().path().to_owned();
         let min_rate = MinBodyRate { rate: self.settings.min_body_rate.get(), grace: self.settings.body_patience };
-        let received = self.recorder.metrics.received.clone();
-        let (request, drainer) = drain::make_drainable(request.map(|body| PacedBody::new(body, min_rate, received)));
+        let received_bytes = self.recorder.metrics.received.clone();
+        let (request, drainer) =
+            drain::make_drainable(request.map(|body| PacedBody::new(body, min_rate, received_bytes)));
         let mut response = self.respond_to(request, peer, &tracker, &id).await;
         if response.status().is_server_error() && drainer.is_broken() {
             // `s3s` reports every failure to read an XML body as an internal error.
@@ -124,10 +125,10 @@ impl S3Server {
     }
 
     fn tls_required_error(&self, peer: HttpPeer) -> S3Error {
-        let from = peer.address.ip().to_canonical();
+        let client_ip = peer.address.ip().to_canonical();
         let message = match &self.settings.tls {
-            Some(_) => format!("This gateway requires TLS for requests from {from}: use https://"),
-            None => format!("This gateway has no certificate, and {from} is not listed in plain_from"),
+            Some(_) => format!("This gateway requires TLS for requests from {client_ip}: use https://"),
+            None => format!("This gateway has no certificate, and {client_ip} is not listed in plain_from"),
         };
         S3Error::with_message(S3ErrorCode::AccessDenied, message)
     }
@@ -186,8 +187,8 @@ impl S3Server {
         let validation = signature::check(&mut head.headers)
             .and_then(|()| signature_v2::check(query, &mut head.headers, SystemTime::now()))
             .and_then(|()| document::expected(&head.method, query, &head.headers));
-        let expected = match validation {
-            Ok(expected) => expected,
+        let expected_digests = match validation {
+            Ok(expected_digests) => expected_digests,
             Err(error) => return Ok(respond(error)),
         };
         let is_too_long = document::is_too_long(&head.method, query, &head.headers);
@@ -195,8 +196,10 @@ impl S3Server {
         let boundary = form::boundary(&head.method, &head.headers);
         let is_form = boundary.is_some();
         let digest_error = DigestErrorSlot::default();
-        let body = match (expected, boundary) {
-            (Some(expected), _) => Body::http_body_unsync(VerifiedBody::new(body, expected, digest_error.clone())),
+        let body = match (expected_digests, boundary) {
+            (Some(expected_digests), _) => {
+                Body::http_body_unsync(VerifiedBody::new(body, expected_digests, digest_error.clone()))
+            }
             (None, None) => Body::http_body_unsync(body),
             (None, Some(boundary)) => match form::peek_fields(&boundary, body).await {
                 Ok((fields, body)) => {

@@ -55,7 +55,7 @@ pub(crate) async fn create(
         }
         Err(error) if error.code() == Code::Exists => match caller.objects.bucket(&input.bucket).await {
             // As in S3, recreating one's own bucket succeeds in us-east-1.
-            Ok(existing) if existing.attributes.uid == caller.user.uid && region == DEFAULT_REGION => {
+            Ok(bucket) if bucket.attributes.uid == caller.user.uid && region == DEFAULT_REGION => {
                 if lock_requested && !lock::is_enabled(caller, &input.bucket).await? {
                     let message =
                         "the bucket exists without object lock; enable versioning and put a lock configuration";
@@ -63,7 +63,7 @@ pub(crate) async fn create(
                 }
                 Ok(create_output(&input.bucket))
             }
-            Ok(existing) if existing.attributes.uid == caller.user.uid => {
+            Ok(bucket) if bucket.attributes.uid == caller.user.uid => {
                 Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou))
             }
             Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::BucketAlreadyExists)),
@@ -81,10 +81,13 @@ fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(
     if input.bucket_namespace.as_ref().is_some_and(|namespace| namespace.as_str() != "global") {
         return Err(not_implemented("a bucket namespace"));
     }
-    let requested =
-        input.object_ownership.as_ref().map(|requested| ownership::parse(requested.as_str())).transpose()?;
-    let ownership = requested.unwrap_or_default();
-    let canned_acl = acl_headers!(input).check(ownership).map_err(|error| match requested {
+    let requested_ownership = input
+        .object_ownership
+        .as_ref()
+        .map(|requested_ownership| ownership::parse(requested_ownership.as_str()))
+        .transpose()?;
+    let ownership = requested_ownership.unwrap_or_default();
+    let canned_acl = acl_headers!(input).check(ownership).map_err(|error| match requested_ownership {
         Some(OwnershipMode::Enforced) => S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership),
         Some(_) | None => error,
     })?;
@@ -134,15 +137,15 @@ pub(crate) async fn list(caller: &S3Caller, region: &str, input: ListBucketsInpu
         Some(_) => return Err(invalid(format!("max-buckets must be between 1 and {MAX_BUCKETS}"))),
     };
     let after = continuation_token.as_deref().map(from_token).transpose()?.unwrap_or_default();
-    let all = caller.objects.buckets().await.map_err(failure::to_s3)?;
+    let all_buckets = caller.objects.buckets().await.map_err(failure::to_s3)?;
     let matches_region = bucket_region.is_none_or(|requested| requested == region);
-    let mut matching = all.into_iter().filter(|bucket| {
+    let mut matches = all_buckets.into_iter().filter(|bucket| {
         let is_own = caller.user.uid == 0 || bucket.attributes.uid == caller.user.uid;
         let matches_filter = matches_region && prefix.as_ref().is_none_or(|prefix| bucket.name.starts_with(prefix));
         is_own && matches_filter && bucket.name.as_bytes() > after.as_slice()
     });
-    let page: Vec<_> = matching.by_ref().take(max).collect();
-    let next = page.last().filter(|_| matching.next().is_some()).map(|last| to_token(last.name.as_bytes()));
+    let page: Vec<_> = matches.by_ref().take(max).collect();
+    let next_token = page.last().filter(|_| matches.next().is_some()).map(|last| to_token(last.name.as_bytes()));
     let buckets = page.into_iter().map(|bucket| Bucket {
         name: Some(bucket.name),
         creation_date: Some(timestamp(bucket.created)),
@@ -150,7 +153,7 @@ pub(crate) async fn list(caller: &S3Caller, region: &str, input: ListBucketsInpu
     });
     Ok(ListBucketsOutput {
         buckets: Some(buckets.collect()),
-        continuation_token: next,
+        continuation_token: next_token,
         owner: Some(owner(caller.user.uid)),
         prefix,
     })

@@ -46,23 +46,23 @@ pub(crate) async fn complete(
     }
     let upload = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
-    let requested = parse_parts(input.multipart_upload.as_ref().and_then(|upload| upload.parts.as_deref()))?;
-    let etag = etag(&requested)?;
-    let (encoded, uploaded) = match load_upload(caller, &upload).await {
-        Ok(found) => found,
+    let requested_parts = parse_parts(input.multipart_upload.as_ref().and_then(|upload| upload.parts.as_deref()))?;
+    let etag = multipart_etag(&requested_parts)?;
+    let (metadata_bytes, uploaded_parts) = match load_upload(caller, &upload).await {
+        Ok(state) => state,
         // This may be a retry of a completed upload, which the namenode recognizes by the etag.
         Err(error) if error.code() == Code::NoSuchUpload => {
             return repeat_completion(caller, &input, &upload, etag).await;
         }
         Err(error) => return Err(failure::to_s3(error)),
     };
-    let metadata = UploadMetadata::from_bytes(&encoded)?;
-    let selected = select_parts(&requested, uploaded)?;
+    let metadata = UploadMetadata::from_bytes(&metadata_bytes)?;
+    let selected = select_parts(&requested_parts, uploaded_parts)?;
     let lengths: Vec<u64> = selected.iter().map(|selected| selected.part.length).collect();
     check_lengths(&lengths, input.mpu_object_size)?;
-    let checksum = checksum_of(&metadata, &selected);
+    let checksum = combine_checksums(&metadata, &selected);
     verify_declared_checksum(&input, checksum.as_ref())?;
-    let part_list = part_list(&selected, lengths).to_bytes();
+    let part_list = build_part_list(&selected, lengths).to_bytes();
     let properties = Properties { checksum: checksum.clone(), ..metadata.properties };
     let completion = Completion {
         parts: selected.iter().map(|selected| (selected.part.number, selected.part.inode)).collect(),
@@ -73,29 +73,29 @@ pub(crate) async fn complete(
         part_list,
     };
     let tags = put::stored_tags(&completion.attributes);
-    let stored = caller
+    let new_object = caller
         .objects
         .complete_version(&upload, completion, metadata.lock.unwrap_or_default())
         .await
         .map_err(failure::to_s3)?;
     let canned_acl = metadata.acl.as_deref().and_then(CannedAcl::from_name).unwrap_or(CannedAcl::Owner);
-    caller.set_new_acl(canned_acl, stored.value.attributes.inode).await?;
-    Ok(build_output(caller, &input, stored, checksum, &tags).await)
+    caller.set_new_acl(canned_acl, new_object.value.attributes.inode).await?;
+    Ok(build_output(caller, &input, new_object, checksum, &tags).await)
 }
 
 async fn build_output(
     caller: &S3Caller,
     input: &CompleteMultipartUploadInput,
-    Versioned { value: stored, version, .. }: Versioned<Stored>,
+    Versioned { value: new_object, version, .. }: Versioned<Stored>,
     checksum: Option<Checksum>,
     tags: &[u8],
 ) -> CompleteMultipartUploadOutput {
-    let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, tags).await;
+    let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &new_object.attributes, tags).await;
     let mut output = CompleteMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
         location: Some(format!("/{}/{}", input.bucket, input.key)),
-        e_tag: Some(ETag::Strong(stored.etag)),
+        e_tag: Some(ETag::Strong(new_object.etag)),
         version_id: version::header(version),
         expiration,
         ..Default::default()
@@ -125,41 +125,41 @@ async fn repeat_completion(
     let attributes = Vec::new();
     let part_list = Vec::new();
     let completion = Completion { parts, etag, properties, attributes, condition: None, part_list };
-    let stored =
+    let new_object =
         caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::to_s3)?;
-    let found = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::to_s3)?;
-    let checksum = Properties::decode(&found.properties).checksum;
-    Ok(build_output(caller, input, stored, checksum.filter(|_| found.as_given), &found.tags).await)
+    let object = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::to_s3)?;
+    let checksum = Properties::decode(&object.properties).checksum;
+    Ok(build_output(caller, input, new_object, checksum.filter(|_| object.as_given), &object.tags).await)
 }
 
 /// Parses the parts that a request lists, and validates their count, numbers and order.
 fn parse_parts(parts: Option<&[CompletedPart]>) -> S3Result<Vec<RequestedPart>> {
     let malformed = || S3Error::new(S3ErrorCode::MalformedXML);
     let parts = parts.filter(|parts| !parts.is_empty() && parts.len() <= MAX_PARTS).ok_or_else(malformed)?;
-    let mut requested: Vec<RequestedPart> = Vec::with_capacity(parts.len());
+    let mut requested_parts: Vec<RequestedPart> = Vec::with_capacity(parts.len());
     for part in parts {
         let number = upload::number(part.part_number.ok_or_else(malformed)?)?;
         let etag = part.e_tag.as_ref().ok_or_else(malformed)?.value().to_owned();
-        let mut declared =
+        let mut checksums =
             declared_checksums!(part).into_iter().filter_map(|(algorithm, value)| Some((algorithm, value.clone()?)));
-        let checksum = declared.next().map(|(algorithm, value)| Checksum { algorithm, value });
-        if requested.last().is_some_and(|last| last.number >= number) {
+        let checksum = checksums.next().map(|(algorithm, value)| Checksum { algorithm, value });
+        if requested_parts.last().is_some_and(|last| last.number >= number) {
             return Err(S3Error::new(S3ErrorCode::InvalidPartOrder));
         }
-        requested.push(RequestedPart { number, etag, checksum });
+        requested_parts.push(RequestedPart { number, etag, checksum });
     }
-    Ok(requested)
+    Ok(requested_parts)
 }
 
 /// Returns the multipart etag: the MD5 of the parts' MD5s, followed by the number of parts.
-fn etag(requested: &[RequestedPart]) -> S3Result<String> {
+fn multipart_etag(requested_parts: &[RequestedPart]) -> S3Result<String> {
     let mut md5 = Md5::new();
-    for part in requested {
+    for part in requested_parts {
         // The etag of every part has the form of an MD5, so any other value matches no part.
         let raw = hex::decode(&part.etag).ok().filter(|raw| raw.len() == 16);
         md5.update(raw.ok_or_else(|| invalid_part(part.number))?);
     }
-    Ok(format!("{}-{}", hex::encode(md5.finalize()), requested.len()))
+    Ok(format!("{}-{}", hex::encode(md5.finalize()), requested_parts.len()))
 }
 
 fn invalid_part(number: u16) -> S3Error {
@@ -170,41 +170,41 @@ fn invalid_part(number: u16) -> S3Error {
 
 /// Returns the encoded metadata of an upload and all of its parts.
 async fn load_upload(caller: &S3Caller, upload: &UploadName) -> Result<(Vec<u8>, Vec<Part>), client::Error> {
-    let mut all: Vec<Part> = Vec::new();
+    let mut parts: Vec<Part> = Vec::new();
     loop {
-        let after = all.last().map_or(0, |part| part.number);
+        let after = parts.last().map_or(0, |part| part.number);
         let page = caller.objects.parts(upload, after, PAGE_SIZE).await?;
-        all.extend(page.parts);
+        parts.extend(page.parts);
         if !page.more {
-            return Ok((page.upload.properties, all));
+            return Ok((page.upload.properties, parts));
         }
     }
 }
 
 /// Matches each requested part with an uploaded one. Fails with `InvalidPart` if one is missing or has a different etag
 /// or checksum.
-fn select_parts(requested: &[RequestedPart], uploaded: Vec<Part>) -> S3Result<Vec<SelectedPart>> {
-    let mut uploaded = uploaded.into_iter();
-    let mut selected = Vec::with_capacity(requested.len());
-    for RequestedPart { number, etag, checksum } in requested {
-        let part = uploaded.by_ref().find(|part| part.number >= *number).filter(|part| part.number == *number);
+fn select_parts(requested_parts: &[RequestedPart], uploaded_parts: Vec<Part>) -> S3Result<Vec<SelectedPart>> {
+    let mut uploaded_parts = uploaded_parts.into_iter();
+    let mut selected = Vec::with_capacity(requested_parts.len());
+    for RequestedPart { number, etag, checksum } in requested_parts {
+        let part = uploaded_parts.by_ref().find(|part| part.number >= *number).filter(|part| part.number == *number);
         let part = part.filter(|part| part.etag == *etag).ok_or_else(|| invalid_part(*number))?;
-        let stored = PartMetadata::from_bytes(&part.properties)?.checksum;
-        if checksum.as_ref().is_some_and(|checksum| Some(checksum) != stored.as_ref()) {
+        let stored_checksum = PartMetadata::from_bytes(&part.properties)?.checksum;
+        if checksum.as_ref().is_some_and(|checksum| Some(checksum) != stored_checksum.as_ref()) {
             return Err(invalid_part(*number));
         }
-        selected.push(SelectedPart { part, checksum: stored });
+        selected.push(SelectedPart { part, checksum: stored_checksum });
     }
     Ok(selected)
 }
 
-fn check_lengths(lengths: &[u64], declared: Option<i64>) -> S3Result<()> {
+fn check_lengths(lengths: &[u64], declared_size: Option<i64>) -> S3Result<()> {
     let all_but_last = lengths.split_last().map_or(&[][..], |(_, others)| others);
     if all_but_last.iter().any(|length| *length < MIN_PART_SIZE) {
         return Err(S3Error::new(S3ErrorCode::EntityTooSmall));
     }
     let total: u64 = lengths.iter().sum();
-    if declared.is_some_and(|declared| u64::try_from(declared) != Ok(total)) {
+    if declared_size.is_some_and(|declared_size| u64::try_from(declared_size) != Ok(total)) {
         let message = format!("the parts have {total} bytes, which does not match x-amz-mp-object-size");
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
@@ -213,7 +213,7 @@ fn check_lengths(lengths: &[u64], declared: Option<i64>) -> S3Result<()> {
 
 /// Combines the checksums of the parts, using the algorithm of the upload or else that of the parts. Returns `None` if
 /// a part has no checksum of that algorithm.
-fn checksum_of(metadata: &UploadMetadata, selected: &[SelectedPart]) -> Option<Checksum> {
+fn combine_checksums(metadata: &UploadMetadata, selected: &[SelectedPart]) -> Option<Checksum> {
     let checksums: Option<Vec<_>> =
         selected.iter().map(|selected| Some((selected.checksum.clone()?, selected.part.length))).collect();
     let checksums = checksums?;
@@ -238,8 +238,8 @@ fn verify_declared_checksum(input: &CompleteMultipartUploadInput, computed: Opti
         let Some(value) = value else { continue };
         // The number of parts may be left out.
         let matches = computed.is_some_and(|computed| {
-            let bare = computed.value.split('-').next().unwrap_or_default();
-            computed.algorithm == algorithm && (*value == computed.value || value == bare)
+            let without_count = computed.value.split('-').next().unwrap_or_default();
+            computed.algorithm == algorithm && (*value == computed.value || value == without_count)
         });
         if !matches {
             let message = format!("the object does not match its {} checksum", algorithm.name());
@@ -250,7 +250,7 @@ fn verify_declared_checksum(input: &CompleteMultipartUploadInput, computed: Opti
 }
 
 /// Builds the stored part list. It includes checksums only if every part has one of the same algorithm.
-fn part_list(selected: &[SelectedPart], lengths: Vec<u64>) -> PartList {
+fn build_part_list(selected: &[SelectedPart], lengths: Vec<u64>) -> PartList {
     let checksums: Option<Vec<&Checksum>> = selected.iter().map(|selected| selected.checksum.as_ref()).collect();
     let checksums = checksums.unwrap_or_default();
     let algorithm = checksums.first().map(|checksum| checksum.algorithm);
@@ -308,8 +308,8 @@ mod tests {
         assert_eq!(code(parse_parts(Some(&[completed_part(0, A)]))), S3ErrorCode::InvalidArgument);
         let uploaded = || vec![part(1, A, 5), part(2, B, 6), part(4, A, 7)];
         let select = |parts: &[CompletedPart]| select_parts(&parse_parts(Some(parts))?, uploaded());
-        let found = select(&[completed_part(1, A), completed_part(4, A)]).expect("both parts exist");
-        let numbers: Vec<u16> = found.iter().map(|selected| selected.part.number).collect();
+        let selected_parts = select(&[completed_part(1, A), completed_part(4, A)]).expect("both parts exist");
+        let numbers: Vec<u16> = selected_parts.iter().map(|selected| selected.part.number).collect();
         assert_eq!(numbers, vec![1, 4]);
         assert_eq!(code(select(&[completed_part(1, B)])), S3ErrorCode::InvalidPart);
         assert_eq!(code(select(&[completed_part(3, A)])), S3ErrorCode::InvalidPart);
@@ -324,10 +324,10 @@ mod tests {
     #[test]
     fn etag_is_md5_of_part_md5s_and_count() {
         let parts = parse_parts(Some(&[completed_part(1, A), completed_part(2, B)])).expect("valid");
-        let both = [hex::decode(A).expect("hex"), hex::decode(B).expect("hex")].concat();
-        assert_eq!(etag(&parts).expect("valid"), format!("{}-2", hex::encode(Md5::digest(&both))));
-        let invalid = parse_parts(Some(&[completed_part(1, "rubbish")])).expect("valid");
-        assert_eq!(code(etag(&invalid)), S3ErrorCode::InvalidPart);
+        let part_md5s = [hex::decode(A).expect("hex"), hex::decode(B).expect("hex")].concat();
+        assert_eq!(multipart_etag(&parts).expect("valid"), format!("{}-2", hex::encode(Md5::digest(&part_md5s))));
+        let invalid_parts = parse_parts(Some(&[completed_part(1, "rubbish")])).expect("valid");
+        assert_eq!(code(multipart_etag(&invalid_parts)), S3ErrorCode::InvalidPart);
     }
 
     #[test]

@@ -36,7 +36,7 @@ const MD5_DIGITS: usize = 32;
 struct ResolvedSource {
     object: Source,
     /// The version that the request names.
-    requested: Option<VersionId>,
+    requested_version: Option<VersionId>,
     /// The value of `x-amz-copy-source-version-id`.
     version_id: Option<String>,
 }
@@ -51,37 +51,40 @@ fn parse_source(source: &CopySource) -> S3Result<RequestedObject<'_>> {
 /// Looks up the source, and checks the `x-amz-copy-source-if-*` preconditions against it.
 async fn find_source(
     reader: &S3Caller,
-    from: RequestedObject<'_>,
+    source_name: RequestedObject<'_>,
     preconditions: &ReadPreconditions<'_>,
 ) -> S3Result<(Found, ResolvedSource)> {
-    let (found, version) = from.head(reader, false).await.map_err(|error| match error.code() {
+    let (source_info, version) = source_name.head(reader, false).await.map_err(|error| match error.code() {
         S3ErrorCode::MethodNotAllowed => {
             S3Error::with_message(S3ErrorCode::InvalidRequest, "the source of a copy cannot be a delete marker")
         }
         _ => reader.hide_missing_key(error),
     })?;
-    let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
-    match preconditions.evaluate(&found.etag, modified) {
+    let mtime_secs = i64::try_from(source_info.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
+    match preconditions.evaluate(&source_info.etag, mtime_secs) {
         PreconditionResult::Passed => {}
         PreconditionResult::Failed | PreconditionResult::NotModified => {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
     }
-    let bucket = from.bucket.to_owned();
-    let key = from.key.as_bytes().to_vec();
-    let object = Source { bucket, key, inode: found.attributes.inode, etag: found.etag.clone() };
-    Ok((found, ResolvedSource { object, requested: from.version, version_id: version::header(version) }))
+    let bucket = source_name.bucket.to_owned();
+    let key = source_name.key.as_bytes().to_vec();
+    let object = Source { bucket, key, inode: source_info.attributes.inode, etag: source_info.etag.clone() };
+    Ok((
+        source_info,
+        ResolvedSource { object, requested_version: source_name.version, version_id: version::header(version) },
+    ))
 }
 
 /// Returns the stored checksum of an object, unless its content has changed since the upload.
-fn checksum_of(found: &Found) -> Option<Checksum> {
-    Properties::decode(&found.properties).checksum.filter(|_| found.as_given)
+fn stored_checksum(source_info: &Found) -> Option<Checksum> {
+    Properties::decode(&source_info.properties).checksum.filter(|_| source_info.as_given)
 }
 
 /// Returns the principal that was authorized to read the source.
 pub(crate) fn reader(extensions: &http::Extensions) -> S3Result<&S3Caller> {
-    let found = extensions.get().map(|SourceReader(reader)| reader);
-    found.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
+    let source_reader = extensions.get().map(|SourceReader(reader)| reader);
+    source_reader.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
 }
 
 pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
@@ -94,10 +97,11 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
     if input.copy_source_sse_customer_algorithm.is_some() || input.copy_source_sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
-    let from = parse_source(&input.copy_source)?;
-    let replaces = replaces_metadata(input.metadata_directive.as_ref())?;
-    let is_self_copy = from.bucket == input.bucket && from.key == input.key && from.version.is_none();
-    if is_self_copy && !replaces && input.storage_class.is_none() {
+    let source_name = parse_source(&input.copy_source)?;
+    let is_replace = replaces_metadata(input.metadata_directive.as_ref())?;
+    let is_self_copy =
+        source_name.bucket == input.bucket && source_name.key == input.key && source_name.version.is_none();
+    if is_self_copy && !is_replace && input.storage_class.is_none() {
         let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                        object's metadata, storage class, website redirect location or encryption attributes.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
@@ -109,43 +113,50 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
         if_modified_since: input.copy_source_if_modified_since.as_ref(),
         if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
     };
-    let requested = input.checksum_algorithm.as_ref().map(|name| upload::algorithm(name.as_str())).transpose()?;
+    let requested_algorithm =
+        input.checksum_algorithm.as_ref().map(|name| upload::algorithm(name.as_str())).transpose()?;
     for _ in 0..MAX_ATTEMPTS {
-        let (found, source) = find_source(reader, from, &preconditions).await?;
-        let mut properties = if replaces { properties_of!(input) } else { Properties::decode(&found.properties) };
+        let (source_info, source) = find_source(reader, source_name, &preconditions).await?;
+        let mut properties =
+            if is_replace { properties_of!(input) } else { Properties::decode(&source_info.properties) };
         put::check_metadata(&properties)?;
-        properties.checksum = checksum_of(&found);
-        let mut etag = found.as_given.then(|| found.etag.clone());
-        if let Some(algorithm) = requested
-            .filter(|requested| properties.checksum.as_ref().is_none_or(|stored| stored.algorithm != *requested))
-        {
-            let Some(computed) = digest(reader, &source, None, algorithm).await? else { continue };
-            etag = etag.or_else(|| Some(computed.md5_hex()));
-            properties.checksum = Some(computed.checksum);
+        properties.checksum = stored_checksum(&source_info);
+        let mut etag = source_info.as_given.then(|| source_info.etag.clone());
+        if let Some(algorithm) = requested_algorithm.filter(|requested_algorithm| {
+            properties.checksum.as_ref().is_none_or(|checksum| checksum.algorithm != *requested_algorithm)
+        }) {
+            let Some(digests) = digest_source(reader, &source, None, algorithm).await? else { continue };
+            etag = etag.or_else(|| Some(digests.md5_hex()));
+            properties.checksum = Some(digests.checksum);
         }
         let checksum = properties.checksum.clone();
-        let attributes = tags(&input, &found)?;
+        let attributes = tags(&input, &source_info)?;
         let tags = put::stored_tags(&attributes);
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition: condition.clone() };
-        let stored = if input.key.ends_with('/') || from.key.ends_with('/') {
-            if found.attributes.length.get() > 0 {
+        let result = if input.key.ends_with('/') || source_name.key.ends_with('/') {
+            if source_info.attributes.length.get() > 0 {
                 return Err(invalid("a key that ends with a slash is a directory and cannot have content"));
             }
             store_empty((caller, &input.bucket, &input.key), options, lock).await.map(Some)
         } else if caller.user.uid == reader.user.uid {
-            let copied =
+            let copy =
                 caller.objects.copy_version(&source.object, (&input.bucket, input.key.as_bytes()), options, lock);
-            copied.await.map(|copied| Some((copied.value, copied.version)))
+            copy.await.map(|copy| Some((copy.value, copy.version)))
         } else {
             stream_object((reader, &source), (caller, &input.bucket, &input.key), options, lock).await
         };
-        match stored {
-            Ok(Some((stored, version))) => {
-                caller.set_new_acl(canned_acl, stored.attributes.inode).await?;
+        match result {
+            Ok(Some((new_object, version))) => {
+                caller.set_new_acl(canned_acl, new_object.attributes.inode).await?;
                 return Ok(CopyObjectOutput {
-                    expiration: lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags)
-                        .await,
-                    copy_object_result: Some(copy_result(stored, checksum)),
+                    expiration: lifecycle::expiration(
+                        caller,
+                        (&input.bucket, &input.key),
+                        &new_object.attributes,
+                        &tags,
+                    )
+                    .await,
+                    copy_object_result: Some(copy_result(new_object, checksum)),
                     copy_source_version_id: source.version_id,
                     version_id: version::header(version),
                     ..Default::default()
@@ -159,10 +170,10 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
     Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
 }
 
-fn copy_result(stored: Stored, checksum: Option<Checksum>) -> CopyObjectResult {
+fn copy_result(new_object: Stored, checksum: Option<Checksum>) -> CopyObjectResult {
     let mut result = CopyObjectResult {
-        e_tag: Some(ETag::Strong(stored.etag)),
-        last_modified: Some(timestamp(stored.attributes.mtime)),
+        e_tag: Some(ETag::Strong(new_object.etag)),
+        last_modified: Some(timestamp(new_object.attributes.mtime)),
         ..Default::default()
     };
     if let Some(checksum) = checksum {
@@ -181,8 +192,9 @@ async fn store_empty(
     if key.ends_with('/') {
         return Ok((caller.objects.put(bucket, key.as_bytes(), bytes::Bytes::new(), options).await?, None));
     }
-    let written = caller.objects.writer(bucket, key.as_bytes(), Some(0)).await?.finish_version(options, lock).await?;
-    Ok((written.value, written.version))
+    let new_object =
+        caller.objects.writer(bucket, key.as_bytes(), Some(0)).await?.finish_version(options, lock).await?;
+    Ok((new_object.value, new_object.version))
 }
 
 /// Streams the source into a new object. Returns `None` if the source has changed.
@@ -192,22 +204,22 @@ async fn stream_object(
     options: PutOptions,
     lock: ObjectLock,
 ) -> Result<Option<(Stored, Option<ObjectVersion>)>, client::Error> {
-    let Some(mut object) = open(reader, source).await? else { return Ok(None) };
+    let Some(mut object) = open_source(reader, source).await? else { return Ok(None) };
     let length = object.found().attributes.length.get();
     let mut writer = caller.objects.writer(bucket, key.as_bytes(), Some(length)).await?;
     while let Some(chunk) = object.next_chunk().await? {
         writer.write(chunk).await?;
     }
-    writer.finish_version(options, lock).await.map(|written| Some((written.value, written.version)))
+    writer.finish_version(options, lock).await.map(|new_object| Some((new_object.value, new_object.version)))
 }
 
 /// Opens the source. Returns `None` if it has changed since the lookup.
-async fn open(reader: &S3Caller, source: &ResolvedSource) -> Result<Option<ObjectReader>, client::Error> {
-    let ResolvedSource { object: source, requested, .. } = source;
-    let opened = reader.objects.open_version(&source.bucket, &source.key, *requested, false).await?;
-    let Some(object) = opened.value else { return Ok(None) };
-    let found = object.found();
-    let is_same = found.attributes.inode == source.inode && found.etag == source.etag;
+async fn open_source(reader: &S3Caller, source: &ResolvedSource) -> Result<Option<ObjectReader>, client::Error> {
+    let ResolvedSource { object: source, requested_version, .. } = source;
+    let lookup = reader.objects.open_version(&source.bucket, &source.key, *requested_version, false).await?;
+    let Some(object) = lookup.value else { return Ok(None) };
+    let source_info = object.found();
+    let is_same = source_info.attributes.inode == source.inode && source_info.etag == source.etag;
     Ok(is_same.then_some(object))
 }
 
@@ -220,23 +232,23 @@ fn replaces_metadata(directive: Option<&MetadataDirective>) -> S3Result<bool> {
 }
 
 /// Returns the tags of the copy: those of the source, or those of the request if the directive is `REPLACE`.
-fn tags(input: &CopyObjectInput, found: &Found) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
+fn tags(input: &CopyObjectInput, source_info: &Found) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
     match input.tagging_directive.as_ref().map(TaggingDirective::as_str) {
-        None | Some(TaggingDirective::COPY) if found.tags.is_empty() => Ok(Vec::new()),
-        None | Some(TaggingDirective::COPY) => Ok(vec![(TAGS.to_vec(), found.tags.clone())]),
+        None | Some(TaggingDirective::COPY) if source_info.tags.is_empty() => Ok(Vec::new()),
+        None | Some(TaggingDirective::COPY) => Ok(vec![(TAGS.to_vec(), source_info.tags.clone())]),
         Some(TaggingDirective::REPLACE) => put::tags(input.tagging.as_deref()),
         Some(_) => Err(invalid("Unknown tagging directive.")),
     }
 }
 
 /// Computes the digests of the source or of a range of it. Returns `None` if the source has changed.
-async fn digest(
+async fn digest_source(
     reader: &S3Caller,
     source: &ResolvedSource,
     range: Option<(u64, u64)>,
     algorithm: Algorithm,
 ) -> S3Result<Option<BodyDigests>> {
-    let Some(mut object) = open(reader, source).await.map_err(failure::to_s3)? else { return Ok(None) };
+    let Some(mut object) = open_source(reader, source).await.map_err(failure::to_s3)? else { return Ok(None) };
     if let Some((start, end)) = range {
         object.seek(start, end);
     }
@@ -262,8 +274,8 @@ pub(crate) async fn part(
     }
     let name = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let number = upload::number(input.part_number)?;
-    let from = parse_source(&input.copy_source)?;
-    let requested = input.copy_source_range.as_deref().map(parse_range).transpose()?;
+    let source_name = parse_source(&input.copy_source)?;
+    let range = input.copy_source_range.as_deref().map(parse_range).transpose()?;
     let metadata = upload::load_metadata(caller, &name).await?;
     let caller = &storage_class::with_class(caller, metadata.storage_class.as_deref()).await?;
     let preconditions = ReadPreconditions {
@@ -273,9 +285,9 @@ pub(crate) async fn part(
         if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
     };
     for _ in 0..MAX_ATTEMPTS {
-        let (found, source) = find_source(reader, from, &preconditions).await?;
-        let length = found.attributes.length.get();
-        let (start, end) = match requested {
+        let (source_info, source) = find_source(reader, source_name, &preconditions).await?;
+        let length = source_info.attributes.length.get();
+        let (start, end) = match range {
             None => (0, length),
             Some((first, last)) if last < length => (first, last + 1),
             Some(_) => {
@@ -283,13 +295,13 @@ pub(crate) async fn part(
                 return Err(S3Error::with_message(S3ErrorCode::InvalidRange, message));
             }
         };
-        let copied = if found.is_inline || caller.user.uid != reader.user.uid {
+        let copied_part = if source_info.is_inline || caller.user.uid != reader.user.uid {
             stream_part(caller, (&name, number), (reader, &source), (start, end), metadata.algorithm).await?
         } else {
-            share_part(caller, (&name, number), &metadata, &found, &source, (start, end)).await?
+            share_part(caller, (&name, number), &metadata, &source_info, &source, (start, end)).await?
         };
-        if let Some((etag, checksum, modified)) = copied {
-            let last_modified = Some(timestamp(modified));
+        if let Some((etag, checksum, mtime)) = copied_part {
+            let last_modified = Some(timestamp(mtime));
             let mut result = CopyPartResult { e_tag: Some(ETag::Strong(etag)), last_modified, ..Default::default() };
             if let Some(checksum) = checksum {
                 set_checksum!(result, checksum);
@@ -313,34 +325,36 @@ async fn share_part(
     caller: &S3Caller,
     (upload, number): (&client::objects::UploadName, u16),
     metadata: &UploadMetadata,
-    found: &Found,
+    source_info: &Found,
     source: &ResolvedSource,
     (start, end): (u64, u64),
 ) -> S3Result<CopiedPart> {
-    let is_whole = start == 0 && end == found.attributes.length.get();
-    let known = checksum_of(found).filter(|checksum| is_whole && !checksum.is_composite());
+    let is_whole = start == 0 && end == source_info.attributes.length.get();
+    let source_checksum = stored_checksum(source_info).filter(|checksum| is_whole && !checksum.is_composite());
     let mut checksum = match metadata.algorithm {
-        None => known,
-        Some(algorithm) => known.filter(|checksum| checksum.algorithm == algorithm),
+        None => source_checksum,
+        Some(algorithm) => source_checksum.filter(|checksum| checksum.algorithm == algorithm),
     };
-    let mut etag = if is_whole && found.as_given && is_md5(&found.etag) {
-        found.etag.clone()
+    let mut etag = if is_whole && source_info.as_given && is_md5(&source_info.etag) {
+        source_info.etag.clone()
     } else {
         // The real MD5 would require reading the data. This etag has the same length and also identifies the content.
-        hex::encode(Md5::digest(format!("{} {} {start}-{end}", source.object.inode, found.etag)))
+        hex::encode(Md5::digest(format!("{} {} {start}-{end}", source.object.inode, source_info.etag)))
     };
     if let (Some(algorithm), None) = (metadata.algorithm, &checksum) {
-        let Some(computed) = digest(caller, source, Some((start, end)), algorithm).await? else { return Ok(None) };
-        etag = computed.md5_hex();
-        checksum = Some(computed.checksum);
+        let Some(digests) = digest_source(caller, source, Some((start, end)), algorithm).await? else {
+            return Ok(None);
+        };
+        etag = digests.md5_hex();
+        checksum = Some(digests.checksum);
     }
     let part_metadata = PartMetadata { checksum: checksum.clone() }.to_bytes();
-    let shared = caller
+    let result = caller
         .objects
         .share_part(upload, number, &source.object, (start, end - start), etag.clone(), part_metadata)
         .await;
-    match shared {
-        Ok(stored) => Ok(Some((etag, checksum, stored.modified))),
+    match result {
+        Ok(new_part) => Ok(Some((etag, checksum, new_part.modified))),
         Err(error) if matches!(error.code(), Code::SourceChanged | Code::StoredOtherwise) => Ok(None),
         Err(error) => Err(failure::to_s3(error)),
     }
@@ -354,7 +368,7 @@ async fn stream_part(
     (start, end): (u64, u64),
     algorithm: Option<Algorithm>,
 ) -> S3Result<CopiedPart> {
-    let Some(mut object) = open(reader, source).await.map_err(failure::to_s3)? else { return Ok(None) };
+    let Some(mut object) = open_source(reader, source).await.map_err(failure::to_s3)? else { return Ok(None) };
     let mut digester =
         Digester::new(digest::DigestSelection { algorithm: algorithm.unwrap_or(Algorithm::Crc64Nvme), md5: true });
     let mut writer = caller.objects.part_writer(upload, number).await.map_err(failure::to_s3)?;
@@ -371,12 +385,12 @@ async fn stream_part(
             writer.write(chunk).await.map_err(failure::to_s3)?;
         }
     }
-    let computed = digester.finish().await.map_err(S3Error::internal_error)?;
-    let etag = computed.md5_hex();
-    let checksum = Some(computed.checksum);
+    let digests = digester.finish().await.map_err(S3Error::internal_error)?;
+    let etag = digests.md5_hex();
+    let checksum = Some(digests.checksum);
     let part_metadata = PartMetadata { checksum: checksum.clone() }.to_bytes();
-    let stored = writer.finish(etag.clone(), part_metadata).await.map_err(failure::to_s3)?;
-    Ok(Some((etag, checksum, stored.modified)))
+    let new_part = writer.finish(etag.clone(), part_metadata).await.map_err(failure::to_s3)?;
+    Ok(Some((etag, checksum, new_part.modified)))
 }
 
 fn is_md5(etag: &str) -> bool {
@@ -392,11 +406,11 @@ fn parse_range(text: &str) -> S3Result<(u64, u64)> {
         )
     };
     let (first, last) = text.strip_prefix("bytes=").and_then(|range| range.split_once('-')).ok_or_else(malformed)?;
-    let number = |digits: &str| {
+    let parse_offset = |digits: &str| {
         let is_valid = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
         digits.parse::<u64>().ok().filter(|_| is_valid)
     };
-    match (number(first), number(last)) {
+    match (parse_offset(first), parse_offset(last)) {
         (Some(first), Some(last)) if first <= last => Ok((first, last)),
         (Some(_) | None, _) => Err(malformed()),
     }

@@ -46,7 +46,7 @@ async fn delete(
         Some(VersionId::NULL) if !versioning::is_configured(caller, bucket).await? => None,
         version => version,
     };
-    let affected = match version {
+    let affected_version = match version {
         Some(id) => caller
             .objects
             .delete_version((bucket, key), id, condition, bypass_governance)
@@ -55,8 +55,8 @@ async fn delete(
         None => caller.objects.delete_current(bucket, key, condition).await.map_err(failure::to_s3)?,
     };
     Ok(DeleteObjectOutput {
-        delete_marker: affected.is_some_and(|version| version.is_delete_marker).then_some(true),
-        version_id: version.map(version::format).or_else(|| version::header(affected)),
+        delete_marker: affected_version.is_some_and(|version| version.is_delete_marker).then_some(true),
+        version_id: version.map(version::format).or_else(|| version::header(affected_version)),
         ..Default::default()
     })
 }
@@ -92,8 +92,8 @@ pub(crate) async fn objects(caller: &S3Caller, input: DeleteObjectsInput) -> S3R
         let ObjectIdentifier { key, version_id, .. } = object;
         match result {
             Ok(_) if quiet => {}
-            Ok(DeleteObjectOutput { delete_marker, version_id: affected, .. }) => {
-                let delete_marker_version_id = delete_marker.and(affected);
+            Ok(DeleteObjectOutput { delete_marker, version_id: affected_version, .. }) => {
+                let delete_marker_version_id = delete_marker.and(affected_version);
                 deleted.push(DeletedObject { key: Some(key), version_id, delete_marker, delete_marker_version_id });
             }
             Err(error) => errors.push(Error {

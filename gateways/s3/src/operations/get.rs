@@ -32,32 +32,32 @@ struct SelectedRange {
     end: u64,
     content_range: Option<String>,
     /// The number of parts of the object, if the request has a part number.
-    count: Option<i32>,
+    parts_count: Option<i32>,
     checksum: Option<Checksum>,
 }
 
 /// Builds the output of either operation. The two types have the same fields but no common trait.
 macro_rules! output {
-    ($output:ident, $input:ident, $found:ident, $part:ident, $stored:ident, $version:ident) => {{
-        let StoredHeaders { properties, metadata, checksum, kind } = $stored;
+    ($output:ident, $input:ident, $object:ident, $selection:ident, $stored_headers:ident, $version:ident) => {{
+        let StoredHeaders { properties, metadata, checksum, kind } = $stored_headers;
         let mut output = $output {
             accept_ranges: Some("bytes".to_owned()),
             cache_control: $input.response_cache_control.clone().or(properties.cache_control),
             content_disposition: $input.response_content_disposition.clone().or(properties.content_disposition),
             content_encoding: $input.response_content_encoding.clone().or(properties.content_encoding),
             content_language: $input.response_content_language.clone().or(properties.content_language),
-            content_length: i64::try_from($part.end - $part.start).ok(),
-            content_range: $part.content_range,
+            content_length: i64::try_from($selection.end - $selection.start).ok(),
+            content_range: $selection.content_range,
             content_type: $input
                 .response_content_type
                 .clone()
                 .or(properties.content_type)
                 .or_else(|| Some(DEFAULT_CONTENT_TYPE.to_owned())),
-            parts_count: $part.count,
-            tag_count: super::tags::count(&$found),
-            e_tag: Some(ETag::Strong($found.etag)),
+            parts_count: $selection.parts_count,
+            tag_count: super::tags::count(&$object),
+            e_tag: Some(ETag::Strong($object.etag)),
             expires: $input.response_expires.as_ref().map(http_date).transpose()?.or(properties.expires),
-            last_modified: Some(timestamp($found.attributes.mtime)),
+            last_modified: Some(timestamp($object.attributes.mtime)),
             metadata,
             version_id: $version.id,
             expiration: $version.expiration,
@@ -83,13 +83,13 @@ macro_rules! output {
 /// Rejects `response-*` header overrides in anonymous requests.
 macro_rules! check_overrides {
     ($caller:ident, $input:ident) => {
-        let overrides = $input.response_cache_control.is_some()
+        let has_overrides = $input.response_cache_control.is_some()
             || $input.response_content_disposition.is_some()
             || $input.response_content_encoding.is_some()
             || $input.response_content_language.is_some()
             || $input.response_content_type.is_some()
             || $input.response_expires.is_some();
-        if overrides && $caller.is_anonymous() {
+        if has_overrides && $caller.is_anonymous() {
             let message = "Request specific response headers cannot be used for anonymous GET requests.";
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
         }
@@ -103,21 +103,26 @@ pub(crate) async fn get(caller: &S3Caller, input: &GetObjectInput, headers: &Hea
     }
     let name = requested_object!(input)?;
     let (reader, version, class) = name.open(caller, input.part_number.is_some()).await?;
-    let found = reader.found().clone();
+    let object = reader.found().clone();
     let preconditions = ReadPreconditions {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
         if_modified_since: input.if_modified_since.as_ref(),
         if_unmodified_since: input.if_unmodified_since.as_ref(),
     };
-    check_condition(&preconditions, &found)?;
-    let range = input.range.as_ref().filter(|_| if_range_matches(headers, &found));
-    let part = select_range(&found, range, input.part_number)?;
-    let version = VersionHeaders::new(caller, name, &found, version).await;
-    let stored = StoredHeaders::new(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
-    let body = Some(body(reader, part.start, part.end));
+    check_condition(&preconditions, &object)?;
+    let range = input.range.as_ref().filter(|_| if_range_matches(headers, &object));
+    let selection = select_range(&object, range, input.part_number)?;
+    let version = VersionHeaders::new(caller, name, &object, version).await;
+    let stored_headers =
+        StoredHeaders::new(&object, &selection, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
+    let body = Some(stream_body(reader, selection.start, selection.end));
     let storage_class = ClassNames::load(caller).await?.header(class);
-    Ok(GetObjectOutput { body, storage_class, ..output!(GetObjectOutput, input, found, part, stored, version) })
+    Ok(GetObjectOutput {
+        body,
+        storage_class,
+        ..output!(GetObjectOutput, input, object, selection, stored_headers, version)
+    })
 }
 
 pub(crate) async fn head(
@@ -130,20 +135,24 @@ pub(crate) async fn head(
         return Err(not_implemented("server-side encryption"));
     }
     let name = requested_object!(input)?;
-    let (found, version, class) = name.head_with_class(caller, input.part_number.is_some()).await?;
+    let (object, version, class) = name.head_with_class(caller, input.part_number.is_some()).await?;
     let preconditions = ReadPreconditions {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
         if_modified_since: input.if_modified_since.as_ref(),
         if_unmodified_since: input.if_unmodified_since.as_ref(),
     };
-    check_condition(&preconditions, &found)?;
-    let range = input.range.as_ref().filter(|_| if_range_matches(headers, &found));
-    let part = select_range(&found, range, input.part_number)?;
-    let version = VersionHeaders::new(caller, name, &found, version).await;
-    let stored = StoredHeaders::new(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
+    check_condition(&preconditions, &object)?;
+    let range = input.range.as_ref().filter(|_| if_range_matches(headers, &object));
+    let selection = select_range(&object, range, input.part_number)?;
+    let version = VersionHeaders::new(caller, name, &object, version).await;
+    let stored_headers =
+        StoredHeaders::new(&object, &selection, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let storage_class = ClassNames::load(caller).await?.header(class);
-    Ok(HeadObjectOutput { storage_class, ..output!(HeadObjectOutput, input, found, part, stored, version) })
+    Ok(HeadObjectOutput {
+        storage_class,
+        ..output!(HeadObjectOutput, input, object, selection, stored_headers, version)
+    })
 }
 
 /// The response headers that derive from the stored properties of an object.
@@ -156,14 +165,14 @@ struct StoredHeaders {
 }
 
 impl StoredHeaders {
-    fn new(found: &Found, part: &SelectedRange, mode: Option<&str>) -> Self {
-        let mut properties = Properties::decode(&found.properties);
+    fn new(object: &Found, selection: &SelectedRange, mode: Option<&str>) -> Self {
+        let mut properties = Properties::decode(&object.properties);
         // The checksum is stale if the content was modified through another interface.
-        let object_checksum = properties.checksum.take().filter(|_| found.as_given);
+        let object_checksum = properties.checksum.take().filter(|_| object.as_given);
         let kind = object_checksum.as_ref().map(checksum_type);
         // The checksum of the whole object does not apply to a range.
-        let object_checksum = object_checksum.filter(|_| part.content_range.is_none());
-        let checksum = part.checksum.clone().or(object_checksum).filter(|_| mode == Some("ENABLED"));
+        let object_checksum = object_checksum.filter(|_| selection.content_range.is_none());
+        let checksum = selection.checksum.clone().or(object_checksum).filter(|_| mode == Some("ENABLED"));
         let metadata = std::mem::take(&mut properties.metadata);
         let metadata = (!metadata.is_empty()).then(|| metadata.into_iter().collect());
         Self { properties, metadata, checksum, kind }
@@ -178,32 +187,32 @@ struct VersionHeaders {
 }
 
 impl VersionHeaders {
-    async fn new(caller: &S3Caller, name: RequestedObject<'_>, found: &Found, version: Option<ObjectVersion>) -> Self {
+    async fn new(caller: &S3Caller, name: RequestedObject<'_>, object: &Found, version: Option<ObjectVersion>) -> Self {
         let expiration = match version {
             Some(version) if !version.is_latest => None,
             Some(_) | None => {
-                lifecycle::expiration(caller, (name.bucket, name.key), &found.attributes, &found.tags).await
+                lifecycle::expiration(caller, (name.bucket, name.key), &object.attributes, &object.tags).await
             }
         };
         Self { id: version::header(version), lock: lock::visible(caller, name, version).await, expiration }
     }
 }
 
-pub(crate) fn check_condition(preconditions: &ReadPreconditions<'_>, found: &Found) -> S3Result<()> {
-    let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
-    match preconditions.evaluate(&found.etag, modified) {
+pub(crate) fn check_condition(preconditions: &ReadPreconditions<'_>, object: &Found) -> S3Result<()> {
+    let last_modified = i64::try_from(object.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
+    match preconditions.evaluate(&object.etag, last_modified) {
         PreconditionResult::Passed => Ok(()),
         PreconditionResult::Failed => Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
         PreconditionResult::NotModified => {
             let mut error = S3Error::new(S3ErrorCode::NotModified);
             let mut headers = HeaderMap::new();
-            if let Ok(etag) = ETag::Strong(found.etag.clone()).to_http_header() {
+            if let Ok(etag) = ETag::Strong(object.etag.clone()).to_http_header() {
                 headers.insert(http::header::ETAG, etag);
             }
-            if let Ok(modified) = http_date(&timestamp(found.attributes.mtime))
-                && let Ok(modified) = modified.parse()
+            if let Ok(last_modified) = http_date(&timestamp(object.attributes.mtime))
+                && let Ok(last_modified) = last_modified.parse()
             {
-                headers.insert(http::header::LAST_MODIFIED, modified);
+                headers.insert(http::header::LAST_MODIFIED, last_modified);
             }
             error.set_headers(headers);
             Err(error)
@@ -213,29 +222,31 @@ pub(crate) fn check_condition(preconditions: &ReadPreconditions<'_>, found: &Fou
 
 /// Returns whether `If-Range` is absent or matches the object's etag or date. Otherwise the whole object is sent, so
 /// that a resumed download never mixes two objects.
-fn if_range_matches(headers: &HeaderMap, found: &Found) -> bool {
+fn if_range_matches(headers: &HeaderMap, object: &Found) -> bool {
     let Some(validator) = headers.get(http::header::IF_RANGE) else { return true };
     let is_etag =
-        ETag::parse_http_header(validator.as_bytes()).is_ok_and(|etag| etag.as_strong() == Some(found.etag.as_str()));
-    let modified = http_date(&timestamp(found.attributes.mtime)).ok();
-    is_etag || modified.is_some_and(|modified| modified.as_bytes() == validator.as_bytes())
+        ETag::parse_http_header(validator.as_bytes()).is_ok_and(|etag| etag.as_strong() == Some(object.etag.as_str()));
+    let last_modified = http_date(&timestamp(object.attributes.mtime)).ok();
+    is_etag || last_modified.is_some_and(|last_modified| last_modified.as_bytes() == validator.as_bytes())
 }
 
-fn select_range(found: &Found, range: Option<&Range>, number: Option<i32>) -> S3Result<SelectedRange> {
-    let length = found.attributes.length.get();
+fn select_range(object: &Found, range: Option<&Range>, number: Option<i32>) -> S3Result<SelectedRange> {
+    let length = object.attributes.length.get();
     match (range, number) {
         (Some(_), Some(_)) => Err(S3Error::with_message(
             S3ErrorCode::InvalidRequest,
             "a range and a part number cannot both be specified",
         )),
-        (None, None) => Ok(SelectedRange { start: 0, end: length, content_range: None, count: None, checksum: None }),
-        (None, Some(number)) => part_range(found, number),
+        (None, None) => {
+            Ok(SelectedRange { start: 0, end: length, content_range: None, parts_count: None, checksum: None })
+        }
+        (None, Some(number)) => part_range(object, number),
         (Some(range), None) => {
             // `s3s` accepts a suffix range on an empty object, which S3 does not.
             let range =
                 range.check(length).ok().filter(|range| !range.is_empty()).ok_or_else(|| out_of_range(length))?;
             let content_range = Some(format!("bytes {}-{}/{length}", range.start, range.end - 1));
-            Ok(SelectedRange { start: range.start, end: range.end, content_range, count: None, checksum: None })
+            Ok(SelectedRange { start: range.start, end: range.end, content_range, parts_count: None, checksum: None })
         }
     }
 }
@@ -251,27 +262,27 @@ fn out_of_range(length: u64) -> S3Error {
 }
 
 /// Returns the range of one part of a multipart object.
-fn part_range(found: &Found, number: i32) -> S3Result<SelectedRange> {
-    let length = found.attributes.length.get();
+fn part_range(object: &Found, number: i32) -> S3Result<SelectedRange> {
+    let length = object.attributes.length.get();
     let number = usize::from(super::upload::number(number)?);
-    let list = PartList::from_bytes(&found.part_list)?;
-    let (start, end) = match list.range(number) {
+    let part_list = PartList::from_bytes(&object.part_list)?;
+    let (start, end) = match part_list.range(number) {
         Some(range) => range,
         // An object that was stored in one piece is its own first part.
-        None if list.lengths.is_empty() && number == 1 => (0, length),
+        None if part_list.lengths.is_empty() && number == 1 => (0, length),
         None => {
             let message = "The requested partnumber is not satisfiable";
             return Err(failure::custom("InvalidPartNumber", StatusCode::RANGE_NOT_SATISFIABLE, message));
         }
     };
     let content_range = (end > start).then(|| format!("bytes {start}-{}/{length}", end - 1));
-    let count = i32::try_from(list.lengths.len()).ok().filter(|count| *count > 0);
-    Ok(SelectedRange { start, end, content_range, count, checksum: list.checksum(number) })
+    let parts_count = i32::try_from(part_list.lengths.len()).ok().filter(|parts_count| *parts_count > 0);
+    Ok(SelectedRange { start, end, content_range, parts_count, checksum: part_list.checksum(number) })
 }
 
 /// Streams a range with checksum verification. An error closes the connection, so that a client cannot mistake a
 /// truncated body for a complete one.
-fn body(mut reader: ObjectReader, start: u64, end: u64) -> StreamingBlob {
+fn stream_body(mut reader: ObjectReader, start: u64, end: u64) -> StreamingBlob {
     if start == end {
         return StreamingBlob::from_bytes(Bytes::new());
     }
@@ -300,18 +311,18 @@ mod tests {
     fn range_of_empty_object_is_not_satisfiable() {
         for range in ["bytes=0-", "bytes=0-0", "bytes=-1", "bytes=-0"] {
             let range = Range::parse(range).expect("valid");
-            let error = select_range(&found(0), Some(&range), None).err().expect("the range is not satisfiable");
+            let error = select_range(&test_object(0), Some(&range), None).err().expect("the range is not satisfiable");
             assert_eq!(*error.code(), S3ErrorCode::InvalidRange, "{range:?}");
             assert_eq!(error.headers().expect("the error has headers")["content-range"], "bytes */0");
         }
-        let last = select_range(&found(10), Some(&Range::parse("bytes=-3").expect("valid")), None)
+        let suffix = select_range(&test_object(10), Some(&Range::parse("bytes=-3").expect("valid")), None)
             .expect("the range is satisfiable");
-        assert_eq!((last.start, last.end, last.content_range.as_deref()), (7, 10, Some("bytes 7-9/10")));
+        assert_eq!((suffix.start, suffix.end, suffix.content_range.as_deref()), (7, 10, Some("bytes 7-9/10")));
     }
 
     #[test]
     fn if_range_requires_matching_etag_or_date() {
-        let object = found(10);
+        let object = test_object(10);
         let matches = |validator: &str| {
             let headers = [(http::header::IF_RANGE, validator.parse().expect("valid"))].into_iter().collect();
             if_range_matches(&headers, &object)
@@ -321,7 +332,7 @@ mod tests {
         assert!(!matches("\"f\"") && !matches("W/\"e\"") && !matches("Thu, 01 Jan 1970 00:00:06 GMT") && !matches("x"));
     }
 
-    fn found(length: u64) -> Found {
+    fn test_object(length: u64) -> Found {
         let etag = "e".to_owned();
         let properties = Vec::new();
         let tags = Vec::new();

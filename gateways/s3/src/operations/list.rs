@@ -33,8 +33,8 @@ pub(super) enum KeyEncoding {
 }
 
 impl KeyEncoding {
-    pub(super) fn parse(requested: Option<&EncodingType>) -> S3Result<Self> {
-        match requested.map(EncodingType::as_str) {
+    pub(super) fn parse(encoding_type: Option<&EncodingType>) -> S3Result<Self> {
+        match encoding_type.map(EncodingType::as_str) {
             None => Ok(Self::Plain),
             Some("url") => Ok(Self::Url),
             Some(other) => Err(invalid(format!("unknown encoding type {other:?}; use url"))),
@@ -68,11 +68,11 @@ fn encode(key: &[u8]) -> String {
     encoded
 }
 
-pub(super) fn page_size(requested: Option<i32>) -> S3Result<u32> {
-    match requested {
+pub(super) fn page_size(max_keys: Option<i32>) -> S3Result<u32> {
+    match max_keys {
         None => Ok(MAX_KEYS),
-        Some(requested) => match u32::try_from(requested) {
-            Ok(requested) => Ok(requested.min(MAX_KEYS)),
+        Some(max_keys) => match u32::try_from(max_keys) {
+            Ok(max_keys) => Ok(max_keys.min(MAX_KEYS)),
             Err(_) => Err(invalid("max-keys must not be negative")),
         },
     }
@@ -120,7 +120,7 @@ pub(crate) async fn v2(caller: &S3Caller, input: ListObjectsV2Input) -> S3Result
     };
     let page = fetch_page(caller, &request).await?;
     let with_owner = fetch_owner == Some(true);
-    let next = page.items.last().filter(|_| page.more).map(|(last, _)| to_token(last.name()));
+    let next_token = page.items.last().filter(|_| page.more).map(|(last, _)| to_token(last.name()));
     let count = page.items.len();
     let (contents, prefixes) = split_page(page, &ClassNames::load(caller).await?, request.encoding, with_owner);
     Ok(ListObjectsV2Output {
@@ -129,9 +129,9 @@ pub(crate) async fn v2(caller: &S3Caller, input: ListObjectsV2Input) -> S3Result
         delimiter: encoding.text(request.delimiter),
         max_keys: i32::try_from(request.max).ok(),
         key_count: i32::try_from(count).ok(),
-        is_truncated: Some(next.is_some()),
+        is_truncated: Some(next_token.is_some()),
         continuation_token,
-        next_continuation_token: next,
+        next_continuation_token: next_token,
         start_after: encoding.text(start_after.as_deref()),
         encoding_type,
         contents: Some(contents),
@@ -152,10 +152,13 @@ pub(crate) async fn v1(caller: &S3Caller, input: ListObjectsInput) -> S3Result<L
         encoding,
     };
     let page = fetch_page(caller, &request).await?;
-    let more = page.more;
+    let is_truncated = page.more;
     // Without a delimiter, S3 omits the next marker and clients use the last key.
-    let next =
-        page.items.last().filter(|_| more && request.delimiter.is_some()).map(|(last, _)| encoding.key(last.name()));
+    let marker_key = page
+        .items
+        .last()
+        .filter(|_| is_truncated && request.delimiter.is_some())
+        .map(|(last, _)| encoding.key(last.name()));
     let (contents, prefixes) = split_page(page, &ClassNames::load(caller).await?, request.encoding, true);
     Ok(ListObjectsOutput {
         name: Some(request.bucket.to_owned()),
@@ -163,8 +166,8 @@ pub(crate) async fn v1(caller: &S3Caller, input: ListObjectsInput) -> S3Result<L
         delimiter: encoding.text(request.delimiter),
         marker: Some(encoding.text(marker.as_deref()).unwrap_or_default()),
         max_keys: i32::try_from(request.max).ok(),
-        is_truncated: Some(more),
-        next_marker: next,
+        is_truncated: Some(is_truncated),
+        next_marker: marker_key,
         encoding_type,
         contents: Some(contents),
         common_prefixes: Some(prefixes),

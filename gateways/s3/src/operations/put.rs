@@ -53,36 +53,32 @@ pub(crate) async fn object(
     let length = declared_length(input.content_length, &headers)?;
     let body = input.body.take().unwrap_or_else(|| StreamingBlob::from_bytes(Bytes::new()));
     let tags = stored_tags(&attributes);
-    let (stored, version, computed) = if input.key.ends_with('/') {
-        let computed = digest_empty(body, expected.selection(false)).await?;
-        expected.check(&computed, trailing_headers.as_ref())?;
+    let (stored, version, digests) = if input.key.ends_with('/') {
+        let digests = digest_empty(body, expected.selection(false)).await?;
+        expected.check(&digests, trailing_headers.as_ref())?;
         let options = PutOptions { etag: None, properties: properties.encode(), attributes, condition };
-        let put = caller.objects.put(&input.bucket, input.key.as_bytes(), Bytes::new(), options).await;
-        (put.map_err(failure::to_s3)?, None, computed)
+        let result = caller.objects.put(&input.bucket, input.key.as_bytes(), Bytes::new(), options).await;
+        (result.map_err(failure::to_s3)?, None, digests)
     } else {
         let writer =
             caller.objects.writer(&input.bucket, input.key.as_bytes(), length).await.map_err(failure::to_s3)?;
-        let (writer, computed) = receive(writer, body, length, expected.selection(md5_etags)).await?;
-        expected.check(&computed, trailing_headers.as_ref())?;
-        properties.checksum = Some(computed.checksum.clone());
-        let etag = Some(etag(&computed, writer.position())?);
+        let (writer, digests) = receive(writer, body, length, expected.selection(md5_etags)).await?;
+        expected.check(&digests, trailing_headers.as_ref())?;
+        properties.checksum = Some(digests.checksum.clone());
+        let etag = Some(etag(&digests, writer.position())?);
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition };
-        let written = writer.finish_version(options, lock).await.map_err(failure::to_s3)?;
-        (written.value, written.version, computed)
+        let new_object = writer.finish_version(options, lock).await.map_err(failure::to_s3)?;
+        (new_object.value, new_object.version, digests)
     };
     caller.set_new_acl(canned_acl, stored.attributes.inode).await?;
     let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags).await;
-    Ok(PutObjectOutput {
-        version_id: version::header(version),
-        expiration,
-        ..build_output(&stored, &computed.checksum)
-    })
+    Ok(PutObjectOutput { version_id: version::header(version), expiration, ..build_output(&stored, &digests.checksum) })
 }
 
 /// Returns the etag of a new object: its MD5 if that was computed, and otherwise a random value. The latter contains a
 /// dash, so that clients do not treat it as an MD5.
-fn etag(computed: &BodyDigests, length: u64) -> S3Result<String> {
-    if let Some(md5) = computed.md5 {
+fn etag(digests: &BodyDigests, length: u64) -> S3Result<String> {
+    if let Some(md5) = digests.md5 {
         return Ok(hex::encode(md5));
     }
     let mut random = [0; 8];
@@ -94,8 +90,8 @@ fn etag(computed: &BodyDigests, length: u64) -> S3Result<String> {
 /// Returns the declared length of the body, or `None` for a form upload, whose file ends with the form. Fails with
 /// `MissingContentLength` if there is no length header.
 pub(super) fn declared_length(content_length: Option<i64>, headers: &HeaderMap) -> S3Result<Option<u64>> {
-    let decoded = headers.get(DECODED_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
-    match content_length.and_then(|length| u64::try_from(length).ok()).or(decoded) {
+    let decoded_length = headers.get(DECODED_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+    match content_length.and_then(|length| u64::try_from(length).ok()).or(decoded_length) {
         Some(length) => Ok(Some(length)),
         None if headers.contains_key(http::header::CONTENT_LENGTH) => Ok(None),
         None => Err(S3Error::new(S3ErrorCode::MissingContentLength)),
@@ -152,8 +148,8 @@ pub(crate) async fn receive<S: BodySink>(
     if length.is_some_and(|length| length != writer.position()) {
         return Err(S3Error::new(S3ErrorCode::IncompleteBody));
     }
-    let computed = digester.finish().await.map_err(S3Error::internal_error)?;
-    Ok((writer, computed))
+    let digests = digester.finish().await.map_err(S3Error::internal_error)?;
+    Ok((writer, digests))
 }
 
 /// Returns the digests of the body of a directory object. Fails unless the body is empty.
@@ -224,13 +220,13 @@ mod tests {
     #[tokio::test]
     async fn etags_are_unique_without_md5() {
         let selection = DigestSelection { algorithm: Algorithm::Crc32, md5: false };
-        let computed = Digester::new(selection).finish().await.expect("digest succeeds");
-        let first = etag(&computed, 255).expect("random etag");
-        let second = etag(&computed, 255).expect("random etag");
+        let digests = Digester::new(selection).finish().await.expect("digest succeeds");
+        let first = etag(&digests, 255).expect("random etag");
+        let second = etag(&digests, 255).expect("random etag");
         assert!(first.len() == 19 && first.ends_with("-ff") && first != second, "{first} {second}");
-        let computed =
+        let digests =
             Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("digest succeeds");
-        assert_eq!(etag(&computed, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");
+        assert_eq!(etag(&digests, 0).expect("MD5 etag"), "d41d8cd98f00b204e9800998ecf8427e");
     }
 
     #[test]
@@ -249,10 +245,10 @@ mod tests {
     #[test]
     fn tags_are_accepted_as_query_or_xml() {
         let document = "<Tagging><TagSet><Tag><Key>a b</Key><Value>1</Value></Tag></TagSet></Tagging>";
-        let stored = vec![(TAGS.to_vec(), b"a%20b=1".to_vec())];
+        let attributes = vec![(TAGS.to_vec(), b"a%20b=1".to_vec())];
         assert_eq!(
             [tags(Some("a%20b=1")), tags(Some(document))].map(|tags| tags.ok()),
-            [Some(stored.clone()), Some(stored)]
+            [Some(attributes.clone()), Some(attributes)]
         );
         assert_eq!(tags(Some("<Tagging>")).expect_err("refused").code(), &S3ErrorCode::MalformedXML);
         assert_eq!(tags(None).ok(), Some(Vec::new()));

@@ -11,7 +11,7 @@ use crate::protocol::key::{self, rename_source};
 
 pub(crate) async fn rename(caller: &S3Caller, input: &RenameObjectInput) -> S3Result<()> {
     key::check(&input.key)?;
-    let from = rename_source(&input.bucket, &input.rename_source)?;
+    let source_key = rename_source(&input.bucket, &input.rename_source)?;
     let has_date_condition = input.source_if_modified_since.is_some()
         || input.source_if_unmodified_since.is_some()
         || input.destination_if_modified_since.is_some()
@@ -28,6 +28,6 @@ pub(crate) async fn rename(caller: &S3Caller, input: &RenameObjectInput) -> S3Re
         from: condition::for_write(source_if_match.as_ref(), None)?,
         to: condition::for_write(input.destination_if_match.as_ref(), input.destination_if_none_match.as_ref())?,
     };
-    let renamed = caller.objects.rename(&input.bucket, from.as_bytes(), input.key.as_bytes(), conditions).await;
-    renamed.map_err(|error| caller.hide_missing_key(failure::to_s3(error)))
+    let result = caller.objects.rename(&input.bucket, source_key.as_bytes(), input.key.as_bytes(), conditions).await;
+    result.map_err(|error| caller.hide_missing_key(failure::to_s3(error)))
 }

@@ -59,16 +59,16 @@ pub(crate) async fn put_policy(caller: &S3Caller, buckets: &Buckets, input: PutB
 async fn parse_policy(text: &str, bucket: &str, client: &Client) -> S3Result<(PolicyRecord, Policy)> {
     let mut users = ResolvedUsers::default();
     loop {
-        let unknown = RefCell::new(None);
-        let parsed = PolicyRecord::create(text.to_owned(), bucket, |name| {
+        let unresolved_name = RefCell::new(None);
+        let result = PolicyRecord::create(text.to_owned(), bucket, |name| {
             let uid = users.get(name);
             if uid.is_none() {
-                *unknown.borrow_mut() = Some(name.to_owned());
+                *unresolved_name.borrow_mut() = Some(name.to_owned());
             }
             uid
         });
-        match (parsed, unknown.into_inner()) {
-            (Ok(parsed), _) => return Ok(parsed),
+        match (result, unresolved_name.into_inner()) {
+            (Ok(result), _) => return Ok(result),
             (Err(_), Some(name)) if users.look_up(client, &name).await? => {}
             (Err(error), _) => return Err(S3Error::with_message(S3ErrorCode::MalformedPolicy, error.to_string())),
         }
@@ -79,7 +79,7 @@ pub(crate) async fn get_policy(caller: &S3Caller, buckets: &Buckets, name: &str)
     match &require_owner(caller, buckets, name).await?.policy {
         BucketPolicy::Absent => Err(S3Error::new(S3ErrorCode::NoSuchBucketPolicy)),
         BucketPolicy::Known { record, .. } => Ok(GetBucketPolicyOutput { policy: Some(record.text.clone()) }),
-        BucketPolicy::Unreadable => Err(unreadable()),
+        BucketPolicy::Unreadable => Err(unreadable_policy_error()),
     }
 }
 
@@ -91,12 +91,12 @@ pub(crate) async fn policy_status(
     let is_public = match &require_owner(caller, buckets, name).await?.policy {
         BucketPolicy::Absent => return Err(S3Error::new(S3ErrorCode::NoSuchBucketPolicy)),
         BucketPolicy::Known { policy, .. } => policy.is_public(),
-        BucketPolicy::Unreadable => return Err(unreadable()),
+        BucketPolicy::Unreadable => return Err(unreadable_policy_error()),
     };
     Ok(GetBucketPolicyStatusOutput { policy_status: Some(PolicyStatus { is_public: Some(is_public) }) })
 }
 
-fn unreadable() -> S3Error {
+fn unreadable_policy_error() -> S3Error {
     S3Error::with_message(S3ErrorCode::InternalError, "the bucket policy cannot be parsed; replace or delete it")
 }
 

@@ -15,8 +15,8 @@ use crate::protocol::version;
 const MAX_ATTEMPTS: usize = 8;
 
 pub(crate) async fn get_for_object(caller: &S3Caller, name: RequestedObject<'_>) -> S3Result<GetObjectTaggingOutput> {
-    let (found, version) = name.head(caller, false).await.map_err(|error| caller.hide_missing_key(error))?;
-    Ok(GetObjectTaggingOutput { tag_set: parse_stored(&found)?, version_id: version::header(version) })
+    let (object, version) = name.head(caller, false).await.map_err(|error| caller.hide_missing_key(error))?;
+    Ok(GetObjectTaggingOutput { tag_set: parse_stored(&object)?, version_id: version::header(version) })
 }
 
 /// Replaces the tags of a version, and returns its id.
@@ -26,10 +26,10 @@ pub(crate) async fn set_for_object(
     tags: &[Tag],
 ) -> S3Result<Option<String>> {
     tagging::check(tags, TagLimits::OBJECT)?;
-    let stored = Some(tagging::query(tags)).filter(|stored| !stored.is_empty());
+    let xattr = Some(tagging::query(tags)).filter(|xattr| !xattr.is_empty());
     for _ in 0..MAX_ATTEMPTS {
-        let (found, version) = name.head(caller, false).await?;
-        match caller.objects.set_attribute(found.attributes.inode, TAGS, stored.as_deref()).await {
+        let (object, version) = name.head(caller, false).await?;
+        match caller.objects.set_attribute(object.attributes.inode, TAGS, xattr.as_deref()).await {
             Ok(()) => return Ok(version::header(version)),
             Err(error) if error.code() == Code::NotFound => {}
             Err(error) => return Err(failure::to_s3(error)),
@@ -39,13 +39,13 @@ pub(crate) async fn set_for_object(
 }
 
 /// Parses the stored tags of an object.
-pub(crate) fn parse_stored(found: &Found) -> S3Result<Vec<Tag>> {
-    tagging::parse(&String::from_utf8_lossy(&found.tags))
+pub(crate) fn parse_stored(object: &Found) -> S3Result<Vec<Tag>> {
+    tagging::parse(&String::from_utf8_lossy(&object.tags))
 }
 
 /// Returns the number of tags of an object, or `None` if it has none or they cannot be parsed.
-pub(crate) fn count(found: &Found) -> Option<i32> {
-    let tags = parse_stored(found).ok().filter(|tags| !tags.is_empty())?;
+pub(crate) fn count(object: &Found) -> Option<i32> {
+    let tags = parse_stored(object).ok().filter(|tags| !tags.is_empty())?;
     i32::try_from(tags.len()).ok()
 }
 

@@ -71,16 +71,16 @@ pub(super) fn algorithm(name: &str) -> S3Result<Algorithm> {
 
 fn parse_checksum_type(
     algorithm: Option<Algorithm>,
-    requested: Option<&ChecksumType>,
+    requested_type: Option<&ChecksumType>,
 ) -> S3Result<Option<ChecksumKind>> {
     let reject = |message: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
-    let requested = match requested.map(ChecksumType::as_str) {
+    let requested_type = match requested_type.map(ChecksumType::as_str) {
         None => None,
         Some(ChecksumType::COMPOSITE) => Some(ChecksumKind::Composite),
         Some(ChecksumType::FULL_OBJECT) => Some(ChecksumKind::FullObject),
         Some(other) => return reject(format!("{other:?} is not a checksum type")),
     };
-    match (algorithm, requested) {
+    match (algorithm, requested_type) {
         (None, None) => Ok(None),
         (None, Some(_)) => reject("a checksum type needs a checksum algorithm".to_owned()),
         (Some(algorithm), None) => Ok(Some(ChecksumKind::default_for(algorithm))),
@@ -103,7 +103,7 @@ pub(super) fn name(bucket: &str, key: &str, id: &str) -> S3Result<UploadName> {
 /// Validates a part number.
 pub(super) fn number(number: i32) -> S3Result<u16> {
     match u16::try_from(number) {
-        Ok(valid) if (1..=MAX_PARTS).contains(&number) => Ok(valid),
+        Ok(part_number) if (1..=MAX_PARTS).contains(&number) => Ok(part_number),
         Ok(_) | Err(_) => Err(invalid(format!("Part number must be an integer between 1 and {MAX_PARTS}, inclusive"))),
     }
 }
@@ -122,14 +122,14 @@ pub(crate) async fn part(caller: &S3Caller, request: S3Request<UploadPartInput>)
     let (upload, number, expected, class) = prepare_part(caller, &input, &headers).await?;
     let caller = storage_class::with_class(caller, class.as_deref()).await?;
     let writer = caller.objects.part_writer(&upload, number).await.map_err(failure::to_s3)?;
-    let (writer, computed) = put::receive(writer, body, length, expected.selection(true)).await?;
+    let (writer, digests) = put::receive(writer, body, length, expected.selection(true)).await?;
     check_length(Some(writer.position()))?;
-    expected.check(&computed, trailing_headers.as_ref())?;
-    let etag = computed.md5_hex();
-    let part_metadata = PartMetadata { checksum: Some(computed.checksum.clone()) };
+    expected.check(&digests, trailing_headers.as_ref())?;
+    let etag = digests.md5_hex();
+    let part_metadata = PartMetadata { checksum: Some(digests.checksum.clone()) };
     writer.finish(etag.clone(), part_metadata.to_bytes()).await.map_err(failure::to_s3)?;
     let mut output = UploadPartOutput { e_tag: Some(ETag::Strong(etag)), ..Default::default() };
-    set_checksum!(output, computed.checksum);
+    set_checksum!(output, digests.checksum);
     Ok(output)
 }
 
@@ -149,10 +149,10 @@ async fn prepare_part(
     match metadata.algorithm {
         Some(algorithm) if !expected.has_checksum() => expected.algorithm = algorithm,
         Some(algorithm) if algorithm != expected.algorithm => {
-            let required = algorithm.name();
-            let declared = expected.algorithm.name();
+            let upload_algorithm = algorithm.name();
+            let part_algorithm = expected.algorithm.name();
             let message = format!(
-                "Checksum Type mismatch occurred, expected checksum Type: {required}, actual checksum Type: {declared}"
+                "Checksum Type mismatch occurred, expected checksum Type: {upload_algorithm}, actual checksum Type: {part_algorithm}"
             );
             return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
         }

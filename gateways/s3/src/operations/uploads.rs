@@ -20,10 +20,10 @@ use crate::protocol::properties::set_checksum;
 const MAX_PART_MARKER: u16 = u16::MAX - 1;
 
 /// Returns the requested page size, limited to [`MAX_KEYS`]. `parameter` is its name in the error message.
-fn page_size(requested: Option<i32>, parameter: &str) -> S3Result<u32> {
-    let negative = || invalid(format!("{parameter} must not be negative"));
-    requested.map_or(Ok(MAX_KEYS), |requested| {
-        u32::try_from(requested).map(|requested| requested.min(MAX_KEYS)).map_err(|_| negative())
+fn page_size(limit: Option<i32>, parameter: &str) -> S3Result<u32> {
+    let negative_error = || invalid(format!("{parameter} must not be negative"));
+    limit.map_or(Ok(MAX_KEYS), |limit| {
+        u32::try_from(limit).map(|limit| limit.min(MAX_KEYS)).map_err(|_| negative_error())
     })
 }
 
@@ -40,18 +40,18 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
         .map_err(|_| invalid("part-number-marker must not be negative"))?;
     let page = caller.objects.parts(&upload, after, max).await.map_err(failure::to_s3)?;
     let metadata = UploadMetadata::from_bytes(&page.upload.properties)?;
-    let truncated = page.more && max > 0;
-    let next = page.parts.last().filter(|_| truncated).map(|last| i32::from(last.number));
-    let parts: S3Result<Vec<Part>> = page.parts.into_iter().map(part).collect();
+    let has_more = page.more && max > 0;
+    let next_marker = page.parts.last().filter(|_| has_more).map(|last| i32::from(last.number));
+    let parts: S3Result<Vec<Part>> = page.parts.into_iter().map(part_dto).collect();
     let uid = page.upload.uid;
     Ok(ListPartsOutput {
         bucket: Some(input.bucket),
         key: Some(input.key),
         upload_id: Some(input.upload_id),
         part_number_marker: Some(marker),
-        next_part_number_marker: next,
+        next_part_number_marker: next_marker,
         max_parts: i32::try_from(max).ok(),
-        is_truncated: Some(truncated),
+        is_truncated: Some(has_more),
         parts: Some(parts?),
         initiator: Some(initiator(uid)),
         owner: Some(owner(uid)),
@@ -62,8 +62,8 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
     })
 }
 
-fn part(part: client::objects::Part) -> S3Result<Part> {
-    let mut listed = Part {
+fn part_dto(part: client::objects::Part) -> S3Result<Part> {
+    let mut dto = Part {
         part_number: Some(i32::from(part.number)),
         e_tag: Some(ETag::Strong(part.etag)),
         last_modified: Some(timestamp(part.modified)),
@@ -71,9 +71,9 @@ fn part(part: client::objects::Part) -> S3Result<Part> {
         ..Default::default()
     };
     if let Some(checksum) = PartMetadata::from_bytes(&part.properties)?.checksum {
-        set_checksum!(listed, checksum);
+        set_checksum!(dto, checksum);
     }
-    Ok(listed)
+    Ok(dto)
 }
 
 pub(crate) async fn uploads(
@@ -105,7 +105,7 @@ pub(crate) async fn uploads(
         max,
     };
     let page = caller.objects.uploads(&bucket, list).await.map_err(failure::to_s3)?;
-    let next = page.items.last().filter(|_| page.more).map(|last| match last {
+    let next_markers = page.items.last().filter(|_| page.more).map(|last| match last {
         UploadItem::Upload(upload) => (encoding.key(&upload.key), upload.id.to_string()),
         UploadItem::Prefix(prefix) => (encoding.key(prefix), String::new()),
     });
@@ -118,7 +118,7 @@ pub(crate) async fn uploads(
             UploadItem::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(encoding.key(&prefix)) }),
         }
     }
-    let (next_key, next_id) = next.unzip();
+    let (next_key, next_id) = next_markers.unzip();
     Ok(ListMultipartUploadsOutput {
         bucket: Some(bucket),
         prefix: Some(encoding.text(prefix.as_deref()).unwrap_or_default()),

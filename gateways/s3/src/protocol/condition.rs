@@ -27,23 +27,23 @@ pub(crate) enum PreconditionResult {
 }
 
 impl ReadPreconditions<'_> {
-    /// Evaluates the preconditions for an object. `modified` is in seconds since the Unix epoch.
-    pub(crate) fn evaluate(&self, etag: &str, modified: i64) -> PreconditionResult {
+    /// Evaluates the preconditions for an object. `mtime_secs` is in seconds since the Unix epoch.
+    pub(crate) fn evaluate(&self, etag: &str, mtime_secs: i64) -> PreconditionResult {
         let matches = |condition: &ETagCondition| condition.as_etag().is_none_or(|expected| expected.value() == etag);
         match (self.if_match, self.if_unmodified_since) {
             (Some(condition), _) if !matches(condition) => return PreconditionResult::Failed,
-            (None, Some(since)) if modified > seconds(since) => return PreconditionResult::Failed,
+            (None, Some(since)) if mtime_secs > unix_seconds(since) => return PreconditionResult::Failed,
             (Some(_) | None, _) => {}
         }
         match (self.if_none_match, self.if_modified_since) {
             (Some(condition), _) if matches(condition) => PreconditionResult::NotModified,
-            (None, Some(since)) if modified <= seconds(since) => PreconditionResult::NotModified,
+            (None, Some(since)) if mtime_secs <= unix_seconds(since) => PreconditionResult::NotModified,
             (Some(_) | None, _) => PreconditionResult::Passed,
         }
     }
 }
 
-fn seconds(timestamp: &Timestamp) -> i64 {
+fn unix_seconds(timestamp: &Timestamp) -> i64 {
     time::OffsetDateTime::from(timestamp.clone()).unix_timestamp()
 }
 
@@ -71,7 +71,7 @@ pub(crate) fn for_write(
 mod tests {
     use super::*;
 
-    fn tag(etag: &str) -> ETagCondition {
+    fn etag_condition(etag: &str) -> ETagCondition {
         ETagCondition::parse_http_header(etag.as_bytes()).expect("valid")
     }
 
@@ -82,9 +82,9 @@ mod tests {
     /// The etag is `a`, the object was modified at second 100.
     #[test]
     fn etags_take_precedence_over_dates() {
-        let a = tag("\"a\"");
-        let b = tag("\"b\"");
-        let any = tag("*");
+        let a = etag_condition("\"a\"");
+        let b = etag_condition("\"b\"");
+        let any = etag_condition("*");
         let before = timestamp(99);
         let same = timestamp(100);
         let after = timestamp(101);
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn write_headers_map_to_namenode_conditions() {
-        let a = tag("\"a\"");
-        let any = tag("*");
+        let a = etag_condition("\"a\"");
+        let any = etag_condition("*");
         assert_eq!(for_write(None, None).expect("valid"), None);
         assert_eq!(for_write(Some(&any), None).expect("valid"), Some(Condition::Exists));
         assert_eq!(for_write(Some(&a), None).expect("valid"), Some(Condition::Matches(vec!["a".to_owned()])));

@@ -120,16 +120,16 @@ impl CorsRule {
     }
 
     fn response_headers(&self, origin: &str, method: &str, headers: &[String]) -> Option<HeaderMap> {
-        let allowed = self.origins.iter().find(|allowed| matches_wildcard(allowed, origin))?;
-        let allows = |header: &String| {
+        let origin_pattern = self.origins.iter().find(|origin_pattern| matches_wildcard(origin_pattern, origin))?;
+        let allows_header = |header: &String| {
             self.headers
                 .iter()
-                .any(|allowed| matches_wildcard(&allowed.to_ascii_lowercase(), &header.to_ascii_lowercase()))
+                .any(|pattern| matches_wildcard(&pattern.to_ascii_lowercase(), &header.to_ascii_lowercase()))
         };
-        if !self.methods.iter().any(|allowed| allowed == method) || !headers.iter().all(allows) {
+        if !self.methods.iter().any(|name| name == method) || !headers.iter().all(allows_header) {
             return None;
         }
-        let allows_any_origin = allowed == "*";
+        let allows_any_origin = origin_pattern == "*";
         let mut response = HeaderMap::new();
         let mut set = |name: HeaderName, value: &str| {
             // Omit invalid header values, such as an origin with a line break.
@@ -197,13 +197,13 @@ mod tests {
 
     #[test]
     fn first_matching_rule_applies() {
-        let put = CORSRule {
+        let put_rule = CORSRule {
             expose_headers: Some(list(&["ETag", "x-amz-request-id"])),
             max_age_seconds: Some(600),
             ..rule(&["https://*.example.com"], &["PUT", "GET"], &["x-amz-*", "Content-Type"])
         };
-        let rules = rules(vec![put, rule(&["*"], &["GET"], &[])]).expect("valid");
-        for (origin, method, headers, allowed) in [
+        let rules = rules(vec![put_rule, rule(&["*"], &["GET"], &[])]).expect("valid");
+        for (origin, method, headers, expected_origin) in [
             ("https://a.example.com", "PUT", &[][..], Some("https://a.example.com")),
             ("https://a.example.com", "PUT", &["X-Amz-Date", "content-type"], Some("https://a.example.com")),
             ("https://a.example.com", "PUT", &["x-amz-date", "x-other"], None),
@@ -216,8 +216,9 @@ mod tests {
             ("https://other.org", "get", &[], None),
         ] {
             let response = rules.response_headers(origin, method, &list(headers));
-            let found = response.as_ref().and_then(|response| header_value(response, "access-control-allow-origin"));
-            assert_eq!(found.as_deref(), allowed, "{origin} {method} {headers:?}");
+            let actual_origin =
+                response.as_ref().and_then(|response| header_value(response, "access-control-allow-origin"));
+            assert_eq!(actual_origin.as_deref(), expected_origin, "{origin} {method} {headers:?}");
         }
         let response =
             rules.response_headers("https://a.example.com", "PUT", &list(&["X-Amz-Date"])).expect("a rule matches");
@@ -231,9 +232,9 @@ mod tests {
         ] {
             assert_eq!(header_value(&response, name).as_deref(), value, "{name}");
         }
-        let open = rules.response_headers("https://other.org", "GET", &[]).expect("a rule matches");
+        let wildcard_response = rules.response_headers("https://other.org", "GET", &[]).expect("a rule matches");
         assert_eq!(
-            header_value(&open, "access-control-allow-credentials"),
+            header_value(&wildcard_response, "access-control-allow-credentials"),
             None,
             "no credentials for a wildcard origin"
         );
@@ -247,7 +248,7 @@ mod tests {
 
     #[test]
     fn invalid_rules_are_rejected_and_encoding_is_stable() {
-        let rejected = [
+        let invalid_rules = [
             vec![],
             vec![rule(&[], &["GET"], &[])],
             vec![rule(&["*"], &[], &[])],
@@ -260,17 +261,17 @@ mod tests {
             vec![CORSRule { id: Some("i".repeat(256)), ..rule(&["*"], &["GET"], &[]) }],
             vec![rule(&["*"], &["GET"], &[]); 101],
         ];
-        for rejected in rejected {
-            assert!(rules(rejected.clone()).is_err(), "{rejected:?}");
+        for invalid_rules in invalid_rules {
+            assert!(rules(invalid_rules.clone()).is_err(), "{invalid_rules:?}");
         }
-        let long =
+        let oversized_rules =
             rules(vec![rule(&[&"o".repeat(70_000)], &["GET"], &[])]).expect("only the encoded size is too large");
-        assert!(long.encode().is_err());
-        let valid =
+        assert!(oversized_rules.encode().is_err());
+        let valid_rules =
             rules(vec![CORSRule { id: Some("i".to_owned()), ..rule(&["*"], &["GET"], &["h"]) }]).expect("valid");
-        let bytes = valid.encode().expect("within the size limit");
+        let bytes = valid_rules.encode().expect("within the size limit");
         assert_eq!(hex::encode(&bytes), "018185616981612a816347455481616880");
-        assert_eq!(CorsRules::decode(&bytes), Some(valid));
+        assert_eq!(CorsRules::decode(&bytes), Some(valid_rules));
         assert_eq!(
             [CorsRules::decode(b""), CorsRules::decode(b"\x02\x80"), CorsRules::decode(b"\x01rubbish")],
             [None, None, None]

@@ -66,9 +66,9 @@ impl ChecksumState {
 
 /// Computes the checksum of `bytes`.
 pub(crate) fn compute(algorithm: Algorithm, bytes: &[u8]) -> Vec<u8> {
-    let mut sum = ChecksumState::new(algorithm);
-    sum.update(bytes);
-    sum.finish(algorithm)
+    let mut state = ChecksumState::new(algorithm);
+    state.update(bytes);
+    state.finish(algorithm)
 }
 
 /// Encodes a checksum in base64, as in headers.
@@ -81,9 +81,9 @@ pub(crate) fn raw(checksum: &Checksum) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(&checksum.value).ok().filter(|raw| raw.len() == checksum.algorithm.size())
 }
 
-/// Combines the CRCs and lengths of consecutive pieces into the CRC of the whole. Returns `None` for SHA, which cannot
-/// be combined, or if there are no pieces.
-pub(crate) fn combine(algorithm: Algorithm, pieces: &[(Vec<u8>, u64)]) -> Option<Vec<u8>> {
+/// Combines the CRCs and lengths of consecutive parts into the CRC of the whole. Returns `None` for SHA, which cannot
+/// be combined, or if there are no parts.
+pub(crate) fn combine(algorithm: Algorithm, parts: &[(Vec<u8>, u64)]) -> Option<Vec<u8>> {
     let crc = match algorithm {
         Algorithm::Crc32 => CrcAlgorithm::Crc32IsoHdlc,
         Algorithm::Crc32c => CrcAlgorithm::Crc32Iscsi,
@@ -91,7 +91,7 @@ pub(crate) fn combine(algorithm: Algorithm, pieces: &[(Vec<u8>, u64)]) -> Option
         Algorithm::Sha1 | Algorithm::Sha256 => return None,
     };
     let number = |sum: &[u8]| sum.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-    let combined = pieces.iter().fold(None, |previous, (sum, length)| match previous {
+    let combined = parts.iter().fold(None, |previous, (sum, length)| match previous {
         None => Some(number(sum)),
         Some(previous) => Some(crc_fast::checksum_combine(crc, previous, number(sum), *length)),
     });
@@ -264,9 +264,9 @@ mod tests {
             let mut digester = Digester::new(DigestSelection { algorithm, md5: true });
             digester.update(Bytes::from_static(b"1234")).await.expect("digest succeeds");
             digester.update(Bytes::from_static(b"56789")).await.expect("digest succeeds");
-            let computed = digester.finish().await.expect("digest succeeds");
-            assert_eq!(computed.md5.map(hex::encode).as_deref(), Some("25f9e794323b453885f5181f1b624d0b"));
-            let raw = BASE64_STANDARD.decode(computed.checksum.value).expect("valid base64");
+            let digests = digester.finish().await.expect("digest succeeds");
+            assert_eq!(digests.md5.map(hex::encode).as_deref(), Some("25f9e794323b453885f5181f1b624d0b"));
+            let raw = BASE64_STANDARD.decode(digests.checksum.value).expect("valid base64");
             assert_eq!(hex::encode(raw), value, "{algorithm:?}");
         }
     }
@@ -282,8 +282,8 @@ mod tests {
             let selection = DigestSelection { algorithm, md5 };
             let mut reference = DigestState::new(selection);
             let mut digester = Digester::new(selection);
-            for number in 0..100 {
-                let chunk = Bytes::from(vec![number; if number < 20 { 100_000 } else { 3 }]);
+            for index in 0..100 {
+                let chunk = Bytes::from(vec![index; if index < 20 { 100_000 } else { 3 }]);
                 reference.update(&chunk);
                 digester.update(chunk).await.expect("digest succeeds");
             }

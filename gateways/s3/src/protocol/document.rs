@@ -49,8 +49,9 @@ pub(crate) fn has_digest(headers: &HeaderMap) -> bool {
 /// Returns the declared digests of a request, or `None` unless its body is an unchunked document with a digest.
 pub(crate) fn expected(method: &Method, query: Option<&str>, headers: &HeaderMap) -> S3Result<Option<ExpectedDigests>> {
     let is_document = matches!(*method, Method::PUT | Method::POST) && has_parameter(query, &DOCUMENT_SUBRESOURCES);
-    let framed = headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"));
-    if is_document && !framed && has_digest(headers) {
+    let is_chunked =
+        headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"));
+    if is_document && !is_chunked && has_digest(headers) {
         ExpectedDigests::from_headers(headers).map(Some)
     } else {
         Ok(None)
@@ -149,7 +150,7 @@ mod tests {
 
     use super::*;
 
-    async fn read(headers: &[(&'static str, &str)]) -> (bool, Option<S3ErrorCode>) {
+    async fn read_document(headers: &[(&'static str, &str)]) -> (bool, Option<S3ErrorCode>) {
         let headers: HeaderMap = headers
             .iter()
             .map(|(name, value)| ((*name).parse().expect("valid"), value.parse().expect("valid")))
@@ -158,8 +159,8 @@ mod tests {
             expected(&Method::POST, Some("delete="), &headers).expect("valid").expect("a digest is declared");
         let error_slot = DigestErrorSlot::default();
         let document = VerifiedBody::new(Full::new(Bytes::from_static(b"<Delete/>")), expected, error_slot.clone());
-        let read = document.collect().await.is_ok();
-        (read, error_slot.take().map(|error| error.code().clone()))
+        let is_ok = document.collect().await.is_ok();
+        (is_ok, error_slot.take().map(|error| error.code().clone()))
     }
 
     #[tokio::test]
@@ -167,11 +168,15 @@ mod tests {
         let algorithm = crate::protocol::properties::Algorithm::Crc32;
         let mut digests = DigestState::new(crate::protocol::digest::DigestSelection { algorithm, md5: true });
         digests.update(b"<Delete/>");
-        let computed = digests.finish();
-        let md5 = crate::protocol::digest::text(&computed.md5.expect("the MD5 was selected"));
-        assert_eq!(read(&[(MD5, &md5), ("x-amz-checksum-crc32", &computed.checksum.value)]).await, (true, None));
-        for wrong in [&[(MD5, "AAAAAAAAAAAAAAAAAAAAAA==")][..], &[(MD5, &md5), ("x-amz-checksum-crc32", "AAAAAA==")]] {
-            assert_eq!(read(wrong).await, (false, Some(S3ErrorCode::BadDigest)), "{wrong:?}");
+        let body_digests = digests.finish();
+        let md5 = crate::protocol::digest::text(&body_digests.md5.expect("the MD5 was selected"));
+        assert_eq!(
+            read_document(&[(MD5, &md5), ("x-amz-checksum-crc32", &body_digests.checksum.value)]).await,
+            (true, None)
+        );
+        for headers in [&[(MD5, "AAAAAAAAAAAAAAAAAAAAAA==")][..], &[(MD5, &md5), ("x-amz-checksum-crc32", "AAAAAA==")]]
+        {
+            assert_eq!(read_document(headers).await, (false, Some(S3ErrorCode::BadDigest)), "{headers:?}");
         }
     }
 

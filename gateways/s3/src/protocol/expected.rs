@@ -71,17 +71,17 @@ impl ExpectedDigests {
             Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::InvalidDigest)),
         });
         let md5 = md5.transpose()?;
-        let mut found =
+        let mut checksums =
             declared.into_iter().filter_map(|(algorithm, value)| value.clone().map(|value| (algorithm, value)));
-        let first = found.next();
-        if found.next().is_some() {
+        let header_checksum = checksums.next();
+        if checksums.next().is_some() {
             return Err(S3Error::with_message(
                 S3ErrorCode::InvalidRequest,
                 "expecting a single x-amz-checksum- header",
             ));
         }
-        let trailer = Self::trailer(headers)?;
-        Ok(match (first, trailer) {
+        let trailer = Self::trailer_algorithm(headers)?;
+        Ok(match (header_checksum, trailer) {
             (Some((algorithm, value)), _) => Self { algorithm, md5, value: Some(value), in_trailer: false },
             (None, Some(algorithm)) => Self { algorithm, md5, value: None, in_trailer: true },
             // Like S3, compute CRC64NVME by default.
@@ -90,7 +90,7 @@ impl ExpectedDigests {
     }
 
     /// Returns the algorithm of the checksum that `x-amz-trailer` announces, if any.
-    fn trailer(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
+    fn trailer_algorithm(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
         let values = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
         for name in values.flat_map(|value| value.split(',')).map(str::trim) {
             if let Some((algorithm, _)) = HEADERS.iter().find(|(_, header)| name.eq_ignore_ascii_case(header)) {
@@ -104,23 +104,23 @@ impl ExpectedDigests {
     }
 
     /// Fails with `BadDigest` if the computed digests differ from the declared ones (invariant 4).
-    pub(crate) fn check(&self, computed: &BodyDigests, trailers: Option<&TrailingHeaders>) -> S3Result<()> {
-        if self.md5.as_ref().is_some_and(|md5| computed.md5.is_none_or(|found| md5.as_slice() != found)) {
+    pub(crate) fn check(&self, digests: &BodyDigests, trailers: Option<&TrailingHeaders>) -> S3Result<()> {
+        if self.md5.as_ref().is_some_and(|md5| digests.md5.is_none_or(|actual_md5| md5.as_slice() != actual_md5)) {
             return Err(S3Error::new(S3ErrorCode::BadDigest));
         }
-        let declared = if self.in_trailer {
+        let declared_checksum = if self.in_trailer {
             let name = header_of(self.algorithm);
-            let found = trailers.and_then(|trailers| {
+            let trailer_value = trailers.and_then(|trailers| {
                 trailers.read(|headers| headers.get(name).and_then(|value| value.to_str().ok().map(str::to_owned)))
             });
             let message = "The request contained trailing data that was not well-formed or did not conform to our published schema.";
-            let missing = || failure::custom("MalformedTrailerError", StatusCode::BAD_REQUEST, message);
-            Some(found.flatten().ok_or_else(missing)?)
+            let missing_trailer = || failure::custom("MalformedTrailerError", StatusCode::BAD_REQUEST, message);
+            Some(trailer_value.flatten().ok_or_else(missing_trailer)?)
         } else {
             self.value.clone()
         };
-        match declared {
-            Some(value) if value != computed.checksum.value => {
+        match declared_checksum {
+            Some(value) if value != digests.checksum.value => {
                 let name = header_of(self.algorithm);
                 Err(S3Error::with_message(S3ErrorCode::BadDigest, format!("the body does not match its {name}")))
             }
@@ -147,25 +147,26 @@ mod tests {
         };
         let mut digester = Digester::new(DigestSelection { algorithm: Algorithm::Crc32, md5: true });
         digester.update(Bytes::from_static(b"123456789")).await.expect("digest succeeds");
-        let computed = digester.finish().await.expect("digest succeeds");
-        let right = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
-        assert!(with_checksum(Some(right)).check(&computed, None).is_ok());
-        let wrong = with_checksum(Some("AAAAAA==".to_owned())).check(&computed, None);
-        assert_eq!(*wrong.expect_err("refused").code(), S3ErrorCode::BadDigest);
+        let digests = digester.finish().await.expect("digest succeeds");
+        let valid_checksum = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
+        assert!(with_checksum(Some(valid_checksum)).check(&digests, None).is_ok());
+        let result = with_checksum(Some("AAAAAA==".to_owned())).check(&digests, None);
+        assert_eq!(*result.expect_err("refused").code(), S3ErrorCode::BadDigest);
         let in_trailer = ExpectedDigests { in_trailer: true, ..with_checksum(none()) };
-        assert_eq!(in_trailer.check(&computed, None).expect_err("refused").code().as_str(), "MalformedTrailerError");
+        assert_eq!(in_trailer.check(&digests, None).expect_err("refused").code().as_str(), "MalformedTrailerError");
         let md5 = ExpectedDigests { md5: Some(vec![0; 16]), ..with_checksum(none()) };
-        assert_eq!(*md5.check(&computed, None).expect_err("refused").code(), S3ErrorCode::BadDigest);
+        assert_eq!(*md5.check(&digests, None).expect_err("refused").code(), S3ErrorCode::BadDigest);
         let headers = HeaderMap::new();
-        let absent = None;
-        let none = [(Algorithm::Crc32, &absent); 5];
+        let no_checksum = None;
+        let none = [(Algorithm::Crc32, &no_checksum); 5];
         assert_eq!(
             *ExpectedDigests::parse(Some("x"), none, &headers).expect_err("refused").code(),
             S3ErrorCode::InvalidDigest
         );
-        let empty = [(http::header::HeaderName::from_static(MD5), "".parse().expect("valid"))].into_iter().collect();
+        let empty_md5_headers =
+            [(http::header::HeaderName::from_static(MD5), "".parse().expect("valid"))].into_iter().collect();
         assert_eq!(
-            *ExpectedDigests::parse(None, none, &empty).expect_err("refused").code(),
+            *ExpectedDigests::parse(None, none, &empty_md5_headers).expect_err("refused").code(),
             S3ErrorCode::InvalidDigest
         );
     }

@@ -105,9 +105,9 @@ pub(crate) fn add_request_context(mut response: Response<Body>, resource: &str, 
         return response;
     };
     let resource = resource.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let extended = format!("{prefix}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
+    let body = format!("{prefix}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
     response.headers_mut().remove(http::header::CONTENT_LENGTH);
-    *response.body_mut() = Body::from(extended);
+    *response.body_mut() = Body::from(body);
     response
 }
 

@@ -61,7 +61,7 @@ where
     let mut read_error = None;
     let delimiter = format!("--{boundary}");
     let mut buffer = BytesMut::new();
-    let mut scanned = 0;
+    let mut scanned_len = 0;
     while let Some(frame) = body.frame().await {
         let frame = match frame {
             Ok(frame) => frame,
@@ -71,10 +71,10 @@ where
             }
         };
         buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
-        if buffer.len() <= MAX_PREFIX_SIZE && buffer.len() - scanned < SCAN_INTERVAL {
+        if buffer.len() <= MAX_PREFIX_SIZE && buffer.len() - scanned_len < SCAN_INTERVAL {
             continue;
         }
-        scanned = buffer.len();
+        scanned_len = buffer.len();
         if has_file(&buffer, delimiter.as_bytes()) {
             break;
         }
@@ -101,8 +101,8 @@ async fn read_fields(boundary: &str, prefix: Bytes) -> FormFields {
         let mut name = None;
         while let Ok(Some(header)) = part.next_header().await {
             if header.name.eq_ignore_ascii_case("content-disposition") {
-                let found = parse_content_disposition(header.value).and_then(|found| found.name);
-                name = found.map(|name| String::from_utf8_lossy(name).to_ascii_lowercase());
+                let raw_name = parse_content_disposition(header.value).and_then(|disposition| disposition.name);
+                name = raw_name.map(|name| String::from_utf8_lossy(name).to_ascii_lowercase());
             }
         }
         if matches!(name.as_deref(), None | Some("file")) {
@@ -157,7 +157,7 @@ fn has_file(buffer: &[u8], delimiter: &[u8]) -> bool {
     let mut remaining = position(buffer, delimiter).map(|offset| &buffer[offset + delimiter.len()..]);
     while let Some(part) = remaining {
         let Some(header_end) = position(part, b"\r\n\r\n") else { return false };
-        if name(&String::from_utf8_lossy(&part[..header_end])).as_deref() == Some("file") {
+        if field_name(&String::from_utf8_lossy(&part[..header_end])).as_deref() == Some("file") {
             return true;
         }
         remaining = position(part, delimiter).map(|end| &part[end + delimiter.len()..]);
@@ -166,7 +166,7 @@ fn has_file(buffer: &[u8], delimiter: &[u8]) -> bool {
 }
 
 /// Returns the lowercase name of a field from its headers.
-fn name(headers: &str) -> Option<String> {
+fn field_name(headers: &str) -> Option<String> {
     let headers = headers.to_ascii_lowercase();
     let disposition = headers.lines().find_map(|line| line.strip_prefix("content-disposition:"))?;
     let name = disposition.split(';').find_map(|parameter| parameter.trim().strip_prefix("name="))?;
@@ -224,7 +224,7 @@ mod tests {
     }
 
     /// Parses a form that arrives in chunks, and asserts that its body is passed on unchanged.
-    async fn fields(form: &str, chunk_size: usize) -> S3Result<FormFields> {
+    async fn parse_form(form: &str, chunk_size: usize) -> S3Result<FormFields> {
         let frames: Vec<_> = form.as_bytes().chunks(chunk_size).map(Bytes::copy_from_slice).collect();
         let frames = frames.into_iter().map(|data| Ok::<_, Infallible>(Frame::data(data)));
         let (fields, body) = peek_fields("line", StreamBody::new(stream::iter(frames))).await?;
@@ -237,27 +237,34 @@ mod tests {
         let file = "--line\r\nContent-Disposition: form-data; name=\"file\"; filename=\"tagging\"\r\n\r\ncontent\r\n";
         let key = field("key", "name=\"tagging\"");
         let tagging = field("Tagging", "<T>\r\n</T>");
-        let none = FormFields::default();
+        let no_fields = FormFields::default();
         for chunk_size in [1, 7, 4096] {
             let form = format!("{key}{tagging}{}{file}--line--\r\n", field("acl", "private"));
-            let expected =
-                FormFields { tags: Some("<T>\r\n</T>".to_owned()), acl: Some("private".to_owned()), ..none.clone() };
-            assert_eq!(fields(&form, chunk_size).await.expect("within the size limit"), expected);
-            for untagged in [format!("{key}{file}{tagging}--line--\r\n"), "rubbish".to_owned(), String::new()] {
-                assert_eq!(fields(&untagged, chunk_size).await.expect("within the size limit"), none, "{untagged}");
+            let expected = FormFields {
+                tags: Some("<T>\r\n</T>".to_owned()),
+                acl: Some("private".to_owned()),
+                ..no_fields.clone()
+            };
+            assert_eq!(parse_form(&form, chunk_size).await.expect("within the size limit"), expected);
+            for untagged_form in [format!("{key}{file}{tagging}--line--\r\n"), "rubbish".to_owned(), String::new()] {
+                assert_eq!(
+                    parse_form(&untagged_form, chunk_size).await.expect("within the size limit"),
+                    no_fields,
+                    "{untagged_form}"
+                );
             }
         }
-        let long = fields(&field("key", &"k".repeat(MAX_PREFIX_SIZE)), 4096).await.expect_err("refused");
-        assert_eq!(*long.code(), S3ErrorCode::MaxPostPreDataLengthExceededError);
+        let error = parse_form(&field("key", &"k".repeat(MAX_PREFIX_SIZE)), 4096).await.expect_err("refused");
+        assert_eq!(*error.code(), S3ErrorCode::MaxPostPreDataLengthExceededError);
     }
 
     /// The policy of a form exempts fields such as `x-ignore-a`.
     #[tokio::test]
     async fn field_cannot_be_smuggled_in_a_value() {
-        let hidden = "x--line\r\nContent-Disposition: form-data; name=\"acl\"\r\n\r\npublic-read";
+        let embedded_field = "x--line\r\nContent-Disposition: form-data; name=\"acl\"\r\n\r\npublic-read";
         let file = "--line\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\ncontent\r\n--line--\r\n";
-        let form = format!("{}{file}", field("x-ignore-a", hidden));
-        assert_eq!(fields(&form, 4096).await.expect("within the size limit"), FormFields::default());
+        let form = format!("{}{file}", field("x-ignore-a", embedded_field));
+        assert_eq!(parse_form(&form, 4096).await.expect("within the size limit"), FormFields::default());
     }
 
     #[test]

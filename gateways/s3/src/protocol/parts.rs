@@ -154,8 +154,8 @@ pub(crate) fn multipart_checksum(
     let value = match kind {
         ChecksumKind::FullObject => digest::text(&digest::combine(algorithm, &sums)?),
         ChecksumKind::Composite => {
-            let all: Vec<u8> = sums.iter().flat_map(|(sum, _)| sum.iter().copied()).collect();
-            format!("{}-{}", digest::text(&digest::compute(algorithm, &all)), sums.len())
+            let concatenation: Vec<u8> = sums.iter().flat_map(|(sum, _)| sum.iter().copied()).collect();
+            format!("{}-{}", digest::text(&digest::compute(algorithm, &concatenation)), sums.len())
         }
     };
     Some(Checksum { algorithm, value })
@@ -204,10 +204,10 @@ mod tests {
     /// The reference is the checksum of the concatenated content.
     #[test]
     fn combined_checksum_matches_whole_content() {
-        let pieces: [&[u8]; 4] = [b"1234", b"", b"5678", b"9"];
+        let chunks: [&[u8]; 4] = [b"1234", b"", b"5678", b"9"];
         for algorithm in [Algorithm::Crc32, Algorithm::Crc32c, Algorithm::Crc64Nvme] {
             let sum = |bytes: &[u8]| Checksum { algorithm, value: digest::text(&digest::compute(algorithm, bytes)) };
-            let parts: Vec<_> = pieces.iter().map(|piece| (sum(piece), piece.len() as u64)).collect();
+            let parts: Vec<_> = chunks.iter().map(|chunk| (sum(chunk), chunk.len() as u64)).collect();
             assert_eq!(
                 multipart_checksum(ChecksumKind::FullObject, algorithm, &parts),
                 Some(sum(b"123456789")),
@@ -220,10 +220,11 @@ mod tests {
         };
         let parts = [(sha(b"a"), 1), (sha(b"b"), 1)];
         assert_eq!(multipart_checksum(ChecksumKind::FullObject, Algorithm::Sha256, &parts), None);
-        let both = [digest::compute(Algorithm::Sha256, b"a"), digest::compute(Algorithm::Sha256, b"b")].concat();
+        let concatenation =
+            [digest::compute(Algorithm::Sha256, b"a"), digest::compute(Algorithm::Sha256, b"b")].concat();
         let composite =
             multipart_checksum(ChecksumKind::Composite, Algorithm::Sha256, &parts).expect("the algorithms match");
-        assert_eq!(composite.value, format!("{}-2", sha(&both).value));
+        assert_eq!(composite.value, format!("{}-2", sha(&concatenation).value));
         assert_eq!(
             multipart_checksum(ChecksumKind::Composite, Algorithm::Crc32, &parts),
             None,

@@ -44,8 +44,9 @@ pub(crate) fn metadata(metadata: Option<&Metadata>) -> BTreeMap<String, String> 
 /// Removes `aws-chunked`, which describes the request and not the object, from a `Content-Encoding`. Returns `None` if
 /// nothing remains.
 pub(crate) fn without_framing(encoding: &str) -> Option<String> {
-    let others: Vec<&str> = encoding.split(',').filter(|coding| !matches!(coding.trim(), "" | "aws-chunked")).collect();
-    (!others.is_empty()).then(|| others.join(",").trim().to_owned())
+    let codings: Vec<&str> =
+        encoding.split(',').filter(|coding| !matches!(coding.trim(), "" | "aws-chunked")).collect();
+    (!codings.is_empty()).then(|| codings.join(",").trim().to_owned())
 }
 
 #[cfg(test)]

@@ -90,8 +90,9 @@ pub(crate) fn parse_request_tags(header: Option<&str>) -> S3Result<Vec<Tag>> {
 
 fn parse_xml(xml: &str) -> S3Result<Vec<Tag>> {
     let mut deserializer = s3s::xml::Deserializer::new(xml.as_bytes());
-    let parsed = Tagging::deserialize(&mut deserializer).and_then(|parsed| deserializer.expect_eof().map(|()| parsed));
-    parsed.map(|parsed| parsed.tag_set).map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))
+    let tagging =
+        Tagging::deserialize(&mut deserializer).and_then(|tagging| deserializer.expect_eof().map(|()| tagging));
+    tagging.map(|tagging| tagging.tag_set).map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))
 }
 
 #[cfg(test)]
@@ -111,9 +112,9 @@ mod tests {
             let error = check(&parse(invalid).expect("valid"), TagLimits::OBJECT).expect_err("refused");
             assert_eq!(*error.code(), S3ErrorCode::InvalidTag, "{invalid}");
         }
-        let many = (0..11).map(|index| format!("k{index}=v")).collect::<Vec<_>>().join("&");
-        let many = parse(&many).expect("valid");
-        assert_eq!(*check(&many, TagLimits::OBJECT).expect_err("refused").code(), S3ErrorCode::InvalidTag);
-        check(&many, TagLimits::BUCKET).expect("within the tag limit of a bucket");
+        let eleven_tags = (0..11).map(|index| format!("k{index}=v")).collect::<Vec<_>>().join("&");
+        let eleven_tags = parse(&eleven_tags).expect("valid");
+        assert_eq!(*check(&eleven_tags, TagLimits::OBJECT).expect_err("refused").code(), S3ErrorCode::InvalidTag);
+        check(&eleven_tags, TagLimits::BUCKET).expect("within the tag limit of a bucket");
     }
 }

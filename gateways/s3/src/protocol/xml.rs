@@ -63,7 +63,8 @@ fn find_invalid_char(text: &[u8]) -> Option<(usize, usize, u32)> {
         (_, _) => None,
     };
     // Testing a whole chunk without an early exit lets the compiler vectorize the loop.
-    let is_suspect = |chunk: &[u8]| chunk.iter().fold(false, |found, &byte| found | (byte < b' ') | (byte == 0xef));
+    let is_suspect =
+        |chunk: &[u8]| chunk.iter().fold(false, |has_match, &byte| has_match | (byte < b' ') | (byte == 0xef));
     let suspects = (0..).step_by(SCAN_CHUNK).zip(text.chunks(SCAN_CHUNK)).filter(|(_, chunk)| is_suspect(chunk));
     suspects.flat_map(|(start, chunk)| (start..).zip(chunk)).find_map(invalid_char)
 }

@@ -79,7 +79,7 @@ const KNOWN_ACTIONS: &[&str] = &[
 
 /// Returns whether `name`, without wildcards or the `s3:` prefix, is a known action. Case does not matter.
 pub(super) fn is_known(name: &str) -> bool {
-    KNOWN_ACTIONS.iter().any(|known| known.eq_ignore_ascii_case(name))
+    KNOWN_ACTIONS.iter().any(|action| action.eq_ignore_ascii_case(name))
 }
 
 /// Returns whether a known action applies to objects rather than to their bucket. Case does not matter.
@@ -108,7 +108,7 @@ pub(crate) struct ActionModifiers {
 
 /// Returns all actions that an operation requires. By default, this is the action with the operation's name.
 pub(crate) fn actions(operation: &str, modifiers: ActionModifiers) -> Vec<String> {
-    let mut required: Vec<&str> = match operation {
+    let mut required_actions: Vec<&str> = match operation {
         "HeadBucket" | "ListObjects" | "ListObjectsV2" => vec!["ListBucket"],
         "ListObjectVersions" => vec!["ListBucketVersions"],
         "ListMultipartUploads" => vec!["ListBucketMultipartUploads"],
@@ -149,22 +149,22 @@ pub(crate) fn actions(operation: &str, modifiers: ActionModifiers) -> Vec<String
         "PutBucketNotificationConfiguration" => vec!["PutBucketNotification"],
         other => vec![other],
     };
-    if modifiers.tags && required.contains(&"PutObject") {
-        required.push("PutObjectTagging");
+    if modifiers.tags && required_actions.contains(&"PutObject") {
+        required_actions.push("PutObjectTagging");
     }
-    if modifiers.acl && required.contains(&"PutObject") {
-        required.push("PutObjectAcl");
+    if modifiers.acl && required_actions.contains(&"PutObject") {
+        required_actions.push("PutObjectAcl");
     }
-    if modifiers.retention && required.contains(&"PutObject") {
-        required.push("PutObjectRetention");
+    if modifiers.retention && required_actions.contains(&"PutObject") {
+        required_actions.push("PutObjectRetention");
     }
-    if modifiers.legal_hold && required.contains(&"PutObject") {
-        required.push("PutObjectLegalHold");
+    if modifiers.legal_hold && required_actions.contains(&"PutObject") {
+        required_actions.push("PutObjectLegalHold");
     }
-    if modifiers.bypass_governance && matches!(required[..], ["DeleteObjectVersion" | "PutObjectRetention"]) {
-        required.push("BypassGovernanceRetention");
+    if modifiers.bypass_governance && matches!(required_actions[..], ["DeleteObjectVersion" | "PutObjectRetention"]) {
+        required_actions.push("BypassGovernanceRetention");
     }
-    required.into_iter().map(|name| format!("s3:{name}")).collect()
+    required_actions.into_iter().map(|name| format!("s3:{name}")).collect()
 }
 
 #[cfg(test)]

@@ -111,9 +111,9 @@ impl PolicyCondition {
         if is_compatible { Ok(Self { key, matcher, negated, if_exists, quantifier }) } else { Err(unsupported()) }
     }
 
-    /// Returns whether the condition holds for a request. `unresolved` is the result of a negated comparison with a
+    /// Returns whether the condition holds for a request. `if_unresolved` is the result of a negated comparison with a
     /// variable that has no value.
-    pub(super) fn holds(&self, requester: PolicyRequester, facts: &RequestFacts, unresolved: bool) -> bool {
+    pub(super) fn holds(&self, requester: PolicyRequester, facts: &RequestFacts, if_unresolved: bool) -> bool {
         let values = facts.values(&self.key, requester);
         if let ValueMatcher::Missing(missing) = self.matcher {
             return values.is_empty() == missing;
@@ -123,7 +123,7 @@ impl PolicyCondition {
             .matches(value, &|key: &ConditionKey| facts.text(key, requester))
         {
             Some(is_match) => is_match != self.negated,
-            None => self.negated && unresolved,
+            None => self.negated && if_unresolved,
         };
         match self.quantifier {
             Quantifier::All => values.iter().all(satisfies),
@@ -174,8 +174,8 @@ impl ValueMatcher {
             (Self::CaselessText(texts), ConditionValue::Text(value)) => {
                 texts.iter().any(|text| text.to_lowercase() == value.to_lowercase())
             }
-            (Self::Number(compare, operand) | Self::Date(compare, operand), ConditionValue::Number(value)) => {
-                operand.iter().any(|operand| compare.holds(*value, *operand))
+            (Self::Number(comparison, operand) | Self::Date(comparison, operand), ConditionValue::Number(value)) => {
+                operand.iter().any(|operand| comparison.holds(*value, *operand))
             }
             (Self::Flag(flags), ConditionValue::Flag(value)) => flags.contains(value),
             (Self::Network(networks), ConditionValue::Address(address)) => {
@@ -198,13 +198,13 @@ fn parse_matcher(operator: &str, values: &[Scalar], variables: bool) -> Option<(
     };
     let patterns = || parse_patterns(true);
     let caseless = || Some(texts()).filter(|texts| !variables || texts.iter().all(|text| !text.contains("${")));
-    let number = |compare| {
+    let number = |comparison| {
         let numbers = texts().iter().map(|text| number(text)).collect::<Option<Vec<f64>>>();
-        numbers.map(|numbers| ValueMatcher::Number(compare, numbers))
+        numbers.map(|numbers| ValueMatcher::Number(comparison, numbers))
     };
-    let date = |compare| {
+    let date = |comparison| {
         let dates = texts().iter().map(|text| parse_date(text)).collect::<Option<Vec<f64>>>();
-        dates.map(|dates| ValueMatcher::Date(compare, dates))
+        dates.map(|dates| ValueMatcher::Date(comparison, dates))
     };
     let flags = || texts().iter().map(|text| parse_bool(text)).collect::<Option<Vec<bool>>>();
     let networks =

@@ -48,12 +48,17 @@ struct NamePatterns {
 }
 
 impl NamePatterns {
-    /// Returns whether the set contains `name`. `unresolved` is the result for a complement that depends on a variable
+    /// Returns whether the set contains `name`. `if_unresolved` is the result for a complement that depends on a variable
     /// without a value.
-    fn contains(&self, name: &str, value: &dyn Fn(&ConditionKey) -> Option<String>, unresolved: bool) -> bool {
-        match WildcardPattern::any_matches(&self.patterns, name, value) {
+    fn contains(
+        &self,
+        name: &str,
+        resolve_variable: &dyn Fn(&ConditionKey) -> Option<String>,
+        if_unresolved: bool,
+    ) -> bool {
+        match WildcardPattern::any_matches(&self.patterns, name, resolve_variable) {
             Some(matches) => matches != self.complement,
-            None => self.complement && unresolved,
+            None => self.complement && if_unresolved,
         }
     }
 }
@@ -72,13 +77,13 @@ impl Principals {
 
 impl Statement {
     fn applies_to(&self, requester: PolicyRequester, action: &str, resource: &str, facts: &RequestFacts) -> bool {
-        let value = |key: &ConditionKey| facts.text(key, requester);
+        let resolve_variable = |key: &ConditionKey| facts.text(key, requester);
         // Fail closed: a negation with an unresolved variable matches in a denial, but not in a grant.
-        let unresolved = self.effect == Effect::Deny;
+        let if_unresolved = self.effect == Effect::Deny;
         self.principals.contains(requester)
-            && self.actions.contains(action, &value, unresolved)
-            && self.resources.contains(resource, &value, unresolved)
-            && self.conditions.iter().all(|condition| condition.holds(requester, facts, unresolved))
+            && self.actions.contains(action, &resolve_variable, if_unresolved)
+            && self.resources.contains(resource, &resolve_variable, if_unresolved)
+            && self.conditions.iter().all(|condition| condition.holds(requester, facts, if_unresolved))
     }
 }
 
@@ -103,7 +108,7 @@ impl Policy {
             return Err(PolicyError::NoStatement);
         }
         let parser = StatementParser { bucket, user: &user, with_variables };
-        let statements = document.statements.0.into_iter().map(|statement| parser.statement(statement));
+        let statements = document.statements.0.into_iter().map(|statement| parser.parse_statement(statement));
         statements.collect::<Result<_, _>>().map(Self)
     }
 
@@ -125,11 +130,11 @@ impl Policy {
             statements.any(|statement| statement.applies_to(requester, &action, resource, facts))
         };
         let is_denied = |action: &String| {
-            let unversioned = action.replacen("ObjectVersion", "Object", 1).to_ascii_lowercase();
+            let unversioned_action = action.replacen("ObjectVersion", "Object", 1).to_ascii_lowercase();
             let mut denials =
                 self.0.iter().filter(|denial| denial.effect == Effect::Deny && !denial.actions.complement);
             has_match(Effect::Deny, action)
-                || denials.any(|denial| denial.applies_to(requester, &unversioned, resource, facts))
+                || denials.any(|denial| denial.applies_to(requester, &unversioned_action, resource, facts))
         };
         if actions.iter().any(is_denied) {
             PolicyDecision::Denied
@@ -185,19 +190,19 @@ struct StatementParser<'a> {
 }
 
 impl StatementParser<'_> {
-    fn statement(&self, raw: RawStatement) -> Result<Statement, PolicyError> {
+    fn parse_statement(&self, raw: RawStatement) -> Result<Statement, PolicyError> {
         let principals = match (raw.principal, raw.not_principal, raw.effect) {
-            (Some(raw), None, _) => self.principals(&raw)?,
+            (Some(raw), None, _) => self.parse_principals(&raw)?,
             (None, Some(_), Effect::Allow) => return Err(PolicyError::AllowsNotPrincipal),
-            (None, Some(raw), Effect::Deny) => match self.principals(&raw)? {
+            (None, Some(raw), Effect::Deny) => match self.parse_principals(&raw)? {
                 Principals::Users(users) => Principals::AllExcept(users),
                 Principals::Everyone | Principals::AllExcept(_) => return Err(PolicyError::Principal("*".to_owned())),
             },
             (Some(_), Some(_), _) | (None, None, _) => return Err(PolicyError::OneOf("Principal", "NotPrincipal")),
         };
-        let actions = parse_names(raw.action, raw.not_action, ("Action", "NotAction"), |text| self.action(text))?;
+        let actions = parse_names(raw.action, raw.not_action, ("Action", "NotAction"), |text| self.parse_action(text))?;
         let resources =
-            parse_names(raw.resource, raw.not_resource, ("Resource", "NotResource"), |text| self.resource(text))?;
+            parse_names(raw.resource, raw.not_resource, ("Resource", "NotResource"), |text| self.parse_resource(text))?;
         let mut conditions = Vec::new();
         for (operator, keys) in raw.condition {
             for (key, OneOrMany(values)) in keys {
@@ -207,7 +212,7 @@ impl StatementParser<'_> {
         Ok(Statement { effect: raw.effect, principals, actions, resources, conditions })
     }
 
-    fn principals(&self, raw: &RawPrincipal) -> Result<Principals, PolicyError> {
+    fn parse_principals(&self, raw: &RawPrincipal) -> Result<Principals, PolicyError> {
         let kinds = match raw {
             RawPrincipal::Text(text) if text == "*" => return Ok(Principals::Everyone),
             RawPrincipal::Text(text) => return Err(PolicyError::Principal(text.clone())),
@@ -218,7 +223,7 @@ impl StatementParser<'_> {
             for name in names {
                 match kind.as_str() {
                     "AWS" if name == "*" => return Ok(Principals::Everyone),
-                    "AWS" => users.push(self.principal(name)?),
+                    "AWS" => users.push(self.parse_principal(name)?),
                     "CanonicalUser" => users.push(name.parse().map_err(|_| PolicyError::Principal(name.clone()))?),
                     _ => return Err(PolicyError::Principal(kind.clone())),
                 }
@@ -231,41 +236,42 @@ impl StatementParser<'_> {
     }
 
     /// Resolves a uid, an account or a user ARN to a uid. Each user is an account whose number is the uid.
-    fn principal(&self, text: &str) -> Result<u32, PolicyError> {
-        let unknown = || PolicyError::Principal(text.to_owned());
-        let Some(arn) = text.strip_prefix("arn:") else { return text.parse().map_err(|_| unknown()) };
+    fn parse_principal(&self, text: &str) -> Result<u32, PolicyError> {
+        let unknown_principal = || PolicyError::Principal(text.to_owned());
+        let Some(arn) = text.strip_prefix("arn:") else { return text.parse().map_err(|_| unknown_principal()) };
         let parts: Vec<&str> = arn.splitn(5, ':').collect();
-        let [partition, "iam", "", account, resource] = parts[..] else { return Err(unknown()) };
+        let [partition, "iam", "", account, resource] = parts[..] else { return Err(unknown_principal()) };
         if !is_partition(partition) {
-            return Err(unknown());
+            return Err(unknown_principal());
         }
         if resource == "root" {
-            return account.parse().map_err(|_| unknown());
+            return account.parse().map_err(|_| unknown_principal());
         }
-        let name = resource.strip_prefix("user/").and_then(|path| path.rsplit('/').next()).ok_or_else(unknown)?;
-        let uid = name.parse().ok().or_else(|| (self.user)(name)).ok_or_else(unknown)?;
-        if account.is_empty() || account.parse() == Ok(uid) { Ok(uid) } else { Err(unknown()) }
+        let name =
+            resource.strip_prefix("user/").and_then(|path| path.rsplit('/').next()).ok_or_else(unknown_principal)?;
+        let uid = name.parse().ok().or_else(|| (self.user)(name)).ok_or_else(unknown_principal)?;
+        if account.is_empty() || account.parse() == Ok(uid) { Ok(uid) } else { Err(unknown_principal()) }
     }
 
-    fn action(&self, text: &str) -> Result<WildcardPattern, PolicyError> {
-        let unknown = || PolicyError::Action(text.to_owned());
-        let pattern = WildcardPattern::caseless(text).ok_or_else(unknown)?;
+    fn parse_action(&self, text: &str) -> Result<WildcardPattern, PolicyError> {
+        let unknown_action = || PolicyError::Action(text.to_owned());
+        let pattern = WildcardPattern::caseless(text).ok_or_else(unknown_action)?;
         if text == "*" {
             return Ok(pattern);
         }
-        let (service, name) = text.split_once(':').ok_or_else(unknown)?;
+        let (service, name) = text.split_once(':').ok_or_else(unknown_action)?;
         let is_valid = service.eq_ignore_ascii_case("s3")
             && if name.contains(['*', '?']) {
                 name.chars().all(|character| character.is_ascii_alphanumeric() || matches!(character, '*' | '?'))
             } else {
                 action::is_known(name)
             };
-        if is_valid { Ok(pattern) } else { Err(unknown()) }
+        if is_valid { Ok(pattern) } else { Err(unknown_action()) }
     }
 
     /// Parses a resource ARN into a pattern that matches `bucket` or `bucket/key`. Fails if it belongs to another
     /// bucket.
-    fn resource(&self, text: &str) -> Result<WildcardPattern, PolicyError> {
+    fn parse_resource(&self, text: &str) -> Result<WildcardPattern, PolicyError> {
         let invalid_resource = || PolicyError::Resource(text.to_owned());
         let path = if text == "*" {
             text
@@ -352,11 +358,11 @@ struct OneOrMany<T>(Vec<T>);
 
 impl<'de, T: DeserializeOwned> Deserialize<'de> for OneOrMany<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let parsed = match serde_json::Value::deserialize(deserializer)? {
+        let result = match serde_json::Value::deserialize(deserializer)? {
             serde_json::Value::Array(values) => values.into_iter().map(serde_json::from_value).collect(),
-            value => serde_json::from_value(value).map(|one| vec![one]),
+            value => serde_json::from_value(value).map(|item| vec![item]),
         };
-        parsed.map(Self).map_err(serde::de::Error::custom)
+        result.map(Self).map_err(serde::de::Error::custom)
     }
 }
 

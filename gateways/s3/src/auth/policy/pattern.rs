@@ -44,9 +44,9 @@ impl WildcardPattern {
         }
         let mut tokens = Vec::new();
         let mut remaining = text;
-        while let Some((before, variable)) = remaining.split_once("${").filter(|_| syntax.variables) {
+        while let Some((prefix, variable)) = remaining.split_once("${").filter(|_| syntax.variables) {
             let (name, rest) = variable.split_once('}')?;
-            tokens.extend(before.chars().map(|character| syntax.token(character)));
+            tokens.extend(prefix.chars().map(|character| syntax.token(character)));
             tokens.push(match name {
                 "*" | "?" | "$" => PatternToken::Literal(name.chars().next()?),
                 name => PatternToken::Variable(
@@ -66,14 +66,14 @@ impl WildcardPattern {
     }
 
     /// Replaces each variable with its value, taken literally. Returns `None` if a variable has no value.
-    pub(super) fn resolve(&self, value: impl Fn(&ConditionKey) -> Option<String>) -> Option<Cow<'_, Self>> {
+    pub(super) fn resolve(&self, resolve_variable: impl Fn(&ConditionKey) -> Option<String>) -> Option<Cow<'_, Self>> {
         if !self.0.iter().any(|token| matches!(token, PatternToken::Variable(_))) {
             return Some(Cow::Borrowed(self));
         }
         let mut tokens = Vec::with_capacity(self.0.len());
         for token in &self.0 {
             match token {
-                PatternToken::Variable(key) => tokens.extend(value(key)?.chars().map(PatternToken::Literal)),
+                PatternToken::Variable(key) => tokens.extend(resolve_variable(key)?.chars().map(PatternToken::Literal)),
                 PatternToken::Literal(_) | PatternToken::One | PatternToken::Any => tokens.push(token.clone()),
             }
         }
@@ -100,10 +100,10 @@ impl WildcardPattern {
                     text_index += 1;
                 }
                 Some(_) | None => {
-                    let Some((star_index, consumed)) = star else { return false };
-                    star = Some((star_index, consumed + 1));
+                    let Some((star_index, star_end)) = star else { return false };
+                    star = Some((star_index, star_end + 1));
                     token_index = star_index + 1;
-                    text_index = consumed + 1;
+                    text_index = star_end + 1;
                 }
             }
         }
@@ -114,11 +114,11 @@ impl WildcardPattern {
     pub(super) fn any_matches(
         patterns: &[Self],
         text: &str,
-        value: &dyn Fn(&ConditionKey) -> Option<String>,
+        resolve_variable: &dyn Fn(&ConditionKey) -> Option<String>,
     ) -> Option<bool> {
         let mut all_resolved = true;
         for pattern in patterns {
-            match pattern.resolve(value) {
+            match pattern.resolve(resolve_variable) {
                 Some(pattern) if pattern.matches(text) => return Some(true),
                 Some(_) => {}
                 None => all_resolved = false,

@@ -18,15 +18,15 @@ pub(crate) struct PolicyRecord {
 }
 
 impl PolicyRecord {
-    /// Validates a new policy, and records the uids to which `user` resolves its user names.
+    /// Validates a new policy, and records the uids to which `resolve_user` resolves its user names.
     pub(crate) fn create(
         text: String,
         bucket: &str,
-        user: impl Fn(&str) -> Option<u32>,
+        resolve_user: impl Fn(&str) -> Option<u32>,
     ) -> Result<(Self, Policy), PolicyError> {
         let users = RefCell::new(BTreeMap::new());
         let policy = Policy::parse(&text, bucket, |name| {
-            let uid = user(name)?;
+            let uid = resolve_user(name)?;
             users.borrow_mut().insert(name.to_owned(), uid);
             Some(uid)
         })?;

@@ -34,13 +34,13 @@ fn decide(policy: &str, requester: PolicyRequester, action: &str, resource: &str
 #[test]
 fn statement_matches_principal_action_and_resource() {
     use PolicyDecision::{Allowed, NoMatch};
-    let all = r#""arn:aws:s3:::photos/*""#;
-    for (principal, action, resource, requester, requested, target, decision) in [
-        (r#""*""#, r#""s3:GetObject""#, all, PolicyRequester::Anonymous, "s3:GetObject", "photos/a/b", Allowed),
-        (r#"{"AWS": "*"}"#, r#""s3:*""#, all, PolicyRequester::Anonymous, "s3:PutObject", "photos/a", Allowed),
-        (r#""*""#, r#""s3:GetObject""#, all, ANN, "s3:PutObject", "photos/a", NoMatch),
-        (r#""*""#, r#""s3:GetObject""#, all, ANN, "s3:GetObject", "photos", NoMatch),
-        (r#""*""#, r#""S3:getobj*""#, all, ANN, "s3:GetObjectTagging", "photos/a", Allowed),
+    let all_objects = r#""arn:aws:s3:::photos/*""#;
+    for (principal, action, resource, requester, request_action, target, decision) in [
+        (r#""*""#, r#""s3:GetObject""#, all_objects, PolicyRequester::Anonymous, "s3:GetObject", "photos/a/b", Allowed),
+        (r#"{"AWS": "*"}"#, r#""s3:*""#, all_objects, PolicyRequester::Anonymous, "s3:PutObject", "photos/a", Allowed),
+        (r#""*""#, r#""s3:GetObject""#, all_objects, ANN, "s3:PutObject", "photos/a", NoMatch),
+        (r#""*""#, r#""s3:GetObject""#, all_objects, ANN, "s3:GetObject", "photos", NoMatch),
+        (r#""*""#, r#""S3:getobj*""#, all_objects, ANN, "s3:GetObjectTagging", "photos/a", Allowed),
         (r#""*""#, r#""*""#, r#""*""#, ANN, "s3:ListBucket", "photos", Allowed),
         (
             r#""*""#,
@@ -69,19 +69,35 @@ fn statement_matches_principal_action_and_resource() {
             "photos/x",
             Allowed,
         ),
-        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, ANN, "s3:GetObject", "photos/a", Allowed),
-        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", NoMatch),
-        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, PolicyRequester::Anonymous, "s3:GetObject", "photos/a", NoMatch),
-        (r#"{"AWS": ["arn:aws:iam:::user/ann"]}"#, r#""s3:*""#, all, ANN, "s3:GetObject", "photos/a", Allowed),
-        (r#"{"AWS": "arn:aws:iam::1002:root"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Allowed),
-        (r#"{"AWS": "arn:aws:iam::1002:user/staff/1002"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Allowed),
-        (r#"{"CanonicalUser": "1002"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Allowed),
+        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all_objects, ANN, "s3:GetObject", "photos/a", Allowed),
+        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all_objects, BOB, "s3:GetObject", "photos/a", NoMatch),
+        (
+            r#"{"AWS": "1001"}"#,
+            r#""s3:*""#,
+            all_objects,
+            PolicyRequester::Anonymous,
+            "s3:GetObject",
+            "photos/a",
+            NoMatch,
+        ),
+        (r#"{"AWS": ["arn:aws:iam:::user/ann"]}"#, r#""s3:*""#, all_objects, ANN, "s3:GetObject", "photos/a", Allowed),
+        (r#"{"AWS": "arn:aws:iam::1002:root"}"#, r#""s3:*""#, all_objects, BOB, "s3:GetObject", "photos/a", Allowed),
+        (
+            r#"{"AWS": "arn:aws:iam::1002:user/staff/1002"}"#,
+            r#""s3:*""#,
+            all_objects,
+            BOB,
+            "s3:GetObject",
+            "photos/a",
+            Allowed,
+        ),
+        (r#"{"CanonicalUser": "1002"}"#, r#""s3:*""#, all_objects, BOB, "s3:GetObject", "photos/a", Allowed),
     ] {
         let policy = policy_text("Allow", principal, action, resource, "{}");
         assert_eq!(
-            decide(&policy, requester, requested, target),
+            decide(&policy, requester, request_action, target),
             decision,
-            "{policy} {requester:?} {requested} {target}"
+            "{policy} {requester:?} {request_action} {target}"
         );
     }
 }
@@ -100,15 +116,19 @@ fn deny_overrides_allow() {
     ] {
         assert_eq!(decide(policy, requester, action, resource), decision, "{requester:?} {action} {resource}");
     }
-    let both = actions("PutObject", ActionModifiers { tags: true, ..ActionModifiers::default() });
-    let allow = parse(&policy_text("Allow", r#""*""#, r#""s3:PutObject""#, r#""arn:aws:s3:::photos/*""#, "{}"))
+    let put_actions = actions("PutObject", ActionModifiers { tags: true, ..ActionModifiers::default() });
+    let allow_policy = parse(&policy_text("Allow", r#""*""#, r#""s3:PutObject""#, r#""arn:aws:s3:::photos/*""#, "{}"))
         .expect("valid policy");
-    assert_eq!(allow.decide(ANN, &both, "photos/a", &facts()), PolicyDecision::NoMatch, "every action must be allowed");
+    assert_eq!(
+        allow_policy.decide(ANN, &put_actions, "photos/a", &facts()),
+        PolicyDecision::NoMatch,
+        "every action must be allowed"
+    );
 }
 
 #[test]
 fn version_needs_own_grant_and_inherits_denial() {
-    let read = actions("GetObject", ActionModifiers { version: true, ..ActionModifiers::default() });
+    let read_actions = actions("GetObject", ActionModifiers { version: true, ..ActionModifiers::default() });
     for (effect, action, decision) in [
         ("Allow", "s3:GetObjectVersion", PolicyDecision::Allowed),
         ("Allow", "s3:GetObject", PolicyDecision::NoMatch),
@@ -117,7 +137,7 @@ fn version_needs_own_grant_and_inherits_denial() {
         ("Deny", "s3:GetObjectTagging", PolicyDecision::NoMatch),
     ] {
         let policy = policy_text(effect, r#""*""#, &format!("{action:?}"), r#""arn:aws:s3:::photos/*""#, "{}");
-        let actual = parse(&policy).expect("valid policy").decide(ANN, &read, "photos/a", &facts());
+        let actual = parse(&policy).expect("valid policy").decide(ANN, &read_actions, "photos/a", &facts());
         assert_eq!(actual, decision, "{effect} {action}");
     }
 }
@@ -199,7 +219,7 @@ fn condition_operators_evaluate_correctly() {
 fn unresolved_variable_fails_closed() {
     use PolicyDecision::{Allowed, Denied, NoMatch};
     let home = r#""arn:aws:s3:::photos/${aws:username}/*""#;
-    let ann = RequestFacts { user: Some("ann".to_owned()), ..facts() };
+    let ann_facts = RequestFacts { user: Some("ann".to_owned()), ..facts() };
     for (effect, field, requester, key, decision) in [
         ("Allow", "Resource", ANN, "photos/ann/a", Allowed),
         ("Allow", "Resource", ANN, "photos/bob/a", NoMatch),
@@ -212,14 +232,15 @@ fn unresolved_variable_fails_closed() {
     ] {
         let policy = policy_text(effect, r#""*""#, r#""s3:GetObject""#, home, "{}")
             .replace("\"Resource\"", &format!("{field:?}"));
-        let actual = parse(&policy).expect("valid policy").decide(requester, &["s3:GetObject".to_owned()], key, &ann);
+        let actual =
+            parse(&policy).expect("valid policy").decide(requester, &["s3:GetObject".to_owned()], key, &ann_facts);
         assert_eq!(actual, decision, "{effect} {field} {requester:?} {key}");
     }
 }
 
 #[test]
 fn unsupported_policy_elements_are_rejected() {
-    let all = r#""*""#;
+    let any_principal = r#""*""#;
     let get = r#""s3:GetObject""#;
     let arn = r#""arn:aws:s3:::photos/*""#;
     let invalid_policies = [
@@ -234,7 +255,7 @@ fn unsupported_policy_elements_are_rejected() {
         r#"{"Statement": {"Effect": "Deny", "Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::photos"}}"#,
         r#"{"Statement": {"Effect": "Allow", "NotPrincipal": {"AWS": "1"}, "Action": "s3:*", "Resource": "arn:aws:s3:::photos"}}"#,
         r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "NotAction": "s3:*", "Resource": "arn:aws:s3:::photos"}}"#,
-        &policy_text("Permit", all, get, arn, "{}"),
+        &policy_text("Permit", any_principal, get, arn, "{}"),
         &policy_text("Allow", r#"{"AWS": "nobody"}"#, get, arn, "{}"),
         &policy_text("Allow", r#"{"AWS": []}"#, get, arn, "{}"),
         &policy_text("Allow", r#"{"AWS": "arn:aws:iam:::user/nobody"}"#, get, arn, "{}"),
@@ -242,46 +263,47 @@ fn unsupported_policy_elements_are_rejected() {
         &policy_text("Allow", r#"{"AWS": "arn:aws:sts::1001:assumed-role/x/y"}"#, get, arn, "{}"),
         &policy_text("Allow", r#"{"Service": "cloudtrail.amazonaws.com"}"#, get, arn, "{}"),
         &policy_text("Allow", r#""1001""#, get, arn, "{}"),
-        &policy_text("Allow", all, r#""s3:GetObjct""#, arn, "{}"),
-        &policy_text("Allow", all, r#""ec2:*""#, arn, "{}"),
-        &policy_text("Allow", all, "[]", arn, "{}"),
-        &policy_text("Allow", all, get, r#""arn:aws:s3:::other/*""#, "{}"),
-        &policy_text("Allow", all, get, r#""arn:aws:s3:::photos2""#, "{}"),
-        &policy_text("Allow", all, get, r#""arn:aws:s3:us-east-1::photos/*""#, "{}"),
-        &policy_text("Allow", all, get, r#""photos/*""#, "{}"),
-        &policy_text("Allow", all, get, r#""arn:aws:s3:::photos/${aws:PrincipalOrgID}/*""#, "{}"),
-        &policy_text("Allow", all, get, arn, r#"{"StringLike": {"s3:prefix": "${x}"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"aws:PrincipalOrgID": "o-1"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"s3:ExistingObjectTag/": "x"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"s3:RequestObjectTagKeys": "x"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"ForSomeValues:StringEquals": {"s3:prefix": "x"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"DateLessThan": {"aws:CurrentTime": "tomorrow"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"NumericEquals": {"s3:max-keys": "NaN"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"StringSame": {"s3:prefix": "x"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"s3:prefix": []}}"#),
+        &policy_text("Allow", any_principal, r#""s3:GetObjct""#, arn, "{}"),
+        &policy_text("Allow", any_principal, r#""ec2:*""#, arn, "{}"),
+        &policy_text("Allow", any_principal, "[]", arn, "{}"),
+        &policy_text("Allow", any_principal, get, r#""arn:aws:s3:::other/*""#, "{}"),
+        &policy_text("Allow", any_principal, get, r#""arn:aws:s3:::photos2""#, "{}"),
+        &policy_text("Allow", any_principal, get, r#""arn:aws:s3:us-east-1::photos/*""#, "{}"),
+        &policy_text("Allow", any_principal, get, r#""photos/*""#, "{}"),
+        &policy_text("Allow", any_principal, get, r#""arn:aws:s3:::photos/${aws:PrincipalOrgID}/*""#, "{}"),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringLike": {"s3:prefix": "${x}"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringEquals": {"aws:PrincipalOrgID": "o-1"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringEquals": {"s3:ExistingObjectTag/": "x"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringEquals": {"s3:RequestObjectTagKeys": "x"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"ForSomeValues:StringEquals": {"s3:prefix": "x"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"DateLessThan": {"aws:CurrentTime": "tomorrow"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"NumericEquals": {"s3:max-keys": "NaN"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringSame": {"s3:prefix": "x"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringEquals": {"s3:prefix": []}}"#),
         &policy_text(
             "Allow",
-            all,
+            any_principal,
             get,
             arn,
             r#"{"StringEquals": {"s3:prefix": "a"}, "StringEquals": {"s3:prefix": "b"}}"#,
         ),
-        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"aws:SourceIp": "192.0.2.7"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"IpAddress": {"aws:SourceIp": "192.0.2.0/99"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"IpAddress": {"s3:prefix": "192.0.2.7"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"Bool": {"aws:SecureTransport": "perhaps"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"NumericEquals": {"s3:max-keys": "ten"}}"#),
-        &policy_text("Allow", all, get, arn, r#"{"NullIfExists": {"s3:max-keys": "true"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"StringEquals": {"aws:SourceIp": "192.0.2.7"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"IpAddress": {"aws:SourceIp": "192.0.2.0/99"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"IpAddress": {"s3:prefix": "192.0.2.7"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"Bool": {"aws:SecureTransport": "perhaps"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"NumericEquals": {"s3:max-keys": "ten"}}"#),
+        &policy_text("Allow", any_principal, get, arn, r#"{"NullIfExists": {"s3:max-keys": "true"}}"#),
         &"[".repeat(10_000),
         &" ".repeat(20_481),
     ];
     for text in invalid_policies {
         assert!(parse(text).is_err(), "{text}");
     }
-    parse(&policy_text("Allow", all, get, arn, "{}")).expect("the unmodified policy is valid");
-    let old = policy_text("Allow", all, get, r#""arn:aws:s3:::photos/${x}""#, "{}").replace("2012-10-17", "2008-10-17");
+    parse(&policy_text("Allow", any_principal, get, arn, "{}")).expect("the unmodified policy is valid");
+    let legacy_policy = policy_text("Allow", any_principal, get, r#""arn:aws:s3:::photos/${x}""#, "{}")
+        .replace("2012-10-17", "2008-10-17");
     assert_eq!(
-        decide(&old, ANN, "s3:GetObject", "photos/${x}"),
+        decide(&legacy_policy, ANN, "s3:GetObject", "photos/${x}"),
         PolicyDecision::Allowed,
         "version 2008-10-17 has no variables"
     );
