@@ -143,7 +143,7 @@ impl TestCluster {
         let mut cluster = Self::prepared(options, |_| Ok(()))?;
         let namenodes = cluster.options.namenodes;
         let datanodes = cluster.options.datanodes;
-        let mut init = vec!["init".to_owned(), path_text(&cluster.root()).to_owned()];
+        let mut init = vec!["init".to_owned(), path_str(&cluster.root()).to_owned()];
         init.extend(cluster.options.init.iter().map(|argument| (*argument).to_owned()));
         if cluster.options.hosts {
             let network = cluster.options.network.as_ref();
@@ -171,7 +171,7 @@ impl TestCluster {
         }
         cluster.until_healthy().await?;
         // The health check covers only datanodes that have already registered.
-        until("all datanodes have registered", async || Ok(cluster.known_datanodes()? == datanodes)).await?;
+        until("all datanodes have registered", async || Ok(cluster.registered_datanode_count()? == datanodes)).await?;
         if cluster.options.superuser {
             // The root belongs to the user who runs the test, whose uid the test may assign to another user.
             cluster.ashlar(&["fs", "chown", "0:0", "/"])?;
@@ -179,7 +179,7 @@ impl TestCluster {
         Ok(cluster)
     }
 
-    fn known_datanodes(&self) -> Result<usize> {
+    fn registered_datanode_count(&self) -> Result<usize> {
         let report: Value = serde_json::from_str(&self.ashlar(&["admin", "report", "--json"])?)?;
         Ok(report["datanodes"].as_array().context("the report has no datanode list")?.len())
     }
@@ -191,8 +191,8 @@ impl TestCluster {
 
     /// Returns the names of all nodes: `nn1`, `nn2`, ..., then `dn1`, `dn2`, ...
     pub fn names(&self) -> Vec<String> {
-        let namenodes = (1..=self.options.namenodes).map(|number| format!("nn{number}"));
-        namenodes.chain((1..=self.options.datanodes).map(|number| format!("dn{number}"))).collect()
+        let namenodes = (1..=self.options.namenodes).map(|id| format!("nn{id}"));
+        namenodes.chain((1..=self.options.datanodes).map(|id| format!("dn{id}"))).collect()
     }
 
     /// Sets the binary that a process runs from its next start.
@@ -219,17 +219,17 @@ impl TestCluster {
             "hd" => "hdfs",
             _ => "s3",
         };
-        let log = File::options().create(true).append(true).open(self.log(name))?;
+        let log = File::options().create(true).append(true).open(self.log_path(name))?;
         let mut child = self
             .command_on(name, program)
             .envs(environment.iter().map(|(name, value)| (*name, value)))
-            .args([role, "-c", path_text(&config)])
+            .args([role, "-c", path_str(&config)])
             .args(
                 self.options
                     .settings
                     .iter()
                     .filter(|(process, _)| *process == name)
-                    .flat_map(|(_, set)| ["--set", set]),
+                    .flat_map(|(_, setting)| ["--set", setting]),
             )
             .stdout(Stdio::piped())
             .stderr(log)
@@ -238,8 +238,8 @@ impl TestCluster {
         let stdout = child.stdout.take().expect("stdout is piped");
         self.processes.insert(name.to_owned(), child);
         // A process that fails to start closes its output, so this wait always ends.
-        let ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line.contains("is ready"));
-        ensure!(ready, "{name} did not become ready:\n{}", self.log_of(name));
+        let is_ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line.contains("is ready"));
+        ensure!(is_ready, "{name} did not become ready:\n{}", self.log_of(name));
         Ok(())
     }
 
@@ -256,18 +256,18 @@ impl TestCluster {
 
     /// Formats a second volume, adds it to a datanode, and waits until it is reported.
     pub async fn add_volume(&mut self, name: &str, volume: &Path) -> Result<()> {
-        self.ashlar(&["datanode", "-c", path_text(&self.config(name)), "format", path_text(volume)])?;
+        self.ashlar(&["datanode", "-c", path_str(&self.config(name)), "format", path_str(volume)])?;
         self.set_volumes(name, &[&self.root().join(name), volume]).await?;
         let is_reported =
-            async || Ok(self.client().await?.admin().volumes().await?.iter().any(|reported| reported.path == volume));
+            async || Ok(self.client().await?.admin().volumes().await?.iter().any(|status| status.path == volume));
         until("the new volume is reported", is_reported).await
     }
 
     /// Returns the configuration file of a process. A node with its own host has it in its directory.
     pub fn config(&self, name: &str) -> PathBuf {
         let file = format!("node-{name}.toml");
-        let on_host = self.root().join(name).join(&file);
-        if on_host.exists() { on_host } else { self.root().join(file) }
+        let host_config = self.root().join(name).join(&file);
+        if host_config.exists() { host_config } else { self.root().join(file) }
     }
 
     /// Returns the address at which a process serves metrics and the web page.
@@ -348,12 +348,12 @@ impl TestCluster {
     /// Waits until a process exits by itself. Fails if its exit status is success.
     pub async fn wait_for_crash(&mut self, name: &str) -> Result<()> {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
-        let exited = until(&format!("{name} ends"), async || Ok(child.try_wait()?.is_some())).await;
-        if exited.is_err() {
+        let wait_result = until(&format!("{name} ends"), async || Ok(child.try_wait()?.is_some())).await;
+        if wait_result.is_err() {
             child.kill()?;
         }
         let status = child.wait()?;
-        exited?;
+        wait_result?;
         ensure!(!status.success(), "{name} exited with {status}");
         Ok(())
     }
@@ -363,12 +363,12 @@ impl TestCluster {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
         let pid = Pid::from_raw(i32::try_from(child.id())?).context("invalid pid")?;
         kill_process(pid, Signal::TERM)?;
-        let exited = until(&format!("{name} stops"), async || Ok(child.try_wait()?.is_some())).await;
-        if exited.is_err() {
+        let wait_result = until(&format!("{name} stops"), async || Ok(child.try_wait()?.is_some())).await;
+        if wait_result.is_err() {
             child.kill()?;
         }
         let status = child.wait()?;
-        exited?;
+        wait_result?;
         ensure!(status.success(), "{name} stopped with {status}:\n{}", self.log_of(name));
         Ok(())
     }
@@ -517,9 +517,9 @@ impl TestCluster {
         Ok(replicas)
     }
 
-    /// Stops all processes gracefully, and fails on any ERROR in a log that does not contain one of `expected`
+    /// Stops all processes gracefully, and fails on any ERROR in a log that does not contain one of `expected_errors`
     /// (invariant 4).
-    pub async fn finish(mut self, expected: &[&str]) -> Result<()> {
+    pub async fn finish(mut self, expected_errors: &[&str]) -> Result<()> {
         for name in self.processes.keys().cloned().collect::<Vec<_>>().into_iter().rev() {
             self.stop(&name).await?;
         }
@@ -531,7 +531,7 @@ impl TestCluster {
             }
             for line in fs::read_to_string(&path)?.lines().filter(is_error) {
                 let name = path.file_stem().unwrap_or_default().display();
-                ensure!(expected.iter().any(|text| line.contains(text)), "{name} logged: {line}");
+                ensure!(expected_errors.iter().any(|text| line.contains(text)), "{name} logged: {line}");
             }
         }
         // Unmount the disks before their parent directory is removed.
@@ -539,13 +539,13 @@ impl TestCluster {
         Ok(())
     }
 
-    fn log(&self, name: &str) -> PathBuf {
+    fn log_path(&self, name: &str) -> PathBuf {
         self.directory.path().join(format!("{name}.log"))
     }
 
     /// Returns the log of a process so far.
     pub fn log_of(&self, name: &str) -> String {
-        fs::read_to_string(self.log(name)).unwrap_or_default()
+        fs::read_to_string(self.log_path(name)).unwrap_or_default()
     }
 }
 
@@ -568,6 +568,6 @@ pub fn host_address(host: usize) -> String {
     format!("127.{}.{}.{host}", 64 + process % 128, process / 128 % 256)
 }
 
-fn path_text(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().expect("path is UTF-8")
 }

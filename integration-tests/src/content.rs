@@ -36,21 +36,17 @@ impl Pattern {
 /// Reads the whole file and compares every byte.
 pub async fn check_content(reader: &mut FileReader, pattern: Pattern, length: u64) -> Result<()> {
     ensure!(reader.attributes().length.get() == length, "unexpected length {}", reader.attributes().length);
-    let mut verified: u64 = 0;
+    let mut offset: u64 = 0;
     // A chunk may end within a word of the pattern, so the remainder is carried over to the next chunk.
-    let mut carried: Vec<u8> = Vec::new();
+    let mut buffer: Vec<u8> = Vec::new();
     while let Some(chunk) = reader.next_chunk().await? {
-        carried.extend_from_slice(&chunk);
-        let is_last = verified + carried.len() as u64 == length;
-        let take = if is_last { carried.len() } else { carried.len() / 8 * 8 };
-        ensure!(
-            carried[..take] == pattern.bytes(verified, take),
-            "bytes differ in {verified}..{}",
-            verified + take as u64
-        );
-        verified += take as u64;
-        carried.drain(..take);
+        buffer.extend_from_slice(&chunk);
+        let is_last = offset + buffer.len() as u64 == length;
+        let count = if is_last { buffer.len() } else { buffer.len() / 8 * 8 };
+        ensure!(buffer[..count] == pattern.bytes(offset, count), "bytes differ in {offset}..{}", offset + count as u64);
+        offset += count as u64;
+        buffer.drain(..count);
     }
-    ensure!(verified == length && carried.is_empty(), "the file ended after {verified} of {length} bytes");
+    ensure!(offset == length && buffer.is_empty(), "the file ended after {offset} of {length} bytes");
     Ok(())
 }

@@ -92,44 +92,47 @@ type Sources = BTreeMap<String, String>;
 type Import = (String, usize);
 
 fn workspace() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the workspace")
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is inside the workspace")
 }
 
 fn manifest(directory: &Path) -> toml::Table {
-    std::fs::read_to_string(directory.join("Cargo.toml")).expect("readable").parse().expect("TOML")
+    std::fs::read_to_string(directory.join("Cargo.toml"))
+        .expect("the manifest is readable")
+        .parse()
+        .expect("the manifest is valid TOML")
 }
 
 /// Returns the directories of all crates of the workspace.
 fn crates() -> Vec<PathBuf> {
     let root = manifest(workspace());
-    let members = root["workspace"]["members"].as_array().expect("a list");
-    members.iter().map(|member| workspace().join(member.as_str().expect("a path"))).collect()
+    let members = root["workspace"]["members"].as_array().expect("the members are an array");
+    members.iter().map(|member| workspace().join(member.as_str().expect("each member is a string"))).collect()
 }
 
 fn sources(crate_dir: &Path) -> Sources {
-    fn read(folder: &Path, prefix: &str, sources: &mut Sources) {
-        for entry in folder.read_dir().expect("the source directory is readable") {
-            let path = entry.expect("an entry").path();
-            let name = path.file_stem().expect("a name").to_string_lossy().into_owned();
+    fn collect_sources(directory: &Path, prefix: &str, sources: &mut Sources) {
+        for entry in directory.read_dir().expect("the source directory is readable") {
+            let path = entry.expect("the directory entry is readable").path();
+            let name = path.file_stem().expect("the path has a file name").to_string_lossy().into_owned();
             if ["tests", "lib", "main"].contains(&name.as_str()) {
                 continue;
             }
             let module =
                 if name == "mod" { prefix.trim_end_matches('/').to_owned() } else { format!("{prefix}{name}") };
             if path.is_dir() {
-                read(&path, &format!("{module}/"), sources);
+                collect_sources(&path, &format!("{module}/"), sources);
             } else {
                 sources.insert(module, std::fs::read_to_string(&path).expect("the source file is readable"));
             }
         }
     }
     let mut sources = Sources::new();
-    read(&crate_dir.join("src"), "", &mut sources);
+    collect_sources(&crate_dir.join("src"), "", &mut sources);
     sources
 }
 
 /// Returns the code of a module without comments and tests.
-fn code(text: &str) -> String {
+fn strip_comments_and_tests(text: &str) -> String {
     let text = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
     text.lines().map(|line| format!("{}\n", line.split("//").next().unwrap_or_default())).collect()
 }
@@ -162,7 +165,7 @@ fn parse_use_tree<'a>(text: &'a str, prefix: &[&'a str], paths: &mut Vec<Vec<&'a
 
 /// Returns the modules of the same crate that `module` refers to.
 fn imports(module: &str, sources: &Sources) -> BTreeSet<Import> {
-    let code = code(&sources[module]);
+    let code = strip_comments_and_tests(&sources[module]);
     let mut imports = BTreeSet::new();
     for root in ["crate::", "super::"] {
         for (offset, _) in code.match_indices(root) {
@@ -204,26 +207,26 @@ fn violations(layers: Layers, sources: &Sources) -> Vec<String> {
     // A module that only lists the modules of its layer would hide their cycles behind its re-exports.
     let is_index = |module: &str| {
         layer(layers, module).is_some_and(|(own_layer, _)| own_layer == module)
-            && !code(&sources[module]).contains("fn ")
+            && !strip_comments_and_tests(&sources[module]).contains("fn ")
     };
     let mut problems = Vec::new();
     let graph: BTreeMap<&str, BTreeSet<Import>> =
         sources.keys().map(|module| (module.as_str(), imports(module, sources))).collect();
     for (module, imports) in &graph {
-        let Some((own_layer, allowed)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
+        let Some((own_layer, allowed_layers)) = layer(layers, module).filter(|_| !is_index(module)) else { continue };
         for import in imports {
-            let other = top_level(&import.0);
-            if other == own_layer && is_index(&import.0) {
+            let target_layer = top_level(&import.0);
+            if target_layer == own_layer && is_index(&import.0) {
                 problems.push(format!("{}: name the module", format_import(module, import)));
-            } else if other != own_layer && !allowed.contains(&other) {
+            } else if target_layer != own_layer && !allowed_layers.contains(&target_layer) {
                 problems.push(format!("{}, which is above it", format_import(module, import)));
             }
         }
     }
     let imports = graph.iter().flat_map(|(module, imports)| imports.iter().map(move |import| (*module, import)));
-    let between_files = imports.clone().filter(|(module, _)| !is_index(module)).collect();
+    let file_imports = imports.clone().filter(|(module, _)| !is_index(module)).collect();
     // A module reaches its children without `crate::` or `super::`, so a cycle through them shows only between top-level modules.
-    problems.extend(find_cycle(between_files, |module| module).or_else(|| find_cycle(imports.collect(), top_level)));
+    problems.extend(find_cycle(file_imports, |module| module).or_else(|| find_cycle(imports.collect(), top_level)));
     problems
 }
 
@@ -233,9 +236,9 @@ fn find_cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Opti
     // An import of a node that has no imports left is in no cycle.
     loop {
         let importers: BTreeSet<&str> = imports.iter().map(|(module, _)| node(module)).collect();
-        let before = imports.len();
+        let previous_count = imports.len();
         imports.retain(|(_, (name, _))| importers.contains(node(name)));
-        if imports.len() == before {
+        if imports.len() == previous_count {
             break;
         }
     }
@@ -247,11 +250,11 @@ fn find_cycle(mut imports: Vec<(&str, &Import)>, node: fn(&str) -> &str) -> Opti
         path.push((module, import));
         current = node(&import.0);
     }
-    let steps = path
+    let edges = path
         .iter()
         .skip_while(|(module, _)| node(module) != current)
         .map(|(module, import)| format_import(module, import));
-    Some(format!("a cycle: {}", steps.collect::<Vec<_>>().join(", ")))
+    Some(format!("a cycle: {}", edges.collect::<Vec<_>>().join(", ")))
 }
 
 #[test]
@@ -263,9 +266,9 @@ fn libraries_use_no_crate_above_them() {
         let library_manifest = manifest(&library);
         let tables = ["dependencies", "dev-dependencies", "build-dependencies"];
         let tables = tables.into_iter().filter_map(|table| library_manifest.get(table)?.as_table());
-        for (name, own) in tables.flatten() {
-            let shared = root["workspace"]["dependencies"].get(name);
-            let path = shared.unwrap_or(own).get("path").and_then(toml::Value::as_str);
+        for (name, dependency) in tables.flatten() {
+            let workspace_dependency = root["workspace"]["dependencies"].get(name);
+            let path = workspace_dependency.unwrap_or(dependency).get("path").and_then(toml::Value::as_str);
             if path.is_some_and(|path| !is_library(path)) {
                 problems.push(format!("{} uses {name}", library.display()));
             }
@@ -293,11 +296,13 @@ fn cycle_through_a_child_module_is_found() {
 fn crates_follow_their_layers_and_have_no_cycles() {
     let mut problems = Vec::new();
     for crate_dir in crates() {
-        let name = crate_dir.file_name().expect("a name").to_string_lossy();
-        let layers =
-            LAYERED_CRATES.into_iter().find(|(layered, _)| *layered == name).map_or(&[][..], |(_, layers)| layers);
-        let found = violations(layers, &sources(&crate_dir));
-        problems.extend(found.iter().map(|violation| format!("{name}: {violation}")));
+        let name = crate_dir.file_name().expect("the path has a file name").to_string_lossy();
+        let layers = LAYERED_CRATES
+            .into_iter()
+            .find(|(crate_name, _)| *crate_name == name)
+            .map_or(&[][..], |(_, layers)| layers);
+        let crate_violations = violations(layers, &sources(&crate_dir));
+        problems.extend(crate_violations.iter().map(|violation| format!("{name}: {violation}")));
     }
     assert!(problems.is_empty(), "{}", problems.join("\n"));
 }

@@ -34,23 +34,23 @@ pub struct LoopDisk {
 }
 
 impl LoopDisk {
-    /// Creates a disk of `mib` MiB, mounts it on `point`, and moves the content of that directory onto it. The content
-    /// may fill it.
+    /// Creates a disk of `mib` MiB, mounts it on `mount_point`, and moves the content of that directory onto it. The
+    /// content may fill it.
     pub(crate) fn create_at(mount_point: &Path, mib: u64) -> Result<Self> {
         let image = mount_point.with_extension("disk");
-        let saved = mount_point.with_extension("aside");
+        let backup_dir = mount_point.with_extension("aside");
         File::create(&image)?.set_len(mib << 20)?;
         // Reserve no blocks for root, and disable lazy initialization.
         run(Command::new("mkfs.ext4")
             .args(["-q", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"])
             .arg(&image))?;
-        fs::rename(mount_point, &saved)?;
+        fs::rename(mount_point, &backup_dir)?;
         fs::create_dir(mount_point)?;
         let disk = Self { image, mount_point: mount_point.to_owned() };
         disk.mount()?;
         fs::remove_dir(mount_point.join("lost+found"))?;
-        run(Command::new("cp").arg("-a").arg(saved.join(".")).arg(mount_point))?;
-        fs::remove_dir_all(&saved)?;
+        run(Command::new("cp").arg("-a").arg(backup_dir.join(".")).arg(mount_point))?;
+        fs::remove_dir_all(&backup_dir)?;
         // Not sync(2), which would wait for the file systems of all other tests.
         rustix::fs::syncfs(File::open(mount_point)?)?;
         Ok(disk)
@@ -96,12 +96,12 @@ impl LoopDisk {
         self.mount()
     }
 
-    /// Fills the disk until only `spare` bytes are free.
-    pub fn fill(&self, spare: u64) -> Result<()> {
+    /// Fills the disk until only `free_bytes` bytes are free.
+    pub fn fill(&self, free_bytes: u64) -> Result<()> {
         // Truncate an earlier filler before measuring the free space.
         let filler = File::create(self.mount_point.join("filler"))?;
         let stats = rustix::fs::statvfs(&self.mount_point)?;
-        let length = (stats.f_bavail * stats.f_frsize).saturating_sub(spare);
+        let length = (stats.f_bavail * stats.f_frsize).saturating_sub(free_bytes);
         Ok(rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, length)?)
     }
 

@@ -89,10 +89,10 @@ impl Machine {
         self.terminal_as(1001)
     }
 
-    fn terminal_as(&self, user: u32) -> Result<Terminal> {
+    fn terminal_as(&self, uid: u32) -> Result<Terminal> {
         let mut command = Command::new("nsenter");
         command.args(["--mount", "--net", "--pid", "--target", &self.pid]);
-        command.arg(format!("--setuid={user}")).arg(format!("--setgid={user}")).arg("sh");
+        command.arg(format!("--setuid={uid}")).arg(format!("--setgid={uid}")).arg("sh");
         command.env("PATH", format!("/usr/sbin:{}", std::env::var("PATH")?));
         command.env_remove("ASHLAR_CONFIG").env_remove("ASHLAR_CLUSTER");
         let mut shell = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -105,7 +105,7 @@ impl Machine {
         });
         let mut terminal = Terminal { shell, input: input.expect("stdin is piped"), lines };
         terminal.run("exec 2>&1")?;
-        if user == 0 {
+        if uid == 0 {
             terminal.run(&format!("cd {SOURCES}"))?;
         }
         Ok(terminal)
@@ -138,17 +138,17 @@ impl Terminal {
 
     /// Runs a command, and returns its exit code and output.
     pub fn try_run(&mut self, command: &str) -> Result<(i32, String)> {
-        self.enter(command)?;
+        self.send_command(command)?;
         self.wait_for_exit().with_context(|| command.to_owned())
     }
 
-    /// Starts a long-running command, and waits for an output line that starts with `ready`.
-    pub fn start(&mut self, command: &str, ready: &str) -> Result<()> {
-        self.enter(command)?;
+    /// Starts a long-running command, and waits for an output line that starts with `ready_prefix`.
+    pub fn start(&mut self, command: &str, ready_prefix: &str) -> Result<()> {
+        self.send_command(command)?;
         let mut output = String::new();
         loop {
             let line = self.next_line().with_context(|| format!("{command}: {output}"))?;
-            if line.starts_with(ready) {
+            if line.starts_with(ready_prefix) {
                 return Ok(());
             }
             ensure!(!line.starts_with(EXIT_MARKER), "{command}: {output}{line}");
@@ -158,17 +158,17 @@ impl Terminal {
 
     /// Sends SIGINT to the running command, which must then exit successfully.
     pub fn interrupt(&mut self) -> Result<()> {
-        let mut process = self.shell.id().to_string();
-        while let Some(child) = first_child(&process)? {
-            process = child;
+        let mut pid = self.shell.id().to_string();
+        while let Some(child) = first_child(&pid)? {
+            pid = child;
         }
-        kill_process(Pid::from_raw(process.parse()?).context("invalid pid")?, Signal::INT)?;
+        kill_process(Pid::from_raw(pid.parse()?).context("invalid pid")?, Signal::INT)?;
         let (code, output) = self.wait_for_exit()?;
         ensure!(code == 0, "the command exited with {code} after SIGINT: {output}");
         Ok(())
     }
 
-    fn enter(&mut self, command: &str) -> Result<()> {
+    fn send_command(&mut self, command: &str) -> Result<()> {
         // Redirect stdin, so that the command cannot consume the following ones.
         Ok(write!(self.input, "{{ {command}\n}} </dev/null\nprintf '\\n{EXIT_MARKER}%s\\n' $?\n")?)
     }
@@ -201,8 +201,8 @@ impl Drop for Terminal {
     }
 }
 
-fn first_child(process: &str) -> Result<Option<String>> {
-    let path = format!("/proc/{process}/task/{process}/children");
+fn first_child(pid: &str) -> Result<Option<String>> {
+    let path = format!("/proc/{pid}/task/{pid}/children");
     let children = fs::read_to_string(&path).or_else(|error| bail!("{path}: {error}"))?;
     Ok(children.split_whitespace().next().map(str::to_owned))
 }

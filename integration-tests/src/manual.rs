@@ -63,10 +63,10 @@ pub fn console_examples(page: &str, heading: &str) -> Result<Vec<ConsoleExample>
 }
 
 fn section(page: &str, heading: &str, language: &str) -> Result<Vec<FencedBlock>> {
-    let mut matching = blocks(&format!("docs/operations/{page}"))?;
-    matching.retain(|block| block.heading == heading && block.language == language);
-    ensure!(!matching.is_empty(), "{page} has no {language} block under {heading:?}");
-    Ok(matching)
+    let mut section_blocks = blocks(&format!("docs/operations/{page}"))?;
+    section_blocks.retain(|block| block.heading == heading && block.language == language);
+    ensure!(!section_blocks.is_empty(), "{page} has no {language} block under {heading:?}");
+    Ok(section_blocks)
 }
 
 impl FencedBlock {
@@ -118,11 +118,11 @@ mod tests {
 
     #[test]
     fn section_commands_are_extracted_and_substituted() -> Result<()> {
-        let extracted = commands("runbook.md", "Lost namenode", &[("NEWDIR", "/new"), ("NODE", "2")])?;
-        assert_eq!(extracted, ["ashlar init /new --join ADDRESS", "ashlar admin raft remove 2"]);
+        let lines = commands("runbook.md", "Lost namenode", &[("NEWDIR", "/new"), ("NODE", "2")])?;
+        assert_eq!(lines, ["ashlar init /new --join ADDRESS", "ashlar admin raft remove 2"]);
         assert!(commands("runbook.md", "Slow datanode", &[]).is_err(), "the section has no commands");
-        let filled = fill("ashlar restore -c /srv/node-nn1.toml DIR", &[("/srv", "/tmp/x"), ("DIR", "/y")]);
-        assert_eq!(filled, "ashlar restore -c /tmp/x/node-nn1.toml /y");
+        let command = fill("ashlar restore -c /srv/node-nn1.toml DIR", &[("/srv", "/tmp/x"), ("DIR", "/y")]);
+        assert_eq!(command, "ashlar restore -c /tmp/x/node-nn1.toml /y");
         Ok(())
     }
 }

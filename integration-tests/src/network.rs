@@ -54,7 +54,7 @@ impl VirtualNetwork {
         ip(&["-n", &switch, "link", "add", "bridge", "up", "type", "bridge"])?;
         for host in &network.hosts {
             let namespace = network.namespace(host);
-            let port = port(host);
+            let port = switch_port(host);
             ip(&["netns", "add", &namespace])?;
             ip(&["-n", &switch, "link", "add", &port, "type", "veth", "peer", "name", "eth0", "netns", &namespace])?;
             ip(&["-n", &switch, "link", "set", &port, "up", "master", "bridge"])?;
@@ -79,15 +79,15 @@ impl VirtualNetwork {
     /// Installs `lines` as `/etc/hosts` and as the only name source on every host. Running programs see later changes.
     pub fn set_names(&self, lines: &str) -> Result<()> {
         for host in &self.hosts {
-            fs::create_dir_all(self.etc(host))?;
-            fs::write(self.etc(host).join("hosts"), lines)?;
-            fs::write(self.etc(host).join("nsswitch.conf"), "hosts: files\n")?;
+            fs::create_dir_all(self.etc_dir(host))?;
+            fs::write(self.etc_dir(host).join("hosts"), lines)?;
+            fs::write(self.etc_dir(host).join("nsswitch.conf"), "hosts: files\n")?;
         }
         Ok(())
     }
 
     /// Returns the directory whose files `ip netns exec` mounts over those in `/etc`.
-    fn etc(&self, host: &str) -> PathBuf {
+    fn etc_dir(&self, host: &str) -> PathBuf {
         Path::new("/etc/netns").join(self.namespace(host))
     }
 
@@ -111,18 +111,18 @@ impl VirtualNetwork {
 
     /// Disconnects a host from the switch.
     pub fn unplug(&self, host: &str) -> Result<()> {
-        ip(&["-n", &self.namespace("switch"), "link", "set", &port(host), "down"])
+        ip(&["-n", &self.namespace("switch"), "link", "set", &switch_port(host), "down"])
     }
 
     pub fn plug_in(&self, host: &str) -> Result<()> {
-        ip(&["-n", &self.namespace("switch"), "link", "set", &port(host), "up"])
+        ip(&["-n", &self.namespace("switch"), "link", "set", &switch_port(host), "up"])
     }
 
     /// Starts capturing all frames that pass the switch.
     pub fn capture(&self) -> Result<Capture> {
         let namespace = File::open(Path::new("/run/netns").join(self.namespace("switch")))?;
         // Entering a namespace affects the calling thread, so use a temporary one.
-        let opened = std::thread::spawn(move || -> Result<OwnedFd> {
+        let socket_thread = std::thread::spawn(move || -> Result<OwnedFd> {
             use std::os::fd::AsFd as _;
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
             let protocol =
@@ -132,7 +132,7 @@ impl VirtualNetwork {
             sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(Duration::from_millis(50)))?;
             Ok(socket)
         });
-        let socket = opened.join().expect("the capture thread panicked")?;
+        let socket = socket_thread.join().expect("the capture thread panicked")?;
         let stop = Arc::new(AtomicBool::new(false));
         let should_stop = Arc::clone(&stop);
         let reader = std::thread::spawn(move || -> Result<Vec<u8>> {
@@ -172,7 +172,7 @@ impl Drop for VirtualNetwork {
         for host in self.hosts.iter().map(String::as_str).chain(["switch"]) {
             // The namespace may not exist if the setup failed.
             let _ = ip(&["netns", "del", &self.namespace(host)]);
-            let _ = fs::remove_dir_all(self.etc(host));
+            let _ = fs::remove_dir_all(self.etc_dir(host));
         }
     }
 }
@@ -193,7 +193,7 @@ impl Capture {
 }
 
 /// Returns the name of the switch port of a host.
-fn port(host: &str) -> String {
+fn switch_port(host: &str) -> String {
     format!("to-{host}")
 }
 

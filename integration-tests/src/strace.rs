@@ -34,13 +34,13 @@ impl SyscallFault {
             command.arg("-P").arg(path);
         }
         let mut strace = command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().context("starting strace")?;
-        let attached = until("strace is attached to all threads", async || {
+        let attach = until("strace is attached to all threads", async || {
             ensure!(strace.try_wait()?.is_none(), "strace exited immediately; is ptrace permitted?");
             is_traced(pid)
         });
-        let attached = attached.await;
+        let attach = attach.await;
         let injection = Self { strace };
-        attached.map(|()| injection)
+        attach.map(|()| injection)
     }
 }
 

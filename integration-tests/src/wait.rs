@@ -35,7 +35,7 @@ pub async fn until_some<T>(description: &str, mut condition: impl AsyncFnMut() -
 /// Repeats a check until it passes, and returns its last error at the deadline.
 pub async fn until_ok<T>(description: &str, mut check: impl AsyncFnMut() -> Result<T>) -> Result<T> {
     let mut last_error = None;
-    let passed =
+    let result =
         until_some(description, async || Ok(check().await.map_err(|error| last_error = Some(error)).ok())).await;
-    passed.map_err(|timeout| last_error.unwrap_or(timeout).context(description.to_owned()))
+    result.map_err(|timeout| last_error.unwrap_or(timeout).context(description.to_owned()))
 }

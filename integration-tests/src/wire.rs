@@ -110,17 +110,17 @@ async fn forward(client: TcpStream, server: TcpStream, flipper: &BitFlipper) {
     );
 }
 
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, flipper: Option<&BitFlipper>) {
+async fn copy(mut reader: impl AsyncRead + Unpin, mut writer: impl AsyncWrite + Unpin, flipper: Option<&BitFlipper>) {
     let mut buffer = vec![0; BUFFER_SIZE];
-    while let Ok(read @ 1..) = from.read(&mut buffer).await {
+    while let Ok(length @ 1..) = reader.read(&mut buffer).await {
         if let Some(flipper) = flipper {
-            flipper.corrupt(&mut buffer[..read]);
+            flipper.corrupt(&mut buffer[..length]);
         }
-        if to.write_all(&buffer[..read]).await.is_err() {
+        if writer.write_all(&buffer[..length]).await.is_err() {
             break;
         }
     }
-    to.shutdown().await.ok();
+    writer.shutdown().await.ok();
 }
 
 #[cfg(test)]
@@ -134,10 +134,10 @@ mod tests {
             CorruptingProxy::to(listener.local_addr()?, Direction::Up, Arc::new(AtomicU64::new(100_000))).await?;
         let mut client = TcpStream::connect(proxy.address).await?;
         let (mut server, _) = listener.accept().await?;
-        let sent = vec![0; 1 << 20];
-        let (written, received) = tokio::join!(
+        let payload = vec![0; 1 << 20];
+        let (write_result, received) = tokio::join!(
             async {
-                client.write_all(&sent).await?;
+                client.write_all(&payload).await?;
                 client.shutdown().await
             },
             async {
@@ -145,15 +145,15 @@ mod tests {
                 server.read_to_end(&mut received).await.map(|_| received)
             }
         );
-        written?;
+        write_result?;
         let received = received?;
-        let changed: u32 = received.iter().map(|byte| byte.count_ones()).sum();
-        assert_eq!((received.len(), u64::from(changed)), (sent.len(), proxy.flipped()));
-        assert!((5..=10).contains(&changed), "{changed}");
-        server.write_all(&sent).await?;
-        let mut reply = vec![1; sent.len()];
+        let flipped_bits: u32 = received.iter().map(|byte| byte.count_ones()).sum();
+        assert_eq!((received.len(), u64::from(flipped_bits)), (payload.len(), proxy.flipped()));
+        assert!((5..=10).contains(&flipped_bits), "{flipped_bits}");
+        server.write_all(&payload).await?;
+        let mut reply = vec![1; payload.len()];
         client.read_exact(&mut reply).await?;
-        assert!(reply == sent, "the reverse direction must not be corrupted");
+        assert!(reply == payload, "the reverse direction must not be corrupted");
         Ok(())
     }
 }

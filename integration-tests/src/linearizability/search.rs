@@ -22,21 +22,24 @@ pub(super) enum SearchFailure {
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct CandidateOrder {
     state: RegisterState,
-    ahead: BTreeSet<usize>,
-    unknown: BTreeSet<usize>,
+    applied_pending: BTreeSet<usize>,
+    applied_unknown: BTreeSet<usize>,
 }
 
 impl CandidateOrder {
     fn includes(&self, index: usize) -> bool {
-        self.ahead.contains(&index) || self.unknown.contains(&index)
+        self.applied_pending.contains(&index) || self.applied_unknown.contains(&index)
     }
 
     fn extended(&self, index: usize, operation: &RegisterOperation, state: RegisterState) -> Self {
-        let mut extended = Self { state, ..self.clone() };
-        let part =
-            if operation.outcome == RegisterOutcome::Unknown { &mut extended.unknown } else { &mut extended.ahead };
-        part.insert(index);
-        extended
+        let mut order = Self { state, ..self.clone() };
+        let indexes = if operation.outcome == RegisterOutcome::Unknown {
+            &mut order.applied_unknown
+        } else {
+            &mut order.applied_pending
+        };
+        indexes.insert(index);
+        order
     }
 }
 
@@ -44,41 +47,45 @@ impl CandidateOrder {
 /// operations, because these may still take effect later, or never (invariant 2).
 #[derive(Debug, Default)]
 struct CandidateOrders {
-    best: BTreeMap<(RegisterState, BTreeSet<usize>), Vec<BTreeSet<usize>>>,
+    minimal_sets: BTreeMap<(RegisterState, BTreeSet<usize>), Vec<BTreeSet<usize>>>,
     count: usize,
 }
 
 impl CandidateOrders {
     /// Inserts an order and removes those that it dominates. Returns `false` if it is itself dominated.
     fn insert(&mut self, order: CandidateOrder) -> bool {
-        let CandidateOrder { state, ahead, unknown } = order;
-        let peers = self.best.entry((state, ahead)).or_default();
-        if peers.iter().any(|peer| peer.is_subset(&unknown)) {
+        let CandidateOrder { state, applied_pending, applied_unknown } = order;
+        let peers = self.minimal_sets.entry((state, applied_pending)).or_default();
+        if peers.iter().any(|peer| peer.is_subset(&applied_unknown)) {
             return false;
         }
         self.count -= peers.len();
-        peers.retain(|peer| !unknown.is_subset(peer));
-        peers.push(unknown);
+        peers.retain(|peer| !applied_unknown.is_subset(peer));
+        peers.push(applied_unknown);
         self.count += peers.len();
         true
     }
 
     fn into_iter(self) -> impl Iterator<Item = CandidateOrder> {
-        self.best.into_iter().flat_map(|((state, ahead), unknowns)| {
-            unknowns.into_iter().map(move |unknown| CandidateOrder { state, ahead: ahead.clone(), unknown })
+        self.minimal_sets.into_iter().flat_map(|((state, applied_pending), unknowns)| {
+            unknowns.into_iter().map(move |applied_unknown| CandidateOrder {
+                state,
+                applied_pending: applied_pending.clone(),
+                applied_unknown,
+            })
         })
     }
 
     /// Returns all extensions that include the returned operation `index`, which then needs no more tracking. Returns
     /// `None` if the search exceeds [`MAX_ORDERS`].
     fn on_return(self, index: usize, pending: &BTreeSet<usize>, operations: &[RegisterOperation]) -> Option<Self> {
-        let mut complete = Self::default();
-        let mut seen = Self::default();
+        let mut results = Self::default();
+        let mut visited = Self::default();
         let mut queue = VecDeque::new();
         for mut order in self.into_iter() {
-            if order.ahead.remove(&index) {
-                complete.insert(order);
-            } else if seen.insert(order.clone()) {
+            if order.applied_pending.remove(&index) {
+                results.insert(order);
+            } else if visited.insert(order.clone()) {
                 queue.push_back(order);
             }
         }
@@ -89,19 +96,19 @@ impl CandidateOrders {
                     continue;
                 };
                 if next == index {
-                    complete.insert(CandidateOrder { state, ..order.clone() });
+                    results.insert(CandidateOrder { state, ..order.clone() });
                     continue;
                 }
-                let extended = order.extended(next, operation, state);
-                if seen.insert(extended.clone()) {
-                    queue.push_back(extended);
+                let extension = order.extended(next, operation, state);
+                if visited.insert(extension.clone()) {
+                    queue.push_back(extension);
                 }
             }
-            if complete.count + seen.count > MAX_ORDERS {
+            if results.count + visited.count > MAX_ORDERS {
                 return None;
             }
         }
-        Some(complete)
+        Some(results)
     }
 }
 
@@ -112,7 +119,7 @@ pub(super) fn run(
 ) -> Result<(), SearchFailure> {
     let mut orders = CandidateOrders::default();
     for state in starts {
-        orders.insert(CandidateOrder { state, ahead: BTreeSet::new(), unknown: BTreeSet::new() });
+        orders.insert(CandidateOrder { state, applied_pending: BTreeSet::new(), applied_unknown: BTreeSet::new() });
     }
     let mut events = Vec::with_capacity(operations.len() * 2);
     for (index, operation) in operations.iter().enumerate() {
@@ -151,21 +158,21 @@ pub(super) fn window(mut operations: Vec<RegisterOperation>, index: usize) -> Ve
 
 /// Returns whether the operations from index `first` up to time `end` are not linearizable.
 fn has_no_order(operations: &[RegisterOperation], first: usize, end: Duration) -> bool {
-    let (before, window) = operations.split_at(first);
-    let from = window[0].called;
+    let (prefix, window) = operations.split_at(first);
+    let start = window[0].called;
     // An operation that crosses a boundary of the window may take effect on either side of it.
     let crosses_start =
-        |operation: &&RegisterOperation| operation.outcome == RegisterOutcome::Unknown || operation.answered >= from;
-    let crossing = before
+        |operation: &&RegisterOperation| operation.outcome == RegisterOutcome::Unknown || operation.answered >= start;
+    let overlapping_ops = prefix
         .iter()
         .filter(crosses_start)
         .cloned()
         .map(|operation| RegisterOperation { outcome: RegisterOutcome::Unknown, ..operation });
-    let inside = window.iter().cloned().map(|operation| {
+    let window_ops = window.iter().cloned().map(|operation| {
         let outcome = if operation.answered > end { RegisterOutcome::Unknown } else { operation.outcome };
         RegisterOperation { outcome, ..operation }
     });
-    let considered: Vec<RegisterOperation> = crossing.chain(inside).collect();
-    let starts = before.iter().filter_map(|operation| operation.action.written()).map(Some);
-    matches!(run(&considered, starts.chain([None])), Err(SearchFailure::NoOrder { .. }))
+    let history: Vec<RegisterOperation> = overlapping_ops.chain(window_ops).collect();
+    let starts = prefix.iter().filter_map(|operation| operation.action.written()).map(Some);
+    matches!(run(&history, starts.chain([None])), Err(SearchFailure::NoOrder { .. }))
 }

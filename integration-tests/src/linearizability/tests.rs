@@ -12,8 +12,8 @@ fn succeeded(action: RegisterAction, called: u64, answered: u64) -> RegisterOper
     operation(action, RegisterOutcome::Done, called, answered)
 }
 
-fn read(found: RegisterState, called: u64, answered: u64) -> RegisterOperation {
-    operation(RegisterAction::Read, RegisterOutcome::Found(found), called, answered)
+fn read(value: RegisterState, called: u64, answered: u64) -> RegisterOperation {
+    operation(RegisterAction::Read, RegisterOutcome::Found(value), called, answered)
 }
 
 fn operation(action: RegisterAction, outcome: RegisterOutcome, called: u64, answered: u64) -> RegisterOperation {
@@ -53,9 +53,9 @@ fn sequential_history_is_accepted() {
 #[test]
 fn overlapping_reads_cannot_go_back_in_time() {
     let write = succeeded(RegisterAction::Put(TWO), 2, 9);
-    let before = succeeded(RegisterAction::Put(ONE), 0, 1);
+    let initial_write = succeeded(RegisterAction::Put(ONE), 0, 1);
     let history =
-        |first, second| vec![before.clone(), write.clone(), read(Some(first), 3, 4), read(Some(second), 5, 6)];
+        |first, second| vec![initial_write.clone(), write.clone(), read(Some(first), 3, 4), read(Some(second), 5, 6)];
     for (first, second) in [(ONE, ONE), (ONE, TWO), (TWO, TWO)] {
         assert_eq!(check(history(first, second)), Ok(()));
     }
@@ -76,8 +76,9 @@ fn stale_read_is_reported_with_minimal_window() {
 
 #[test]
 fn lost_update_is_rejected() {
-    let with = |value| RegisterAction::Replace { expected: ONE, with: RegisterValue(value) };
-    let history = [succeeded(RegisterAction::Put(ONE), 0, 1), succeeded(with(2), 2, 6), succeeded(with(3), 3, 7)];
+    let replace_with = |value| RegisterAction::Replace { expected: ONE, with: RegisterValue(value) };
+    let history =
+        [succeeded(RegisterAction::Put(ONE), 0, 1), succeeded(replace_with(2), 2, 6), succeeded(replace_with(3), 3, 7)];
     assert_eq!(violation(&history), history[1..]);
 }
 
@@ -112,23 +113,23 @@ fn lost_acknowledged_write_is_rejected() {
 
 #[test]
 fn unknown_write_applies_at_most_once_after_its_call() {
-    let unknown = |action| operation(action, RegisterOutcome::Unknown, 2, 2);
+    let unknown_write = |action| operation(action, RegisterOutcome::Unknown, 2, 2);
     let first = succeeded(RegisterAction::Put(ONE), 0, 1);
     let history = |action, reads: &[RegisterState]| {
-        let reads = reads.iter().zip(1_u64..).map(|(found, index)| read(*found, index * 10, index * 10 + 5));
-        [first.clone(), unknown(action)].into_iter().chain(reads).collect::<Vec<_>>()
+        let reads = reads.iter().zip(1_u64..).map(|(value, index)| read(*value, index * 10, index * 10 + 5));
+        [first.clone(), unknown_write(action)].into_iter().chain(reads).collect::<Vec<_>>()
     };
     assert_eq!(check(history(RegisterAction::Put(TWO), &[Some(ONE), Some(ONE)])), Ok(()));
     assert_eq!(check(history(RegisterAction::Put(TWO), &[Some(ONE), Some(TWO)])), Ok(()));
     assert_eq!(check(history(RegisterAction::Delete, &[Some(ONE), None])), Ok(()));
     // Reading the old value after the new one would require undoing the write.
     violation(&history(RegisterAction::Put(TWO), &[Some(TWO), Some(ONE)]));
-    let mut early = history(RegisterAction::Put(TWO), &[Some(ONE)]);
-    early.push(read(Some(TWO), 1, 1));
-    violation(&early);
-    let mut failed = history(RegisterAction::Put(TWO), &[Some(TWO)]);
-    failed[1].outcome = RegisterOutcome::Failed;
-    violation(&failed);
+    let mut early_read_history = history(RegisterAction::Put(TWO), &[Some(ONE)]);
+    early_read_history.push(read(Some(TWO), 1, 1));
+    violation(&early_read_history);
+    let mut failed_write_history = history(RegisterAction::Put(TWO), &[Some(TWO)]);
+    failed_write_history[1].outcome = RegisterOutcome::Failed;
+    violation(&failed_write_history);
 }
 
 #[test]
@@ -193,7 +194,7 @@ fn valid_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
         let mut state = None;
         let mut now = 100_u64;
         let mut history = Vec::new();
-        for (action, early, late, loss) in steps {
+        for (action, call_margin, return_margin, loss) in steps {
             now += 10;
             let (actual, after) = apply(state, action);
             // Simulate a lost request (0) or a lost response (1).
@@ -201,7 +202,7 @@ fn valid_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
             if loss > 0 {
                 state = after;
             }
-            history.push(operation(action, outcome, now - early, now + late));
+            history.push(operation(action, outcome, now - call_margin, now + return_margin));
         }
         history
     })
@@ -209,19 +210,23 @@ fn valid_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
 
 /// Generates short histories with arbitrary outcomes, which may not be linearizable.
 fn arbitrary_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
-    let found = prop::option::of((1_u64..4).prop_map(RegisterValue)).prop_map(RegisterOutcome::Found);
+    let read_outcome = prop::option::of((1_u64..4).prop_map(RegisterValue)).prop_map(RegisterOutcome::Found);
     let outcome = prop_oneof![4 => Just(RegisterOutcome::Done), 2 => Just(RegisterOutcome::Refused), 1 => Just(RegisterOutcome::Unknown)];
-    let one = (action(), outcome, found, 0_u64..20, 0_u64..8).prop_map(|(action, outcome, found, called, duration)| {
-        let outcome = if action == RegisterAction::Read { found } else { outcome };
-        operation(action, outcome, called, called + duration)
-    });
-    prop::collection::vec(one, 1..7)
+    let any_operation = (action(), outcome, read_outcome, 0_u64..20, 0_u64..8).prop_map(
+        |(action, outcome, read_outcome, called, duration)| {
+            let outcome = if action == RegisterAction::Read { read_outcome } else { outcome };
+            operation(action, outcome, called, called + duration)
+        },
+    );
+    prop::collection::vec(any_operation, 1..7)
 }
 
 /// Returns whether a history is linearizable, by trying every order that the timestamps allow.
 fn has_order(remaining: &[RegisterOperation], state: RegisterState) -> bool {
-    let known = |operation: &&RegisterOperation| operation.outcome != RegisterOutcome::Unknown;
-    let Some(bound) = remaining.iter().filter(known).map(|operation| operation.answered).min() else { return true };
+    let has_known_outcome = |operation: &&RegisterOperation| operation.outcome != RegisterOutcome::Unknown;
+    let Some(bound) = remaining.iter().filter(has_known_outcome).map(|operation| operation.answered).min() else {
+        return true;
+    };
     (0..remaining.len()).any(|index| {
         let mut rest = remaining.to_vec();
         let RegisterOperation { action, outcome, called, .. } = rest.remove(index);
@@ -240,17 +245,17 @@ proptest! {
         let reads: Vec<usize> =
             (0..history.len()).filter(|index| matches!(history[*index].outcome, RegisterOutcome::Found(_))).collect();
         prop_assume!(!reads.is_empty());
-        let flipped = reads[index.index(reads.len())];
-        let mut corrupted = history;
-        corrupted[flipped].outcome = RegisterOutcome::Found(Some(RegisterValue(99)));
-        prop_assert_eq!(&violation(&corrupted)[0], &corrupted[flipped]);
+        let read_index = reads[index.index(reads.len())];
+        let mut bad_history = history;
+        bad_history[read_index].outcome = RegisterOutcome::Found(Some(RegisterValue(99)));
+        prop_assert_eq!(&violation(&bad_history)[0], &bad_history[read_index]);
     }
 
     #[test]
     fn wrong_read_in_sequential_history_is_rejected(
         history in valid_history(),
         index: prop::sample::Index,
-        to: prop::sample::Index,
+        outcome_index: prop::sample::Index,
     ) {
         let mut state = None;
         let mut history = history;
@@ -263,8 +268,8 @@ proptest! {
         prop_assume!(!reads.is_empty());
         let index = reads[index.index(reads.len())];
         let values = [None, Some(RegisterValue(1)), Some(RegisterValue(2)), Some(RegisterValue(3))].map(RegisterOutcome::Found);
-        let others: Vec<RegisterOutcome> = values.into_iter().filter(|value| *value != history[index].outcome).collect();
-        history[index].outcome = others[to.index(others.len())];
+        let wrong_outcomes: Vec<RegisterOutcome> = values.into_iter().filter(|value| *value != history[index].outcome).collect();
+        history[index].outcome = wrong_outcomes[outcome_index.index(wrong_outcomes.len())];
         prop_assert!(violation(&history).contains(&history[index]));
     }
 

@@ -38,12 +38,12 @@ impl ExpectedContent {
     /// Writes the first `length` bytes of a pattern at `offset`. Panics if `offset` is past the end.
     pub fn write_at(&mut self, offset: u64, seed: u64, length: u64) {
         assert!(offset <= self.length(), "the offset is past the end");
-        let mut before = self.clone();
-        let after = self.spans_from(offset + length);
-        before.truncate(offset);
-        before.push(Some((seed, 0)), length);
-        before.0.extend(after);
-        *self = before;
+        let mut content = self.clone();
+        let tail = self.spans_from(offset + length);
+        content.truncate(offset);
+        content.push(Some((seed, 0)), length);
+        content.0.extend(tail);
+        *self = content;
     }
 
     /// Returns up to `length` bytes at `offset`.
@@ -53,10 +53,10 @@ impl ExpectedContent {
             let count = (length - bytes.len()).min(span.length as usize);
             match span.source {
                 None => bytes.resize(bytes.len() + count, 0),
-                Some((seed, from)) => {
-                    let skipped = (from % 8) as usize;
-                    let aligned = Pattern(seed).bytes(from - skipped as u64, skipped + count);
-                    bytes.extend_from_slice(&aligned[skipped..]);
+                Some((seed, pattern_offset)) => {
+                    let padding = (pattern_offset % 8) as usize;
+                    let aligned = Pattern(seed).bytes(pattern_offset - padding as u64, padding + count);
+                    bytes.extend_from_slice(&aligned[padding..]);
                 }
             }
         }
@@ -79,11 +79,11 @@ impl ExpectedContent {
         let mut skip = offset;
         let mut spans = Vec::new();
         for span in &self.0 {
-            let skipped = skip.min(span.length);
-            skip -= skipped;
-            if skipped < span.length {
-                let source = span.source.map(|(seed, from)| (seed, from + skipped));
-                spans.push(Span { source, length: span.length - skipped });
+            let trim = skip.min(span.length);
+            skip -= trim;
+            if trim < span.length {
+                let source = span.source.map(|(seed, pattern_offset)| (seed, pattern_offset + trim));
+                spans.push(Span { source, length: span.length - trim });
             }
         }
         spans

@@ -54,25 +54,26 @@ impl DamageTracker {
         }
         let mut blocks: BTreeMap<&str, (u64, Vec<&DiskReplica>)> = BTreeMap::new();
         for replica in replicas.keys() {
-            let (newest, current) = blocks.entry(&replica.block).or_default();
-            if replica.generation > *newest {
-                *newest = replica.generation;
-                *current = Vec::new();
+            let (max_generation, newest_replicas) = blocks.entry(&replica.block).or_default();
+            if replica.generation > *max_generation {
+                *max_generation = replica.generation;
+                *newest_replicas = Vec::new();
             }
-            if replica.generation == *newest {
-                current.push(replica);
+            if replica.generation == *max_generation {
+                newest_replicas.push(replica);
             }
         }
-        blocks.retain(|block, (_, current)| {
-            may_damage_coded.get(*block).copied().unwrap_or(current.len() >= MIN_REPLICAS)
+        blocks.retain(|block, (_, newest_replicas)| {
+            may_damage_coded.get(*block).copied().unwrap_or(newest_replicas.len() >= MIN_REPLICAS)
                 && !self.damaged_blocks.contains(*block)
         });
-        let candidates: Vec<&DiskReplica> = blocks.into_values().flat_map(|(_, current)| current).collect();
-        let chosen = (*rng.pick(&candidates)?).clone();
-        self.damaged_blocks.insert(chosen.block.clone());
-        let owner = stripes.iter().find(|(_, stripe)| stripe.members.contains_key(&chosen.block));
+        let candidates: Vec<&DiskReplica> =
+            blocks.into_values().flat_map(|(_, newest_replicas)| newest_replicas).collect();
+        let victim = (*rng.pick(&candidates)?).clone();
+        self.damaged_blocks.insert(victim.block.clone());
+        let owner = stripes.iter().find(|(_, stripe)| stripe.members.contains_key(&victim.block));
         self.stripes.extend(owner.map(|(id, _)| id));
-        Some(chosen)
+        Some(victim)
     }
 }
 
@@ -82,9 +83,10 @@ mod tests {
     use super::*;
 
     fn on_disk(names: &[(&str, usize)]) -> Replicas {
-        let named =
-            |(name, node): &(&str, usize)| (DiskReplica::from_file_name(name, *node).expect("a replica"), "x".into());
-        names.iter().map(named).collect()
+        let to_entry = |(name, node): &(&str, usize)| {
+            (DiskReplica::from_file_name(name, *node).expect("the replica name is valid"), "x".into())
+        };
+        names.iter().map(to_entry).collect()
     }
 
     /// A block is damaged at most once, and only if it has three replicas (invariant 5).
@@ -93,8 +95,8 @@ mod tests {
         let disks = on_disk(&[("01-02-03", 0), ("01-02-03", 1), ("01-02-03", 4), ("01-03-01", 0), ("01-03-01", 1)]);
         let mut damage = DamageTracker::default();
         let mut rng = ThrasherRng::new(1);
-        let chosen = damage.choose(&disks, &Stripes::new(), &mut rng).expect("one block has three replicas");
-        assert_eq!((chosen.block.as_str(), chosen.generation), ("01-02", 3));
+        let victim = damage.choose(&disks, &Stripes::new(), &mut rng).expect("one block has three replicas");
+        assert_eq!((victim.block.as_str(), victim.generation), ("01-02", 3));
         assert_eq!(damage.choose(&disks, &Stripes::new(), &mut rng), None);
     }
 

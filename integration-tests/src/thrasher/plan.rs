@@ -75,7 +75,7 @@ impl FaultStep {
 pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
     let mut rng = ThrasherRng::new(seed);
     let mut steps: Vec<(Duration, FaultStep)> = Vec::new();
-    let mut down: BTreeMap<usize, Duration> = BTreeMap::new();
+    let mut outages: BTreeMap<usize, Duration> = BTreeMap::new();
     let mut leader_ready_at = Duration::ZERO;
     let mut now = Duration::ZERO;
     loop {
@@ -83,9 +83,9 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
         if now >= duration {
             break;
         }
-        down.retain(|_, ready_at| *ready_at > now);
-        let available: Vec<usize> = (0..DATANODES).filter(|node| !down.contains_key(node)).collect();
-        let node = if down.len() < MAX_DOWN { rng.pick(&available).copied() } else { None };
+        outages.retain(|_, ready_at| *ready_at > now);
+        let live_nodes: Vec<usize> = (0..DATANODES).filter(|node| !outages.contains_key(node)).collect();
+        let node = if outages.len() < MAX_DOWN { rng.pick(&live_nodes).copied() } else { None };
         let is_leader_up = leader_ready_at <= now;
         match (rng.roll(12), node) {
             (choice @ 0..=5, Some(node)) => {
@@ -95,9 +95,9 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
                     2..=4 => [(now, FaultStep::Pause(node)), (end, FaultStep::Resume(node))].to_vec(),
                     _ => [(now, FaultStep::Restart(node))].to_vec(),
                 };
-                let last = faults.last().expect("a fault has at least one step").0;
+                let last_step_at = faults.last().expect("a fault has at least one step").0;
                 steps.extend(faults);
-                down.insert(node, last + REJOIN_TIME);
+                outages.insert(node, last_step_at + REJOIN_TIME);
             }
             (6, _) if is_leader_up => steps.push((now, FaultStep::TransferLeadership)),
             (choice @ 7..=8, _) if is_leader_up => {
@@ -142,21 +142,30 @@ mod tests {
     #[test]
     fn outages_are_bounded_and_all_end() {
         for seed in 0..200 {
-            let mut down = BTreeSet::new();
-            let mut paused = BTreeSet::new();
+            let mut down_nodes = BTreeSet::new();
+            let mut paused_nodes = BTreeSet::new();
             let mut is_leader_down = false;
-            let mut last = Duration::ZERO;
+            let mut previous_time = Duration::ZERO;
             for (time, step) in plan(seed, RUN_TIME) {
-                assert!(last <= time && time <= RUN_TIME, "seed {seed}");
-                last = time;
+                assert!(previous_time <= time && time <= RUN_TIME, "seed {seed}");
+                previous_time = time;
                 match step {
-                    FaultStep::Kill(node) => assert!(down.insert(node), "seed {seed}: {node} is already down"),
+                    FaultStep::Kill(node) => assert!(down_nodes.insert(node), "seed {seed}: {node} is already down"),
                     FaultStep::Pause(node) => {
-                        assert!(down.insert(node) && paused.insert(node), "seed {seed}: {node} is already down")
+                        assert!(
+                            down_nodes.insert(node) && paused_nodes.insert(node),
+                            "seed {seed}: {node} is already down"
+                        )
                     }
-                    FaultStep::Start(node) => assert!(down.remove(&node) && !paused.contains(&node), "seed {seed}"),
-                    FaultStep::Resume(node) => assert!(down.remove(&node) && paused.remove(&node), "seed {seed}"),
-                    FaultStep::Restart(node) => assert!(!down.contains(&node) && down.len() < MAX_DOWN, "seed {seed}"),
+                    FaultStep::Start(node) => {
+                        assert!(down_nodes.remove(&node) && !paused_nodes.contains(&node), "seed {seed}")
+                    }
+                    FaultStep::Resume(node) => {
+                        assert!(down_nodes.remove(&node) && paused_nodes.remove(&node), "seed {seed}")
+                    }
+                    FaultStep::Restart(node) => {
+                        assert!(!down_nodes.contains(&node) && down_nodes.len() < MAX_DOWN, "seed {seed}")
+                    }
                     FaultStep::KillLeader | FaultStep::PauseLeader => {
                         assert!(!std::mem::replace(&mut is_leader_down, true))
                     }
@@ -164,9 +173,9 @@ mod tests {
                     FaultStep::RestartLeader | FaultStep::TransferLeadership => assert!(!is_leader_down, "seed {seed}"),
                     FaultStep::Flip(_) | FaultStep::Lose(_) => {}
                 }
-                assert!(down.len() <= MAX_DOWN, "seed {seed}: {down:?}");
+                assert!(down_nodes.len() <= MAX_DOWN, "seed {seed}: {down_nodes:?}");
             }
-            assert!(down.is_empty() && !is_leader_down, "seed {seed}");
+            assert!(down_nodes.is_empty() && !is_leader_down, "seed {seed}");
         }
     }
 

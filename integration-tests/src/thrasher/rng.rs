@@ -10,8 +10,8 @@ impl ThrasherRng {
     }
 
     /// Derives an independent generator, such as that of one worker.
-    pub fn child(&self, number: u64) -> Self {
-        let mut child = Self(self.0 ^ number.wrapping_mul(0xd134_2543_de82_ef95));
+    pub fn child(&self, index: u64) -> Self {
+        let mut child = Self(self.0 ^ index.wrapping_mul(0xd134_2543_de82_ef95));
         child.next();
         child
     }

@@ -83,16 +83,16 @@ pub fn choose(rng: &mut ThrasherRng, files: &[u64]) -> WorkerTask {
     let any_file = |rng: &mut ThrasherRng| (!files.is_empty()).then(|| rng.roll(files.len() as u64) as usize);
     let writable_file = |rng: &mut ThrasherRng| any_file(rng).filter(|file| files[*file] <= MAX_WRITABLE_LENGTH);
     let roll = rng.roll(30);
-    let chosen = match roll {
+    let candidate = match roll {
         0..=3 => writable_file(rng).map(|file| {
-            let (pieces, piece) = pieces(rng);
+            let (pieces, piece) = random_pieces(rng);
             WorkerTask::Append { file, pieces, piece }
         }),
         4 => writable_file(rng).map(|file| {
-            let (pieces, piece) = pieces(rng);
+            let (pieces, piece) = random_pieces(rng);
             WorkerTask::Vanish { file, pieces, piece }
         }),
-        5..=7 => any_file(rng).map(|file| WorkerTask::Replace { file, length: length(rng) }),
+        5..=7 => any_file(rng).map(|file| WorkerTask::Replace { file, length: random_length(rng) }),
         8..=9 => writable_file(rng).map(|file| {
             let offset = rng.between(0, files[file]);
             WorkerTask::WriteAt { file, offset, length: rng.between(1, 300_000) }
@@ -108,19 +108,19 @@ pub fn choose(rng: &mut ThrasherRng, files: &[u64]) -> WorkerTask {
         21..=23 if files.len() >= MAX_FILES / 2 => any_file(rng).map(|file| WorkerTask::Delete { file }),
         _ => None,
     };
-    match chosen {
+    match candidate {
         Some(task) => task,
         None if files.len() >= MAX_FILES => WorkerTask::Delete { file: rng.roll(files.len() as u64) as usize },
-        None if roll.is_multiple_of(2) => WorkerTask::Put { length: length(rng) },
+        None if roll.is_multiple_of(2) => WorkerTask::Put { length: random_length(rng) },
         None => {
-            let (pieces, piece) = pieces(rng);
+            let (pieces, piece) = random_pieces(rng);
             WorkerTask::Stream { pieces, piece }
         }
     }
 }
 
 /// Returns a random length for an inline file, a file of one block, or a file of several.
-fn length(rng: &mut ThrasherRng) -> u64 {
+fn random_length(rng: &mut ThrasherRng) -> u64 {
     match rng.roll(4) {
         0 => rng.between(0, 16 << 10),
         1..=2 => rng.between(16 << 10, 512 << 10),
@@ -128,7 +128,7 @@ fn length(rng: &mut ThrasherRng) -> u64 {
     }
 }
 
-fn pieces(rng: &mut ThrasherRng) -> (u64, u64) {
+fn random_pieces(rng: &mut ThrasherRng) -> (u64, u64) {
     (rng.between(1, 6), rng.between(1, 300_000))
 }
 

@@ -23,8 +23,8 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
 
     let has_replica = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
-    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("no datanode has the block")?;
-    cluster.kill(lost)?;
+    let victim = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("no datanode has the block")?;
+    cluster.kill(victim)?;
     // The scan that finds the block under-replicated would also order the copy.
     let check_no_copy_ordered = async |cluster: &TestCluster| {
         until("the block is under-replicated", async || cluster.is_under_replicated()).await?;
@@ -38,18 +38,19 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     cluster.spawn("nn1")?;
     until("the namenode is leader again", async || Ok(repair_task(&cluster).is_ok())).await?;
     check_no_copy_ordered(&cluster).await?;
-    let paused = repair_task(&cluster)?;
-    ensure!(paused["pause"]["by"] == "root" && paused["done"] == 0, "{paused}");
+    let task = repair_task(&cluster)?;
+    ensure!(task["pause"]["by"] == "root" && task["done"] == 0, "{task}");
 
     let findings: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "doctor", "--json"]).stdout)?;
     let findings = findings.as_array().context("expected an array")?;
-    let paused = findings.iter().find(|finding| finding["cause"] == "paused-task").context("no paused-task finding")?;
-    let resume = paused["commands"][0].as_str().context("a command")?;
+    let pause_finding =
+        findings.iter().find(|finding| finding["cause"] == "paused-task").context("no paused-task finding")?;
+    let resume = pause_finding["commands"][0].as_str().context("the finding suggests no command")?;
     cluster.ashlar(&resume.split(' ').skip(1).collect::<Vec<_>>())?;
     until("the replica is copied", async || cluster.is_redundant()).await?;
     ensure!(repair_task(&cluster)?["pause"].is_null());
-    let typo = cluster.ashlar_raw(&["admin", "job", "pause", "repairs"]);
-    let typo = String::from_utf8_lossy(&typo.stderr).into_owned();
-    ensure!(typo.contains("unknown background task \"repairs\"") && typo.contains("repair, deletion"), "{typo}");
+    let output = cluster.ashlar_raw(&["admin", "job", "pause", "repairs"]);
+    let output = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.contains("unknown background task \"repairs\"") && output.contains("repair, deletion"), "{output}");
     cluster.finish(&[]).await
 }

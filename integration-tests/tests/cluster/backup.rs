@@ -20,7 +20,7 @@ async fn put(cluster: &TestCluster, name: &str, pattern: u64) -> Result<()> {
     Ok(client.close().await?)
 }
 
-async fn check(cluster: &TestCluster, name: &str, pattern: u64) -> Result<()> {
+async fn check_file(cluster: &TestCluster, name: &str, pattern: u64) -> Result<()> {
     let client = cluster.client().await?;
     check_content(&mut client.open(&path(name)).await?, Pattern(pattern), LENGTH as u64).await?;
     Ok(client.close().await?)
@@ -50,8 +50,8 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
     }
     let config = cluster.root().join("node-nn1.toml");
     let config = config.to_str().context("path is not UTF-8")?;
-    let refused = cluster.ashlar_raw(&["restore", "-c", config, backup]);
-    ensure!(String::from_utf8_lossy(&refused.stderr).contains("move it away first"), "{refused:?}");
+    let failed_restore = cluster.ashlar_raw(&["restore", "-c", config, backup]);
+    ensure!(String::from_utf8_lossy(&failed_restore.stderr).contains("move it away first"), "{failed_restore:?}");
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     let values = [("/srv/ashlar/node-nn1.toml", config), ("/backups/ashlar-2026-12-01", backup)];
     let section = "Restore a cluster that has lost all namenodes";
@@ -76,14 +76,14 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
         cluster.ashlar(&arguments).with_context(|| command.to_owned())?;
     }
 
-    check(&cluster, "old", 1).await?;
+    check_file(&cluster, "old", 1).await?;
     ensure!(cluster.ashlar(&["fs", "ls", "/"])? == "old\n");
     // Reuse the names and ids of the lost files with different content.
     put(&cluster, "newer", 3).await?;
     put(&cluster, "old", 4).await?;
     cluster.until_healthy().await?;
-    check(&cluster, "newer", 3).await?;
-    check(&cluster, "old", 4).await?;
+    check_file(&cluster, "newer", 3).await?;
+    check_file(&cluster, "old", 4).await?;
     cluster.finish(&["quarantined", "the namenode failed", "excluded from the cluster"]).await
 }
 
@@ -98,25 +98,25 @@ async fn damaged_backup_is_rejected_without_side_effects() -> Result<()> {
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     let config = cluster.root().join("node-nn1.toml");
     let config = config.to_str().context("path is not UTF-8")?;
-    let good = fs::read(&backup)?;
-    let middle = good.len() / 2;
-    let mut flipped = good.clone();
-    flipped[middle] ^= 1;
-    let newer_version = [&good[..8], &2_u32.to_be_bytes(), &good[12..]].concat();
-    for (bad, reason) in [
+    let valid_backup = fs::read(&backup)?;
+    let middle = valid_backup.len() / 2;
+    let mut corrupt_backup = valid_backup.clone();
+    corrupt_backup[middle] ^= 1;
+    let newer_version = [&valid_backup[..8], &2_u32.to_be_bytes(), &valid_backup[12..]].concat();
+    for (invalid_backup, reason) in [
         (&b"PK\x03\x04 a file of another program"[..], "not a backup"),
         (b"", "not a backup"),
-        (&good[..middle], "is truncated"),
-        (&flipped, "does not match the manifest"),
+        (&valid_backup[..middle], "is truncated"),
+        (&corrupt_backup, "does not match the manifest"),
         (&newer_version, "run a later version"),
     ] {
-        fs::write(&backup, bad)?;
-        let refused = cluster.ashlar_raw(&["restore", "-c", config, name]);
-        let stderr = String::from_utf8_lossy(&refused.stderr);
-        ensure!(refused.status.code() == Some(1) && stderr.contains(reason), "{reason}: {stderr}");
+        fs::write(&backup, invalid_backup)?;
+        let output = cluster.ashlar_raw(&["restore", "-c", config, name]);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{reason}: {stderr}");
         ensure!(!cluster.root().join("nn1/identity.toml").exists(), "{reason}");
     }
-    fs::write(&backup, &good)?;
+    fs::write(&backup, &valid_backup)?;
     cluster.ashlar(&["restore", "-c", config, name])?;
     cluster.spawn("nn1")?;
     until("the namenode is leader", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;

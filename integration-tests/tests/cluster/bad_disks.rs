@@ -32,7 +32,7 @@ fn path(file: u64) -> Path {
     Path::parse(format!("/f{file}").as_bytes()).expect("a valid path")
 }
 
-async fn put(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
+async fn put_files(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
     for file in files {
         let options = CreateOptions { block_size: Some(ByteSize::kib(256)), ..CreateOptions::default() };
         client.put(&path(file), Pattern(file).bytes(0, LENGTH), options).await?;
@@ -40,7 +40,7 @@ async fn put(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
     Ok(())
 }
 
-async fn check(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
+async fn check_files(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
     for file in files {
         let result = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
         result.with_context(|| format!("file {file}"))?;
@@ -55,16 +55,16 @@ async fn check_survives(
     inject_fault: impl AsyncFnOnce(&mut TestCluster) -> Result<()>,
 ) -> Result<()> {
     let client = cluster.client().await?;
-    put(&client, 0..FILES).await?;
+    put_files(&client, 0..FILES).await?;
     ensure!(!cluster.replicas(FAULTY_NODE)?.is_empty(), "the faulty disk has no replicas");
     inject_fault(&mut cluster).await?;
     // Reads and writes succeed both before and after the fault is detected.
-    check(&client, 0..FILES).await?;
-    put(&client, FILES..2 * FILES).await?;
+    check_files(&client, 0..FILES).await?;
+    put_files(&client, FILES..2 * FILES).await?;
     cluster.wait_for_crash(FAULTY_NODE).await.context("a datanode without volumes must exit")?;
     until("the faulty datanode is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
     until("every block is fully replicated elsewhere", async || Ok(cluster.passes_fsck())).await?;
-    check(&client, 0..2 * FILES).await?;
+    check_files(&client, 0..2 * FILES).await?;
     client.close().await?;
     cluster.finish(&EXPECTED_ERRORS).await
 }
@@ -124,7 +124,7 @@ async fn failed_sync_fails_volume_without_retry() -> Result<()> {
         // Write until the datanode gets a replica. One failed sync must fail the volume, although a retry would
         // succeed.
         for round in 0.. {
-            put(&client, 100 + round..101 + round).await?;
+            put_files(&client, 100 + round..101 + round).await?;
             if cluster.log_of(FAULTY_NODE).contains("the volume has failed") {
                 break;
             }
@@ -143,13 +143,13 @@ async fn unreadable_replica_fails_over() -> Result<()> {
     }
     let cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
-    put(&client, 0..FILES).await?;
+    put_files(&client, 0..FILES).await?;
     let mut injection = Vec::new();
     for name in ["dn1", "dn2"] {
         // Sockets are read by other calls.
         injection.push(SyscallFault::inject(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
     }
-    check(&client, 0..FILES).await?;
+    check_files(&client, 0..FILES).await?;
     drop(injection);
     client.close().await?;
     cluster.finish(&EXPECTED_ERRORS).await
@@ -164,15 +164,15 @@ async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
     let options = on_small_disks(ClusterOptions { datanodes: 3, ..options() });
     let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
-    put(&client, 0..2).await?;
+    put_files(&client, 0..2).await?;
     cluster.disk(FAULTY_NODE)?.fill(1 << 20)?;
     // The free space is below the reserve of 4 MiB. Blocks go to the other two datanodes, which suffices to close a
     // file.
-    put(&client, 2..FILES).await?;
-    check(&client, 0..FILES).await?;
+    put_files(&client, 2..FILES).await?;
+    check_files(&client, 0..FILES).await?;
     cluster.disk(FAULTY_NODE)?.empty()?;
     until("all blocks are fully replicated", async || Ok(cluster.passes_fsck())).await?;
-    check(&client, 0..FILES).await?;
+    check_files(&client, 0..FILES).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
@@ -197,9 +197,9 @@ async fn unformatted_disk_is_skipped_until_formatted() -> Result<()> {
     let disk = cluster.root().join("disk2");
     std::fs::create_dir(&disk)?;
     let text = std::fs::read_to_string(&config)?;
-    let with_disk = text.replace("volumes = [", &format!("volumes = [\"{}\", ", disk.display()));
-    ensure!(text != with_disk, "{text}");
-    std::fs::write(&config, with_disk)?;
+    let new_text = text.replace("volumes = [", &format!("volumes = [\"{}\", ", disk.display()));
+    ensure!(text != new_text, "{text}");
+    std::fs::write(&config, new_text)?;
     cluster.spawn("dn2")?;
 
     let arguments = until_some("the doctor reports the disk", async || suggested_command(&cluster)).await?;
@@ -213,9 +213,9 @@ async fn unformatted_disk_is_skipped_until_formatted() -> Result<()> {
     cluster.spawn("dn2")?;
     cluster.until_healthy().await?;
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let datanodes = report["datanodes"].as_array().context("a list of datanodes")?;
+    let datanodes = report["datanodes"].as_array().context("the report has no datanode list")?;
     let dn2 = datanodes.iter().find(|datanode| datanode["host"] == "dn2").context("dn2 is not listed")?;
-    let volumes = dn2["volumes"].as_array().context("a list of volumes")?;
+    let volumes = dn2["volumes"].as_array().context("the datanode has no volume list")?;
     ensure!(volumes.len() == 2 && volumes.iter().all(|volume| volume["failed"] == false), "{report}");
     cluster.finish(&["starts without this volume"]).await
 }

@@ -19,7 +19,7 @@ fn utilization(cluster: &TestCluster) -> Result<Vec<(String, f64)>> {
     let datanodes = report["datanodes"].as_array().context("expected an array")?;
     let host_usage = |datanode: &Value| {
         let number = |key: &str| datanode[key].as_f64().context("expected a number");
-        let host = datanode["host"].as_str().context("a name")?.to_owned();
+        let host = datanode["host"].as_str().context("the datanode has no host name")?.to_owned();
         Ok((host, number("used")? / number("capacity")?))
     };
     datanodes.iter().map(host_usage).collect()
@@ -46,14 +46,14 @@ async fn balance_fills_empty_datanode() -> Result<()> {
     cluster.stop("dn4").await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/full")?;
-    let put = CreateOptions { block_size: Some(BLOCK), ..CreateOptions::default() };
-    client.put(&path, Pattern(3).bytes(0, LENGTH as usize), put).await?;
+    let create_options = CreateOptions { block_size: Some(BLOCK), ..CreateOptions::default() };
+    client.put(&path, Pattern(3).bytes(0, LENGTH as usize), create_options).await?;
     cluster.spawn("dn4")?;
     cluster.until_healthy().await?;
     ensure!(cluster.replicas("dn4")?.is_empty());
 
-    let planned = json(&cluster.ashlar(&["admin", "balance", "--dry-run", "--json"])?)?;
-    ensure!(planned["moves"].as_u64().is_some_and(|moves| moves > 20), "{planned}");
+    let plan = json(&cluster.ashlar(&["admin", "balance", "--dry-run", "--json"])?)?;
+    ensure!(plan["moves"].as_u64().is_some_and(|moves| moves > 20), "{plan}");
     ensure!(cluster.replicas("dn4")?.is_empty(), "a dry run must not move replicas");
 
     // Limit the bandwidth, so that the test can observe the job in progress.
@@ -114,32 +114,32 @@ async fn balance_validates_options_and_can_be_cancelled() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }.fast_repair())
             .await?;
-    for invalid in [["--threshold", "0%"], ["--threshold", "101%"], ["--bandwidth", "fast"]] {
-        let output = cluster.ashlar_raw(&[&["admin", "balance"][..], &invalid[..]].concat());
+    for arguments in [["--threshold", "0%"], ["--threshold", "101%"], ["--bandwidth", "fast"]] {
+        let output = cluster.ashlar_raw(&[&["admin", "balance"][..], &arguments[..]].concat());
         ensure!(output.status.code() == Some(2), "{output:?}");
     }
-    let slow = cluster.ashlar_raw(&["admin", "balance", "--bandwidth", "1KiB"]);
-    ensure!(String::from_utf8_lossy(&slow.stderr).contains("1MiB or more"), "{slow:?}");
-    let started = json(&cluster.ashlar(&["admin", "balance", "--no-wait", "--json"])?)?;
-    let id = started["id"].as_u64().context("no job id")?;
+    let output = cluster.ashlar_raw(&["admin", "balance", "--bandwidth", "1KiB"]);
+    ensure!(String::from_utf8_lossy(&output.stderr).contains("1MiB or more"), "{output:?}");
+    let new_job = json(&cluster.ashlar(&["admin", "balance", "--no-wait", "--json"])?)?;
+    let id = new_job["id"].as_u64().context("no job id")?;
     // With nothing to move, the job may finish before it is cancelled.
-    let cancelled = cluster.ashlar_raw(&["admin", "job", "cancel", &id.to_string()]).status.success();
+    let is_cancelled = cluster.ashlar_raw(&["admin", "job", "cancel", &id.to_string()]).status.success();
     until("the job has finished", async || {
         let state = &job(&cluster, id)?["state"];
-        Ok(*state == if cancelled { "cancelled" } else { "done" })
+        Ok(*state == if is_cancelled { "cancelled" } else { "done" })
     })
     .await?;
     for action in ["pause", "resume", "cancel"] {
-        let late = cluster.ashlar_raw(&["admin", "job", action, &id.to_string()]);
-        ensure!(String::from_utf8_lossy(&late.stderr).contains("has already ended"), "{late:?}");
+        let output = cluster.ashlar_raw(&["admin", "job", action, &id.to_string()]);
+        ensure!(String::from_utf8_lossy(&output.stderr).contains("has already ended"), "{output:?}");
     }
-    let unknown = cluster.ashlar_raw(&["admin", "job", "show", "999"]);
-    ensure!(unknown.status.code() == Some(1), "{unknown:?}");
+    let output = cluster.ashlar_raw(&["admin", "job", "show", "999"]);
+    ensure!(output.status.code() == Some(1), "{output:?}");
     let list = json(&cluster.ashlar(&["admin", "job", "ls", "--json"])?)?;
     let jobs = list.as_array().context("expected an array")?;
     let owner = jobs.first().and_then(|job| job["owner"].as_str()).unwrap_or_default();
     ensure!(jobs.len() == 1 && owner == "root", "{list}");
-    let running = json(&cluster.ashlar(&["admin", "job", "ls", "--running", "--json"])?)?;
-    ensure!(running == Value::Array(vec![]), "{running}");
+    let running_jobs = json(&cluster.ashlar(&["admin", "job", "ls", "--running", "--json"])?)?;
+    ensure!(running_jobs == Value::Array(vec![]), "{running_jobs}");
     cluster.finish(&[]).await
 }

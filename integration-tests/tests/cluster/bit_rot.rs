@@ -22,8 +22,8 @@ async fn corrupt_replicas_are_skipped_and_replaced() -> Result<()> {
     client.put(&path, Pattern(7).bytes(0, (BLOCKS << 20) as usize), options).await?;
 
     // With this many blocks, some reads try the damaged datanode first.
-    let damaged = largest_replica_set(&cluster)?;
-    for replica in &damaged {
+    let corrupt_replicas = largest_replica_set(&cluster)?;
+    for replica in &corrupt_replicas {
         let file = File::options().read(true).write(true).open(replica)?;
         // Corrupt the last data chunk, which is at the end of the file.
         let offset = file.metadata()?.len() - 100;
@@ -38,7 +38,7 @@ async fn corrupt_replicas_are_skipped_and_replaced() -> Result<()> {
         Ok(content.is_err())
     };
     until("a damaged replica is reported and removed", async || {
-        Ok(damaged.iter().map(|replica| is_removed(replica)).collect::<Result<Vec<_>>>()?.contains(&true))
+        Ok(corrupt_replicas.iter().map(|replica| is_removed(replica)).collect::<Result<Vec<_>>>()?.contains(&true))
     })
     .await?;
     check_content(&mut client.open(&path).await?, Pattern(7), BLOCKS << 20).await?;
@@ -46,7 +46,7 @@ async fn corrupt_replicas_are_skipped_and_replaced() -> Result<()> {
 }
 
 /// Flips a bit at `offset`. A negative offset counts from the end of the file.
-fn flip(replica: &std::path::Path, offset: i64) -> Result<()> {
+fn flip_bit(replica: &std::path::Path, offset: i64) -> Result<()> {
     let file = File::options().read(true).write(true).open(replica)?;
     let offset = if offset < 0 { file.metadata()?.len() - offset.unsigned_abs() } else { offset.unsigned_abs() };
     let mut byte = [0];
@@ -78,12 +78,12 @@ async fn scrubber_repairs_header_table_and_data_damage() -> Result<()> {
     let client = cluster.client().await?;
     let replicas = write_test_file(&cluster, &client).await?;
     // Corrupt the header, the start of the checksum table, and the data.
-    let damaged: Vec<_> = replicas.iter().take(9).zip([50, 4100, -100].into_iter().cycle()).collect();
-    for (replica, offset) in &damaged {
-        flip(replica, *offset)?;
+    let corrupt_replicas: Vec<_> = replicas.iter().take(9).zip([50, 4100, -100].into_iter().cycle()).collect();
+    for (replica, offset) in &corrupt_replicas {
+        flip_bit(replica, *offset)?;
     }
     until("every damaged replica is replaced", async || {
-        Ok(damaged.iter().all(|(replica, _)| !replica.exists()) && cluster.is_redundant()?)
+        Ok(corrupt_replicas.iter().all(|(replica, _)| !replica.exists()) && cluster.is_redundant()?)
     })
     .await?;
     check_content(&mut client.open(&Path::parse(b"/rotten")?).await?, Pattern(7), BLOCKS << 20).await?;
@@ -97,7 +97,7 @@ async fn manual_scrub_reports_damage() -> Result<()> {
     let client = cluster.client().await?;
     let replicas = write_test_file(&cluster, &client).await?;
     for replica in &replicas[..3] {
-        flip(replica, -100)?;
+        flip_bit(replica, -100)?;
     }
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
     ensure!(report["bad"] == 3 && report["checked"] == report["bytes"], "{report}");
@@ -110,8 +110,8 @@ async fn manual_scrub_reports_damage() -> Result<()> {
     let output = cluster.ashlar(&["admin", "scrub", &node])?;
     ensure!(output.contains("on 1 datanode, 0 damaged replicas found"), "{output}");
     ensure!(cluster.ashlar(&["admin", "scrub", "dn2"])?.contains("on 1 datanode"));
-    let refused = cluster.ashlar_raw(&["admin", "scrub", "999999"]);
-    ensure!(String::from_utf8_lossy(&refused.stderr).contains("no datanode 999999 has registered"), "{refused:?}");
+    let output = cluster.ashlar_raw(&["admin", "scrub", "999999"]);
+    ensure!(String::from_utf8_lossy(&output.stderr).contains("no datanode 999999 has registered"), "{output:?}");
     cluster.finish(&[]).await
 }
 

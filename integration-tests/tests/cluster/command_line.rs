@@ -51,33 +51,35 @@ fn configuration_errors_name_their_cause() -> Result<()> {
         let output = command.output()?;
         Ok((output.status.code(), String::from_utf8(output.stderr)?))
     };
-    let file = |name: &str, text: &str| -> Result<String> {
+    let write_config = |name: &str, text: &str| -> Result<String> {
         let path = dir.path().join(name);
         std::fs::write(&path, text)?;
         Ok(path.display().to_string())
     };
 
-    let missing = dir.path().join("none.toml").display().to_string();
-    let (code, stderr) = run(&missing, &["fs", "ls", "/"])?;
-    assert!(code != Some(0) && stderr.contains(&missing), "{stderr}");
+    let missing_config = dir.path().join("none.toml").display().to_string();
+    let (code, stderr) = run(&missing_config, &["fs", "ls", "/"])?;
+    assert!(code != Some(0) && stderr.contains(&missing_config), "{stderr}");
 
-    let malformed = file("malformed.toml", "namenodes = [")?;
-    let (code, stderr) = run(&malformed, &["fs", "ls", "/"])?;
-    assert!(code != Some(0) && stderr.contains(&malformed), "{stderr}");
+    let malformed_config = write_config("malformed.toml", "namenodes = [")?;
+    let (code, stderr) = run(&malformed_config, &["fs", "ls", "/"])?;
+    assert!(code != Some(0) && stderr.contains(&malformed_config), "{stderr}");
 
-    let unknown = file("unknown.toml", "namenodes = [\"127.0.0.1:1\"]\n[client]\nop_timeuot = \"1s\"\n")?;
-    let (code, stderr) = run(&unknown, &["fs", "ls", "/"])?;
+    let misspelled_config =
+        write_config("unknown.toml", "namenodes = [\"127.0.0.1:1\"]\n[client]\nop_timeuot = \"1s\"\n")?;
+    let (code, stderr) = run(&misspelled_config, &["fs", "ls", "/"])?;
     assert!(code != Some(0) && stderr.contains("op_timeuot") && stderr.contains("op_timeout"), "{stderr}");
 
-    let dead = file("dead.toml", "namenodes = [\"127.0.0.1:1\"]\n[client]\nop_timeout = \"1s\"\n")?;
-    let (code, stderr) = run(&dead, &["fs", "ls", "/"])?;
+    let unreachable_config =
+        write_config("dead.toml", "namenodes = [\"127.0.0.1:1\"]\n[client]\nop_timeout = \"1s\"\n")?;
+    let (code, stderr) = run(&unreachable_config, &["fs", "ls", "/"])?;
     assert!(code == Some(1) && stderr.contains("127.0.0.1:1"), "{stderr}");
 
-    let open = file(
+    let keyless_config = write_config(
         "open.toml",
         "cluster = \"00112233445566778899aabbccddeeff\"\nnamenodes = [\"0.0.0.0:8020\"]\n[namenode]\n",
     )?;
-    let (code, stderr) = run(&open, &["namenode", "-c", &open])?;
+    let (code, stderr) = run(&keyless_config, &["namenode", "-c", &keyless_config])?;
     assert!(code != Some(0) && stderr.contains("ashlar init DIR --add-keys"), "{stderr}");
     Ok(())
 }

@@ -14,7 +14,7 @@ const PAGE: usize = 4096;
 const COMPACTED_EXTENTS: u64 = 128;
 
 fn file() -> Path {
-    Path::parse(b"/database").expect("a path")
+    Path::parse(b"/database").expect("a valid path")
 }
 
 fn test_data(seed: usize, length: usize) -> Bytes {
@@ -28,9 +28,9 @@ fn fast_compaction() -> ClusterOptions {
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "5s")
 }
 
-async fn overwrite(client: &Client, expected: &mut [u8], number: usize) -> Result<()> {
-    let offset = (number * 7919 * PAGE) % (LENGTH - PAGE);
-    let page = test_data(number, PAGE);
+async fn overwrite(client: &Client, expected: &mut [u8], index: usize) -> Result<()> {
+    let offset = (index * 7919 * PAGE) % (LENGTH - PAGE);
+    let page = test_data(index, PAGE);
     expected[offset..offset + PAGE].copy_from_slice(&page);
     Ok(client.write_at(&file(), offset as u64, page, DEFAULT_OPTIONS).await.map(drop)?)
 }
@@ -41,7 +41,8 @@ async fn check_file(client: &Client, expected: &[u8]) -> Result<()> {
     while let Some(chunk) = reader.next_chunk().await? {
         content.extend_from_slice(&chunk);
     }
-    let first_difference = content.iter().zip(expected).position(|(one, other)| one != other);
+    let first_difference =
+        content.iter().zip(expected).position(|(actual_byte, expected_byte)| actual_byte != expected_byte);
     ensure!(
         first_difference.is_none() && content.len() == expected.len(),
         "{} bytes, {first_difference:?}",
@@ -60,8 +61,8 @@ async fn fragmented_file_is_compacted_transparently() -> Result<()> {
     let client = cluster.client().await?;
     let mut expected = test_data(0, LENGTH).to_vec();
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
-    for number in 0..300 {
-        overwrite(&client, &mut expected, number).await?;
+    for index in 0..300 {
+        overwrite(&client, &mut expected, index).await?;
     }
     // This reader stays open during the compaction, so its block map becomes stale.
     let reader = client.open(&file()).await?;
@@ -69,13 +70,13 @@ async fn fragmented_file_is_compacted_transparently() -> Result<()> {
     ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected);
     until("the file is compacted", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
     check_file(&client, &expected).await?;
-    let before = client.stat(&file()).await?;
+    let attributes = client.stat(&file()).await?;
     // The replaced blocks are deleted from the disks.
     until("the replaced blocks are deleted", async || {
         Ok(cluster.replicas("dn1")?.len() as u64 <= extents(&client).await?)
     })
     .await?;
-    ensure!(client.stat(&file()).await? == before, "the attributes changed");
+    ensure!(client.stat(&file()).await? == attributes, "the attributes changed");
     ensure!(
         reader.read_at(0, &mut content).await? == LENGTH && content == expected,
         "the open reader returned wrong content"
@@ -93,13 +94,13 @@ async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
     let mut expected = test_data(0, LENGTH).to_vec();
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
     for round in 0..4 {
-        for number in 0..60 {
-            overwrite(&client, &mut expected, round * 1000 + number).await?;
+        for index in 0..60 {
+            overwrite(&client, &mut expected, round * 1000 + index).await?;
         }
         let victim = if round % 2 == 0 { cluster.leader().await? } else { "dn2".to_owned() };
         cluster.kill(&victim)?;
-        for number in 60..80 {
-            overwrite(&client, &mut expected, round * 1000 + number).await?;
+        for index in 60..80 {
+            overwrite(&client, &mut expected, round * 1000 + index).await?;
         }
         check_file(&client, &expected).await?;
         cluster.spawn(&victim)?;
@@ -128,8 +129,8 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     let mut expected = test_data(0, LENGTH).to_vec();
     cluster.ashlar(&["admin", "job", "pause", "compaction"])?;
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
-    for number in 0..300 {
-        overwrite(&client, &mut expected, number).await?;
+    for index in 0..300 {
+        overwrite(&client, &mut expected, index).await?;
     }
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
     let compact = async |cluster: &TestCluster, client: &Client| {
@@ -140,12 +141,13 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     // Replicas are deleted in chronological order, so without retention the replaced blocks would be deleted before the
     // marker.
     let marker = Path::parse(b"/marker")?;
-    let before = cluster.replicas("dn1")?;
+    let old_replicas = cluster.replicas("dn1")?;
     client.put(&marker, test_data(1, 1 << 20), CreateOptions::default()).await?;
-    let added: Vec<_> = cluster.replicas("dn1")?.into_iter().filter(|replica| !before.contains(replica)).collect();
+    let new_replicas: Vec<_> =
+        cluster.replicas("dn1")?.into_iter().filter(|replica| !old_replicas.contains(replica)).collect();
     client.delete(&marker, false).await?;
     until("the marker's replica is deleted", async || {
-        Ok(added.iter().any(|replica| !replica.exists() && replica.to_string_lossy().contains("/final/")))
+        Ok(new_replicas.iter().any(|replica| !replica.exists() && replica.to_string_lossy().contains("/final/")))
     })
     .await?;
 

@@ -15,8 +15,8 @@ const LENGTH: usize = 40_000;
 /// The files whose puts were acknowledged.
 struct AcknowledgedFiles {
     client: Client,
-    stored: BTreeSet<u64>,
-    next: u64,
+    ids: BTreeSet<u64>,
+    last_id: u64,
 }
 
 impl AcknowledgedFiles {
@@ -28,18 +28,20 @@ impl AcknowledgedFiles {
             .with("ASHLAR_NAMENODE__DELETE_GRACE", "0s");
         let cluster = TestCluster::start(options.on_disk("dn1", 96)).await?;
         until_containers_are_used(&cluster).await?;
-        let files = Self { client: cluster.client().await?, stored: BTreeSet::new(), next: 0 };
+        let files = Self { client: cluster.client().await?, ids: BTreeSet::new(), last_id: 0 };
         Ok((cluster, files))
     }
 
-    fn path(number: u64) -> Path {
-        Path::parse(format!("/{number}").as_bytes()).expect("a valid path")
+    fn path(id: u64) -> Path {
+        Path::parse(format!("/{id}").as_bytes()).expect("a valid path")
     }
 
     async fn put(&mut self) -> Result<(), client::Error> {
-        self.next += 1;
-        self.client.put(Self::path(self.next), Pattern(self.next).bytes(0, LENGTH), CreateOptions::default()).await?;
-        self.stored.insert(self.next);
+        self.last_id += 1;
+        self.client
+            .put(Self::path(self.last_id), Pattern(self.last_id).bytes(0, LENGTH), CreateOptions::default())
+            .await?;
+        self.ids.insert(self.last_id);
         Ok(())
     }
 
@@ -51,9 +53,9 @@ impl AcknowledgedFiles {
     }
 
     async fn remove(&mut self, is_removed: impl Fn(u64) -> bool) -> Result<()> {
-        for number in self.stored.clone().into_iter().filter(|number| is_removed(*number)) {
-            self.stored.remove(&number);
-            self.client.delete(Self::path(number), false).await?;
+        for id in self.ids.clone().into_iter().filter(|id| is_removed(*id)) {
+            self.ids.remove(&id);
+            self.client.delete(Self::path(id), false).await?;
         }
         Ok(())
     }
@@ -66,8 +68,8 @@ impl AcknowledgedFiles {
         until_containers_are_used(cluster).await?;
         // Use a new client, because the old one avoids the failed datanode.
         self.client = cluster.client().await?;
-        for number in &self.stored {
-            check_content(&mut self.client.open(Self::path(*number)).await?, Pattern(*number), LENGTH as u64).await?;
+        for id in &self.ids {
+            check_content(&mut self.client.open(Self::path(*id)).await?, Pattern(*id), LENGTH as u64).await?;
         }
         Ok(())
     }
@@ -113,27 +115,27 @@ async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
         ("the removal of its container", "/^unlink", 2),
     ];
     for (step, call, nth) in steps {
-        let removes = matches!(call, "fallocate" | "/^unlink");
-        if removes {
+        let is_removal = matches!(call, "fallocate" | "/^unlink");
+        if is_removal {
             // Prepare a closed container without a record of an interrupted put.
             files.put_many(40).await?;
             cluster.kill("dn1")?;
             files.check_after_power_cut(&mut cluster).await?;
         }
-        let newest = files.next.saturating_sub(40);
+        let last_old_id = files.last_id.saturating_sub(40);
         let injection =
             SyscallFault::inject(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
         let work = async {
-            if removes {
-                files.remove(|number| number > newest && (call != "fallocate" || number % 2 == 0)).await?;
+            if is_removal {
+                files.remove(|id| id > last_old_id && (call != "fallocate" || id % 2 == 0)).await?;
             } else {
                 ensure!(files.put_many(500).await.is_err(), "the datanode did not crash");
             }
             std::future::pending().await
         };
         tokio::select! {
-            failed = work => failed,
-            crashed = cluster.wait_for_crash("dn1") => crashed,
+            result = work => result,
+            result = cluster.wait_for_crash("dn1") => result,
         }
         .context(step)?;
         drop(injection);
@@ -153,15 +155,15 @@ async fn full_disk_keeps_records_and_recovers_after_removal() -> Result<()> {
     files.put_many(200).await?;
     // Fill the disk, including the blocks reserved for root.
     let filler = cluster.root().join("dn1/other data");
-    let full = std::fs::write(&filler, vec![1; 96 << 20]).err().context("the disk did not fill up")?;
-    ensure!(full.kind() == std::io::ErrorKind::StorageFull, full);
-    let refused = files.put_many(200).await.err().context("puts succeeded on a full disk")?;
-    ensure!(refused.kind() == ErrorKind::Full, refused);
+    let fill_error = std::fs::write(&filler, vec![1; 96 << 20]).err().context("the disk did not fill up")?;
+    ensure!(fill_error.kind() == std::io::ErrorKind::StorageFull, fill_error);
+    let put_error = files.put_many(200).await.err().context("puts succeeded on a full disk")?;
+    ensure!(put_error.kind() == ErrorKind::Full, put_error);
     rustix::fs::syncfs(std::fs::File::open(&filler)?)?;
     cluster.kill("dn1")?;
     files.check_after_power_cut(&mut cluster).await?;
 
-    files.remove(|number| number % 20 > 0).await?;
+    files.remove(|id| id % 20 > 0).await?;
     until("a put succeeds again", async || Ok(files.put().await.is_ok())).await?;
     cluster.kill("dn1")?;
     files.check_after_power_cut(&mut cluster).await?;

@@ -58,7 +58,7 @@ fn path(file: u64) -> Path {
     Path::parse(format!("/f{file}").as_bytes()).expect("a valid path")
 }
 
-async fn put(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
+async fn put_files(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
     let client = cluster.client().await?;
     for file in files {
         let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
@@ -68,7 +68,7 @@ async fn put(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
 }
 
 /// Verifies the files through the proxies, with local reads disabled.
-async fn check(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
+async fn check_files(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
     let client = Client::connect(Config { local_reads: false, ..cluster.client_config()? }).await?;
     for file in files {
         let result = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
@@ -83,13 +83,13 @@ async fn data_corrupted_in_transit_is_never_stored() -> Result<()> {
     let cluster = &proxied.cluster;
     proxied.set_intervals(FLIP_INTERVALS);
     // Corrupted packets are resent, so the writer sees no error.
-    put(cluster, 0..FILES).await?;
+    put_files(cluster, 0..FILES).await?;
     ensure!(proxied.flipped() >= FILES, "only {} bits were flipped", proxied.flipped());
     proxied.set_intervals(NO_FLIPS);
     until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
-    let scrubbed: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
-    ensure!(scrubbed["bad"] == 0, "{scrubbed}");
-    check(cluster, 0..FILES).await?;
+    let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
+    ensure!(report["bad"] == 0, "{report}");
+    check_files(cluster, 0..FILES).await?;
     proxied.cluster.finish(&[]).await
 }
 
@@ -98,11 +98,11 @@ async fn data_corrupted_in_transit_is_never_stored() -> Result<()> {
 async fn corrupted_reads_are_retried_and_drop_no_replica() -> Result<()> {
     let proxied = ProxiedCluster::start(Direction::Down).await?;
     let cluster = &proxied.cluster;
-    put(cluster, 0..FILES).await?;
-    let before = all_replicas(cluster)?;
+    put_files(cluster, 0..FILES).await?;
+    let initial_replicas = all_replicas(cluster)?;
     proxied.set_intervals(FLIP_INTERVALS);
     until("enough bits are flipped", async || {
-        check(cluster, 0..FILES).await?;
+        check_files(cluster, 0..FILES).await?;
         Ok(proxied.flipped() >= 2 * FILES)
     })
     .await?;
@@ -111,8 +111,8 @@ async fn corrupted_reads_are_retried_and_drop_no_replica() -> Result<()> {
     cluster.ashlar(&["admin", "scrub"])?;
     let fsck = cluster.ashlar(&["admin", "fsck", "--json", "--blocks"])?;
     ensure!(!fsck.contains("\"live\":2") && !fsck.contains("\"live\":1,"), "{fsck}");
-    ensure!(all_replicas(cluster)? == before, "the set of replicas changed");
-    check(cluster, 0..FILES).await?;
+    ensure!(all_replicas(cluster)? == initial_replicas, "the set of replicas changed");
+    check_files(cluster, 0..FILES).await?;
     proxied.cluster.finish(&[]).await
 }
 

@@ -7,8 +7,8 @@ use client::{Client, Config, CreateOptions};
 use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
-const PIECE: usize = 1 << 20;
-const PIECES: u64 = 64;
+const CHUNK_SIZE: usize = 1 << 20;
+const CHUNK_COUNT: u64 = 64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
@@ -19,14 +19,14 @@ async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
 
     let options = CreateOptions { block_size: Some(ByteSize::mib(16)), ..CreateOptions::default() };
     let mut writer = client.create(&path, options).await?;
-    for piece in 0..PIECES {
-        if piece == PIECES / 4 + 5 {
+    for chunk_index in 0..CHUNK_COUNT {
+        if chunk_index == CHUNK_COUNT / 4 + 5 {
             cluster.kill("dn2")?;
         }
-        writer.write(pattern.bytes(piece * PIECE as u64, PIECE)).await?;
+        writer.write(pattern.bytes(chunk_index * CHUNK_SIZE as u64, CHUNK_SIZE)).await?;
     }
     writer.close().await?;
-    check_content(&mut client.open(&path).await?, pattern, PIECES * PIECE as u64).await?;
+    check_content(&mut client.open(&path).await?, pattern, CHUNK_COUNT * CHUNK_SIZE as u64).await?;
 
     cluster.spawn("dn2")?;
     until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
@@ -34,7 +34,7 @@ async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
     // The repaired replicas alone are enough.
     cluster.kill("dn1")?;
     cluster.kill("dn3")?;
-    check_content(&mut client.open(&path).await?, pattern, PIECES * PIECE as u64).await?;
+    check_content(&mut client.open(&path).await?, pattern, CHUNK_COUNT * CHUNK_SIZE as u64).await?;
     cluster.finish(&[]).await
 }
 
@@ -44,11 +44,11 @@ async fn read_survives_datanode_crash() -> Result<()> {
     let client = cluster.client().await?;
     let path = Path::parse(b"/read")?;
     let pattern = Pattern(3);
-    client.put(&path, pattern.bytes(0, PIECES as usize * PIECE), CreateOptions::default()).await?;
+    client.put(&path, pattern.bytes(0, CHUNK_COUNT as usize * CHUNK_SIZE), CreateOptions::default()).await?;
 
     // Kill two of the three datanodes one after the other, to interrupt the one that serves the read.
     let mut reader = client.open(&path).await?;
-    let mut content = Vec::with_capacity(PIECES as usize * PIECE);
+    let mut content = Vec::with_capacity(CHUNK_COUNT as usize * CHUNK_SIZE);
     let mut victims = ["dn1", "dn3"].into_iter();
     while let Some(chunk) = reader.next_chunk().await? {
         content.extend_from_slice(&chunk);
@@ -58,7 +58,7 @@ async fn read_survives_datanode_crash() -> Result<()> {
             cluster.kill(victim)?;
         }
     }
-    assert!(content == pattern.bytes(0, PIECES as usize * PIECE), "the bytes differ");
+    assert!(content == pattern.bytes(0, CHUNK_COUNT as usize * CHUNK_SIZE), "the bytes differ");
     cluster.finish(&[]).await
 }
 
@@ -70,7 +70,7 @@ async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
     let options = || CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     let paths: Vec<_> = (0..8).map(|index| Path::parse(format!("/f{index}").as_bytes())).collect::<Result<_, _>>()?;
     for (index, path) in paths.iter().enumerate() {
-        client.put(path, Pattern(index as u64).bytes(0, 4 * PIECE), options()).await?;
+        client.put(path, Pattern(index as u64).bytes(0, 4 * CHUNK_SIZE), options()).await?;
     }
     cluster.kill("dn1")?;
     until("the loss of dn1 is detected", async || cluster.is_under_replicated()).await?;
@@ -80,7 +80,7 @@ async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
     cluster.kill("dn2")?;
     cluster.kill("dn3")?;
     for (index, path) in paths.iter().enumerate() {
-        check_content(&mut client.open(path).await?, Pattern(index as u64), 4 * PIECE as u64).await?;
+        check_content(&mut client.open(path).await?, Pattern(index as u64), 4 * CHUNK_SIZE as u64).await?;
     }
     cluster.finish(&[]).await
 }
@@ -101,7 +101,7 @@ async fn reads_and_writes_survive_rack_loss() -> Result<()> {
     let mut files = 0;
     for (rack, names) in RACKS {
         for _ in 0..4 {
-            client.put(&path(files)?, Pattern(files).bytes(0, PIECE), options()).await?;
+            client.put(&path(files)?, Pattern(files).bytes(0, CHUNK_SIZE), options()).await?;
             files += 1;
         }
         for name in names {
@@ -109,10 +109,10 @@ async fn reads_and_writes_survive_rack_loss() -> Result<()> {
         }
         // These reads succeed only if every block has a replica in the other rack.
         for file in 0..files {
-            let result = check_content(&mut client.open(&path(file)?).await?, Pattern(file), PIECE as u64).await;
+            let result = check_content(&mut client.open(&path(file)?).await?, Pattern(file), CHUNK_SIZE as u64).await;
             result.with_context(|| format!("file {file} without {rack}"))?;
         }
-        client.put(&path(files)?, Pattern(files).bytes(0, PIECE), options()).await?;
+        client.put(&path(files)?, Pattern(files).bytes(0, CHUNK_SIZE), options()).await?;
         files += 1;
         for name in names {
             cluster.spawn(name)?;
@@ -131,11 +131,11 @@ async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
     let path = Path::parse(b"/written")?;
     let pattern = Pattern(4);
     let mut writer = client.create(&path, CreateOptions::default()).await?;
-    writer.write(pattern.bytes(0, PIECE + 8)).await?;
+    writer.write(pattern.bytes(0, CHUNK_SIZE + 8)).await?;
     writer.flush().await?;
 
     cluster.kill("dn1")?;
-    writer.write(pattern.bytes(PIECE as u64 + 8, PIECE)).await?;
+    writer.write(pattern.bytes(CHUNK_SIZE as u64 + 8, CHUNK_SIZE)).await?;
     let restart = async {
         // The writer raises the generation for each attempt.
         until("the writer has tried twice", async || {
@@ -146,10 +146,10 @@ async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
         .await?;
         cluster.spawn("dn1")
     };
-    let (closed, restarted) = tokio::join!(writer.close(), restart);
-    restarted?;
-    closed?;
-    check_content(&mut client.open(&path).await?, pattern, 2 * PIECE as u64 + 8).await?;
+    let (close_result, restart_result) = tokio::join!(writer.close(), restart);
+    restart_result?;
+    close_result?;
+    check_content(&mut client.open(&path).await?, pattern, 2 * CHUNK_SIZE as u64 + 8).await?;
     cluster.finish(&[]).await
 }
 
@@ -160,18 +160,18 @@ async fn write_times_out_after_losing_whole_pipeline() -> Result<()> {
     let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let client = Client::connect(Config { op_timeout: OP_TIMEOUT, ..cluster.client_config()? }).await?;
     let mut writer = client.create(&Path::parse(b"/written")?, CreateOptions::default()).await?;
-    writer.write(Pattern(5).bytes(0, PIECE + 8)).await?;
+    writer.write(Pattern(5).bytes(0, CHUNK_SIZE + 8)).await?;
     writer.flush().await?;
 
-    let killed = std::time::Instant::now();
+    let killed_at = std::time::Instant::now();
     cluster.kill("dn1")?;
     let write = async {
-        writer.write(Pattern(5).bytes(0, PIECE)).await?;
+        writer.write(Pattern(5).bytes(0, CHUNK_SIZE)).await?;
         writer.flush().await
     };
-    let written = tokio::time::timeout(20 * OP_TIMEOUT, write).await.context("the write did not time out")?;
-    let error = written.err().context("the write succeeded without a datanode")?;
-    ensure!(killed.elapsed() >= OP_TIMEOUT && error.to_string().contains("is down to 0 of"), "{error}");
+    let result = tokio::time::timeout(20 * OP_TIMEOUT, write).await.context("the write did not time out")?;
+    let error = result.err().context("the write succeeded without a datanode")?;
+    ensure!(killed_at.elapsed() >= OP_TIMEOUT && error.to_string().contains("is down to 0 of"), "{error}");
     cluster.spawn("dn1")?;
     cluster.finish(&[]).await
 }

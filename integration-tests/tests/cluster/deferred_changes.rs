@@ -48,39 +48,40 @@ impl ScratchTree {
         self.client = client.as_user(User { uid, gid: uid, groups: Vec::new() });
     }
 
-    async fn step(&mut self, (operation, [a, b, c, d]): Step) -> Result<Option<Attributes>, client::Error> {
-        let recent = |inodes: &[InodeId], choice: usize| inodes.iter().rev().take(4).cycle().nth(choice % 12).copied();
+    async fn apply_step(&mut self, (operation, [a, b, c, d]): Step) -> Result<Option<Attributes>, client::Error> {
+        let pick_recent =
+            |inodes: &[InodeId], choice: usize| inodes.iter().rev().take(4).cycle().nth(choice % 12).copied();
         let directory =
-            |choice| recent(&self.directories, choice).filter(|_| choice % 5 > 0).unwrap_or(self.directories[0]);
-        let entry = |index, name: usize| (directory(index), Name::new(&[b"abc"[name % 3]]).expect("a name"));
+            |choice| pick_recent(&self.directories, choice).filter(|_| choice % 5 > 0).unwrap_or(self.directories[0]);
+        let entry = |index, name: usize| (directory(index), Name::new(&[b"abc"[name % 3]]).expect("the name is valid"));
         let client = &self.client;
         let source = entry(a, b);
         let target = entry(c, d);
         let mode = MODES[c % MODES.len()];
-        let file = recent(&self.files, a).unwrap_or(source.0);
+        let file = pick_recent(&self.files, a).unwrap_or(source.0);
         let inode = if b % 3 == 0 { source.0 } else { file };
         let data = vec![d as u8; LENGTHS[c % LENGTHS.len()]];
         let options = ContentOptions::default();
-        let unchanged = AttrChange::default();
+        let no_change = AttrChange::default();
         let acl = Acl::of_mode(mode).to_xattr();
         let attributes = match operation {
             0..=2 => {
-                let created =
+                let new_inode =
                     client.mkdir(source, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
-                self.directories.push(created.inode);
-                self.places.insert(created.inode, created.inode.into());
-                created
+                self.directories.push(new_inode.inode);
+                self.places.insert(new_inode.inode, new_inode.inode.into());
+                new_inode
             }
             3..=7 => {
                 let create = Some(NewHandleFile { mode, exclusive: true, ..NewHandleFile::default() });
-                let (created, session) =
+                let (new_inode, session) =
                     client.open_handle(source.clone(), HandleOptions { create, ..HandleOptions::default() }).await?;
                 if d % 4 == 0 {
-                    client.close_handles(session, &[(created.inode, 1)]).await?;
+                    client.close_handles(session, &[(new_inode.inode, 1)]).await?;
                 }
-                self.files.push(created.inode);
-                self.places.insert(created.inode, source.into());
-                created
+                self.files.push(new_inode.inode);
+                self.places.insert(new_inode.inode, source.into());
+                new_inode
             }
             8 => client.symlink(b"nowhere", source).await?,
             9..=10 => client.link(file, target).await?,
@@ -89,11 +90,11 @@ impl ScratchTree {
             20..=21 => client.write_at(file, (b % 2 * 50) as u64, data.into(), options).await?.attributes,
             22 => client.append_whole(file, data.into(), options).await?.attributes,
             23 => client.truncate(file, data.len() as u64 - 1, options).await?,
-            24 => client.set_attr(inode, AttrChange { mode: Some(mode), ..unchanged }).await?,
-            25 => client.set_attr(inode, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..unchanged }).await?,
+            24 => client.set_attr(inode, AttrChange { mode: Some(mode), ..no_change }).await?,
+            25 => client.set_attr(inode, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..no_change }).await?,
             26 => {
                 client
-                    .set_attr(inode, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..unchanged })
+                    .set_attr(inode, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..no_change })
                     .await?
             }
             27 => {
@@ -105,8 +106,8 @@ impl ScratchTree {
             30 => client.lstat(inode).await?,
             34..=35 => client.truncate(file, 0, options).await?,
             36..=37 => {
-                let changed = client.lstat(inode).await?.ctime;
-                let read_time = changed.saturating_add(Duration::from_secs(if c % 4 == 0 { 3600 } else { 0 }));
+                let ctime = client.lstat(inode).await?.ctime;
+                let read_time = ctime.saturating_add(Duration::from_secs(if c % 4 == 0 { 3600 } else { 0 }));
                 return client.note_reads(&[(inode, read_time)]).await.map(|()| None);
             }
             38 => client.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() }).lstat(source).await?,
@@ -135,11 +136,21 @@ impl ScratchTree {
 
     /// Checks that the holder's cached view equals the committed state, including timestamps.
     async fn check(&self, holder: &Client, other: &Client) -> Result<()> {
-        let cached = self.snapshot(holder).await?;
-        let stored = self.snapshot(other).await?;
-        ensure!(cached.keys().eq(stored.keys()), "{:?} and {:?}", cached.keys(), stored.keys());
-        for ((path, cached), stored) in cached.iter().zip(stored.values()) {
-            ensure!(cached == stored, "{path}: {:?} for the holder, {:?} for others", cached.0, stored.0);
+        let holder_view = self.snapshot(holder).await?;
+        let committed_view = self.snapshot(other).await?;
+        ensure!(
+            holder_view.keys().eq(committed_view.keys()),
+            "{:?} and {:?}",
+            holder_view.keys(),
+            committed_view.keys()
+        );
+        for ((path, holder_view), committed_view) in holder_view.iter().zip(committed_view.values()) {
+            ensure!(
+                holder_view == committed_view,
+                "{path}: {:?} for the holder, {:?} for others",
+                holder_view.0,
+                committed_view.0
+            );
         }
         holder.sync_changes(self.directories[0]).await?;
         ensure!(holder.uncommitted_changes() == 0, "changes were lost");
@@ -148,7 +159,7 @@ impl ScratchTree {
 }
 
 /// Removes the fields of a reply that differ between runs.
-fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option<Attributes>, Code> {
+fn normalize_reply(reply: Result<Option<Attributes>, client::Error>) -> Result<Option<Attributes>, Code> {
     let time = Timestamp::EPOCH;
     let strip = |attributes| Attributes {
         inode: InodeId::NONE,
@@ -164,68 +175,76 @@ fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option
 /// Runs a history, and returns the number of deferred changes. The first half of the steps is compared with a
 /// non-deferring client, and the second half runs in four concurrent tasks. In half of the histories, another client
 /// first runs a third of the steps.
-async fn run(cluster: &TestCluster, direct: &Client, number: usize, steps: &[Step]) -> Result<usize> {
+async fn run_history(
+    cluster: &TestCluster,
+    direct_client: &Client,
+    history_id: usize,
+    steps: &[Step],
+) -> Result<usize> {
     let holder = cluster.client().await?;
-    let uid = [0, 1000][number % 2];
+    let uid = [0, 1000][history_id % 2];
     holder.defer_changes();
     let creator = cluster.client().await?;
-    let mut deferring = ScratchTree::new(&creator, format!("deferring-{number}"), uid).await?;
-    let mut reference = ScratchTree::new(&creator, format!("reference-{number}"), uid).await?;
-    let (old, steps) = steps.split_at(if number % 4 < 2 { 0 } else { steps.len() / 3 });
-    for step in old {
-        drop(tokio::join!(deferring.step(*step), reference.step(*step)));
+    let mut deferring = ScratchTree::new(&creator, format!("deferring-{history_id}"), uid).await?;
+    let mut reference = ScratchTree::new(&creator, format!("reference-{history_id}"), uid).await?;
+    let (setup_steps, steps) = steps.split_at(if history_id % 4 < 2 { 0 } else { steps.len() / 3 });
+    for step in setup_steps {
+        drop(tokio::join!(deferring.apply_step(*step), reference.apply_step(*step)));
     }
     // The first client's handles stay open until the end, so that no removed file is freed between the two runs of a
     // step.
     deferring.switch_client(&holder, uid);
-    reference.switch_client(direct, uid);
+    reference.switch_client(direct_client, uid);
     // Renames make some of these locations stale.
     let places = deferring.places.clone();
     holder.set_inode_locator(move |inode| places.get(&inode).cloned());
-    let (serial, concurrent) = steps.split_at(steps.len() / 2);
+    let (serial_steps, concurrent_steps) = steps.split_at(steps.len() / 2);
     let mut replies = Vec::new();
-    let mut deferred = 0;
-    for step in serial {
-        let before = holder.uncommitted_changes();
-        replies.push(comparable(deferring.step(*step).await));
-        deferred += usize::from(holder.uncommitted_changes() > before);
+    let mut deferred_count = 0;
+    for step in serial_steps {
+        let pending_before = holder.uncommitted_changes();
+        replies.push(normalize_reply(deferring.apply_step(*step).await));
+        deferred_count += usize::from(holder.uncommitted_changes() > pending_before);
     }
-    for (index, (step, reply)) in serial.iter().zip(replies).enumerate() {
-        let expected = comparable(reference.step(*step).await);
+    for (index, (step, reply)) in serial_steps.iter().zip(replies).enumerate() {
+        let expected = normalize_reply(reference.apply_step(*step).await);
         ensure!(reply == expected, "step {index}, {step:?}: {reply:?} instead of {expected:?}");
     }
     let task = async |steps: &[Step]| {
         let mut tree = deferring.clone();
         for step in steps {
-            drop(tree.step(*step).await);
+            drop(tree.apply_step(*step).await);
             tokio::task::yield_now().await;
         }
     };
-    join_all(concurrent.chunks(concurrent.len().div_ceil(4)).map(task)).await;
-    deferring.check(&holder, direct).await?;
+    join_all(concurrent_steps.chunks(concurrent_steps.len().div_ceil(4)).map(task)).await;
+    deferring.check(&holder, direct_client).await?;
     creator.close().await?;
-    Ok(deferred)
+    Ok(deferred_count)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_changes_match_committed_changes() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
-    let direct = cluster.client().await?;
+    let direct_client = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
     let steps = prop::collection::vec((0..39_u8, prop::array::uniform4(0..840_usize)), 10..240);
     let mut runner = TestRunner::deterministic();
-    let histories: Vec<_> = (0..count).map(|_| steps.new_tree(&mut runner).expect("no filter").current()).collect();
-    let deferred = AtomicUsize::new(0);
+    let histories: Vec<_> =
+        (0..count).map(|_| steps.new_tree(&mut runner).expect("the strategy has no filter").current()).collect();
+    let deferred_count = AtomicUsize::new(0);
     let worker = async |first| {
-        for (number, steps) in histories.iter().enumerate().skip(first).step_by(4) {
-            let changes = run(&cluster, &direct, number, steps).await.with_context(|| format!("history {number}"))?;
-            deferred.fetch_add(changes, Ordering::Relaxed);
+        for (history_id, steps) in histories.iter().enumerate().skip(first).step_by(4) {
+            let changes = run_history(&cluster, &direct_client, history_id, steps)
+                .await
+                .with_context(|| format!("history {history_id}"))?;
+            deferred_count.fetch_add(changes, Ordering::Relaxed);
         }
         anyhow::Ok(())
     };
     try_join_all((0..4).map(worker)).await?;
-    ensure!(deferred.load(Ordering::Relaxed) > 5 * count, "only {deferred:?} changes were deferred");
+    ensure!(deferred_count.load(Ordering::Relaxed) > 5 * count, "only {deferred_count:?} changes were deferred");
     cluster.ashlar(&["admin", "fsck", "/"])?;
     cluster.finish(&[]).await
 }
@@ -239,19 +258,19 @@ async fn removal_checks_the_inode_kind() -> Result<()> {
         if defers {
             client.defer_changes();
         }
-        let top = (InodeId::ROOT, Name::new(defers.to_string().as_bytes())?);
-        let top = client.mkdir(top, MkdirOptions::default()).await?.inode;
-        let directory = (top, Name::new(b"directory")?);
-        let link = (top, Name::new(b"link")?);
+        let parent = (InodeId::ROOT, Name::new(defers.to_string().as_bytes())?);
+        let parent = client.mkdir(parent, MkdirOptions::default()).await?.inode;
+        let directory = (parent, Name::new(b"directory")?);
+        let link = (parent, Name::new(b"link")?);
         client.mkdir(directory.clone(), MkdirOptions::default()).await?;
         client.symlink(b"directory", link.clone()).await?;
-        let code = |removed: Result<(), client::Error>| removed.err().map(|error| error.code());
+        let code = |result: Result<(), client::Error>| result.err().map(|error| error.code());
         ensure!(code(client.remove_file(directory.clone()).await) == Some(Code::IsDirectory));
         ensure!(code(client.remove_directory(link.clone()).await) == Some(Code::NotDirectory));
         client.remove_file(link).await?;
         client.remove_directory(directory).await?;
-        client.sync_changes(top).await?;
-        ensure!(client.lstat(top).await?.usage.is_some_and(|usage| usage.entries == 0));
+        client.sync_changes(parent).await?;
+        ensure!(client.lstat(parent).await?.usage.is_some_and(|usage| usage.entries == 0));
         client.close().await?;
     }
     cluster.finish(&[]).await

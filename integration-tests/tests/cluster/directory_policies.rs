@@ -12,7 +12,7 @@ use integration_tests::{ClusterOptions, Pattern, TestCluster, manual, until};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
-const PIECE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
 const RACKS: &str = "dn1 /a\ndn2 /a\ndn3 /b\ndn4 /b\ndn5 /c\ndn6 /c\n";
 
 fn path(name: &str) -> Path {
@@ -26,7 +26,10 @@ fn replica_counts(cluster: &TestCluster, subtree: &str) -> Result<Vec<(usize, us
     let racks: BTreeMap<u64, &str> = datanodes
         .iter()
         .map(|datanode| {
-            Ok((datanode["node"].as_u64().context("expected a number")?, datanode["rack"].as_str().context("a rack")?))
+            Ok((
+                datanode["node"].as_u64().context("expected a number")?,
+                datanode["rack"].as_str().context("the datanode has no rack")?,
+            ))
         })
         .collect::<Result<_>>()?;
     let output = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json", subtree]);
@@ -50,10 +53,10 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let rack_map = directory.path().join("racks");
     fs::write(&rack_map, RACKS)?;
-    let settings = ClusterOptions { namenodes: 1, datanodes: 6, superuser: true, ..ClusterOptions::default() }
+    let cluster_options = ClusterOptions { namenodes: 1, datanodes: 6, superuser: true, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("path is not UTF-8")?);
-    let mut cluster = TestCluster::start(settings).await?;
+    let mut cluster = TestCluster::start(cluster_options).await?;
     let client = cluster.client().await?;
     client.objects().create_bucket("lake", &path("/lake"), 0o755).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/wide/in", "/archive", "/plain"])?;
@@ -64,30 +67,30 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
 
     // Create files in every way: with several blocks, with one block, streamed, by the command line, and as an object.
     let options = || CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
-    let local = cluster.root().join("local");
-    fs::write(&local, Pattern(9).bytes(0, 3 * PIECE))?;
+    let local_file = cluster.root().join("local");
+    fs::write(&local_file, Pattern(9).bytes(0, 3 * CHUNK_SIZE))?;
     for subtree in ["/wide/in", "/archive", "/plain"] {
         let child = |name: &str| path(&format!("{subtree}/{name}"));
-        client.put(&child("long"), Pattern(1).bytes(0, 3 * PIECE), options()).await?;
+        client.put(&child("long"), Pattern(1).bytes(0, 3 * CHUNK_SIZE), options()).await?;
         for name in ["block", "another", "third"] {
-            client.put(&child(name), Pattern(2).bytes(0, PIECE), options()).await?;
+            client.put(&child(name), Pattern(2).bytes(0, CHUNK_SIZE), options()).await?;
         }
         let mut writer = client.create(&child("made/streamed"), options()).await?;
-        writer.write(Pattern(3).bytes(0, 2 * PIECE)).await?;
+        writer.write(Pattern(3).bytes(0, 2 * CHUNK_SIZE)).await?;
         writer.close().await?;
-        cluster.ashlar(&["fs", "put", local.to_str().context("path is not UTF-8")?, &child("put").to_string()])?;
+        cluster.ashlar(&["fs", "put", local_file.to_str().context("path is not UTF-8")?, &child("put").to_string()])?;
     }
-    let object: Bytes = Pattern(4).bytes(0, 2 * PIECE);
+    let object: Bytes = Pattern(4).bytes(0, 2 * CHUNK_SIZE);
     client.objects().put("lake", b"a/b/object", object, PutOptions::default()).await?;
     let expected = [("/wide", (3, 3)), ("/archive", (2, 2)), ("/plain", (3, 2)), ("/lake", (4, 3))];
     for (subtree, copies_in_racks) in expected {
-        let reached = async || has_placement(&cluster, subtree, copies_in_racks);
-        let result = until("the blocks have the replicas that the policy requires", reached).await;
+        let is_placed = async || has_placement(&cluster, subtree, copies_in_racks);
+        let result = until("the blocks have the replicas that the policy requires", is_placed).await;
         result.with_context(|| format!("{subtree}: {:?}", replica_counts(&cluster, subtree)))?;
     }
     // An explicit option overrides the policy, while other settings are still inherited.
-    let explicit = CreateOptions { replication: Some(2), ..options() };
-    let attributes = client.put(&path("/wide/two"), Pattern(5).bytes(0, 2 * PIECE), explicit).await?;
+    let explicit_options = CreateOptions { replication: Some(2), ..options() };
+    let attributes = client.put(&path("/wide/two"), Pattern(5).bytes(0, 2 * CHUNK_SIZE), explicit_options).await?;
     ensure!((attributes.replication, attributes.spread) == (2, Some(Spread::Wide)), "{attributes:?}");
     client.delete(&path("/wide/two"), false).await?;
 
@@ -117,30 +120,38 @@ async fn policy_show_reports_values_and_their_origin() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/d/in/deep", "/scratch", "/precious/2026"])?;
-    for step in manual::console_examples("placement.md", "Policies")? {
-        let output = cluster.shell(&step.command)?;
-        ensure!(step.expected_output.is_empty() || output == step.expected_output, "{}: {output}", step.command);
+    for example in manual::console_examples("placement.md", "Policies")? {
+        let output = cluster.shell(&example.command)?;
+        ensure!(
+            example.expected_output.is_empty() || output == example.expected_output,
+            "{}: {output}",
+            example.command
+        );
     }
-    let show = |directory: &str| -> Result<Value> {
+    let show_policy = |directory: &str| -> Result<Value> {
         Ok(serde_json::from_str(&cluster.ashlar(&["admin", "policy", "show", "--path", directory, "--json"])?)?)
     };
     let expected = |replication: (&str, Option<&str>), spread: (&str, Option<&str>)| {
         let row = |name, (value, from)| serde_json::json!({"name": name, "value": value, "from": from});
         serde_json::json!([row("replication", replication), row("spread", spread), row("class", ("STANDARD", None))])
     };
-    ensure!(show("/d/in")? == expected(("3", None), ("two-racks", None)), "{}", show("/d/in")?);
+    ensure!(show_policy("/d/in")? == expected(("3", None), ("two-racks", None)), "{}", show_policy("/d/in")?);
     cluster.ashlar(&["admin", "policy", "set", "replication", "2", "--path", "/d"])?;
     cluster.ashlar(&["admin", "policy", "set", "spread", "spread", "--path", "/d/in"])?;
-    let both = expected(("2", Some("/d")), ("spread", Some("/d/in")));
-    ensure!(show("/d/in/deep")? == both && show("/d/in")? == both, "{}", show("/d/in")?);
+    let inherited_policy = expected(("2", Some("/d")), ("spread", Some("/d/in")));
+    ensure!(
+        show_policy("/d/in/deep")? == inherited_policy && show_policy("/d/in")? == inherited_policy,
+        "{}",
+        show_policy("/d/in")?
+    );
     let stat = cluster.ashlar(&["fs", "stat", "/d/in"])?;
     ensure!(stat.contains("for new files below") && stat.contains("spread spread"), "{stat}");
     let log = cluster.root().join(cluster.leader().await?).join("audit.log");
     until("the change is in the audit log", async || Ok(fs::read_to_string(&log)?.contains("SetDirectoryPolicy")))
         .await?;
     cluster.ashlar(&["admin", "policy", "unset", "replication", "--path", "/d"])?;
-    ensure!(show("/d/in")? == expected(("3", None), ("spread", Some("/d/in"))), "{}", show("/d/in")?);
-    let invalid = [
+    ensure!(show_policy("/d/in")? == expected(("3", None), ("spread", Some("/d/in"))), "{}", show_policy("/d/in")?);
+    let invalid_commands = [
         (&["set", "replication", "0", "--path", "/d"][..], 2),
         (&["set", "replication", "33", "--path", "/d"], 1),
         (&["set", "spread", "wide", "--path", "/d"], 2),
@@ -150,7 +161,7 @@ async fn policy_show_reports_values_and_their_origin() -> Result<()> {
         (&["set", "replication", "2", "--path", "/none"], 1),
         (&["show", "--path", "/none"], 1),
     ];
-    for (arguments, code) in invalid {
+    for (arguments, code) in invalid_commands {
         let output = cluster.ashlar_raw(&[&["admin", "policy"], arguments].concat());
         ensure!(output.status.code() == Some(code), "{arguments:?}: {output:?}");
     }

@@ -9,10 +9,10 @@ const READY: &str = "ashlar is ready";
 
 /// Returns the fenced blocks in `language` under a heading of a page. Fails if there are none.
 fn section(page: &str, heading: &str, language: &str) -> Result<Vec<FencedBlock>> {
-    let mut matching = blocks(page)?;
-    matching.retain(|block| block.heading == heading && block.language == language);
-    ensure!(!matching.is_empty(), "{page} has no {language} under {heading}");
-    Ok(matching)
+    let mut section_blocks = blocks(page)?;
+    section_blocks.retain(|block| block.heading == heading && block.language == language);
+    ensure!(!section_blocks.is_empty(), "{page} has no {language} under {heading}");
+    Ok(section_blocks)
 }
 
 /// Starts a cluster. Returns the terminal in which it runs, and a second one that is configured as its client.
@@ -25,10 +25,10 @@ fn quickstart(machine: &Machine) -> Result<(Terminal, Terminal)> {
 }
 
 /// Returns whether a command's output matches the documented one, in which `...` matches any text.
-fn matches_example(printed: &str, expected: &str) -> bool {
+fn matches_example(output: &str, expected: &str) -> bool {
     let parts: Vec<&str> = expected.split("...").collect();
-    let [first, middle @ .., last] = &parts[..] else { return printed == expected };
-    let Some(rest) = printed.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else { return false };
+    let [first, middle @ .., last] = &parts[..] else { return output == expected };
+    let Some(rest) = output.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else { return false };
     let after = |rest: &str, part: &&str| rest.split_once(*part).map(|(_, rest)| rest.to_owned());
     middle.iter().try_fold(rest.to_owned(), |rest, part| after(&rest, part)).is_some()
 }
@@ -39,34 +39,34 @@ fn readme_quick_start_works() -> Result<()> {
         return Ok(());
     }
     let machine = Machine::start()?;
-    let mut first = machine.terminal()?;
-    let mut second = machine.terminal()?;
-    let has_aws = second.try_run("aws --version")?.0 == 0;
+    let mut server = machine.terminal()?;
+    let mut terminal = machine.terminal()?;
+    let has_aws = terminal.try_run("aws --version")?.0 == 0;
     let blocks = section("README.md", "Quick start", "sh")?;
     let [commands, steps @ ..] = &blocks[..] else { anyhow::bail!("the quick start has no commands") };
     ensure!(commands.lines[0].starts_with("make run "), "{commands:?}");
     // The program is built, and is on the PATH.
     let start = "make --old-file=debug run debug_binary=/usr/sbin/ashlar";
-    first.start(start, READY)?;
-    let mut last = String::new();
+    server.start(start, READY)?;
+    let mut last_output = String::new();
     for block in steps {
         if !has_aws && block.lines.iter().any(|line| line.starts_with("aws ")) {
             skipped("the S3 commands of the README", &[Some("there is no aws")]);
             continue;
         }
         for line in block.lines.iter().filter(|line| !line.starts_with("export PATH=")) {
-            last = second.run(line)?;
+            last_output = terminal.run(line)?;
         }
     }
-    let readme = second.run("cat README.md")?;
-    ensure!(!has_aws || last == readme, "{last}");
-    ensure!(second.run("cat /tmp/copy.md")? == readme);
-    ensure!(second.run("ls /tmp/ashlar-mount")?.is_empty(), "the directory is still mounted");
-    ensure!(second.run("ashlar fs ls /docs")? == "README.md\nbash/\n");
-    first.interrupt()?;
-    first.start(start, READY)?;
-    ensure!(second.run("ashlar fs cat /docs/README.md")? == readme);
-    first.interrupt()
+    let readme = terminal.run("cat README.md")?;
+    ensure!(!has_aws || last_output == readme, "{last_output}");
+    ensure!(terminal.run("cat /tmp/copy.md")? == readme);
+    ensure!(terminal.run("ls /tmp/ashlar-mount")?.is_empty(), "the directory is still mounted");
+    ensure!(terminal.run("ashlar fs ls /docs")? == "README.md\nbash/\n");
+    server.interrupt()?;
+    server.start(start, READY)?;
+    ensure!(terminal.run("ashlar fs cat /docs/README.md")? == readme);
+    server.interrupt()
 }
 
 #[test]
@@ -119,16 +119,16 @@ fn configuration_example_matches_generated_file() -> Result<()> {
     let page = "docs/operations/configuration.md";
     let example = section(page, "Configuration", "toml")?.remove(0).lines;
     terminal.run("cd /tmp/cluster")?;
-    let written = terminal.run("cat node-dn1.toml")?;
+    let generated_config = terminal.run("cat node-dn1.toml")?;
     let without_id =
         |text: &str| text.lines().filter(|line| !line.starts_with("cluster = ")).collect::<Vec<_>>().join("\n");
-    ensure!(without_id(&example.join("\n")) == without_id(&written), "{written}");
+    ensure!(without_id(&example.join("\n")) == without_id(&generated_config), "{generated_config}");
     terminal.run("ashlar admin check-config node-dn1.toml")?;
     terminal.run("sed -i s/volumes/volumse/ node-dn1.toml")?;
     for block in section(page, "Configuration", "console")? {
-        for step in block.exchanges()? {
-            let (code, printed) = terminal.try_run(&step.command)?;
-            ensure!(code == 2 && printed == step.expected_output, "{}: {code}: {printed}", step.command);
+        for exchange in block.exchanges()? {
+            let (code, output) = terminal.try_run(&exchange.command)?;
+            ensure!(code == 2 && output == exchange.expected_output, "{}: {code}: {output}", exchange.command);
         }
     }
     Ok(())
@@ -153,16 +153,16 @@ fn security_examples_behave_as_documented() -> Result<()> {
             "sh" if block.heading == "Hosts with many users" => {}
             "toml" => {
                 let example: Table = toml::from_str(&block.lines.join("\n"))?;
-                let mut merged = if example.contains_key("namenode") { namenode.clone() } else { datanode.clone() };
-                merge(&mut merged, example);
-                root.run(&format!("cat >/tmp/keys/example.toml <<'END'\n{merged}\nEND"))?;
+                let mut config = if example.contains_key("namenode") { namenode.clone() } else { datanode.clone() };
+                merge(&mut config, example);
+                root.run(&format!("cat >/tmp/keys/example.toml <<'END'\n{config}\nEND"))?;
                 root.run("ashlar admin check-config --no-files /tmp/keys/example.toml")?;
             }
             "console" => {
-                for step in block.exchanges()? {
-                    let user = if step.is_root { &mut root } else { &mut bob };
-                    let printed = user.try_run(&step.command)?.1;
-                    ensure!(matches_example(&printed, &step.expected_output), "{}: {printed}", step.command);
+                for exchange in block.exchanges()? {
+                    let user = if exchange.is_root { &mut root } else { &mut bob };
+                    let output = user.try_run(&exchange.command)?.1;
+                    ensure!(matches_example(&output, &exchange.expected_output), "{}: {output}", exchange.command);
                 }
             }
             "sh" => {
@@ -200,17 +200,17 @@ fn s3_example_stores_object_as_file() -> Result<()> {
         skipped(test, &[Some("there is no aws")]);
         return Ok(());
     }
-    let mut printed = String::new();
+    let mut output = String::new();
     for terminal in [&mut server, &mut terminal] {
         terminal.run("cd /tmp && echo sunset >holiday.jpg")?;
     }
-    for step in section("docs/s3.md", "S3", "console")?[0].exchanges()? {
-        match step.command.strip_suffix(" &") {
+    for exchange in section("docs/s3.md", "S3", "console")?[0].exchanges()? {
+        match exchange.command.strip_suffix(" &") {
             Some(command) => server.start(command, READY)?,
-            None => printed = terminal.run(&step.command)?,
+            None => output = terminal.run(&exchange.command)?,
         }
     }
-    ensure!(printed == "holiday.jpg\n", "{printed}");
+    ensure!(output == "holiday.jpg\n", "{output}");
     server.interrupt()
 }
 

@@ -57,9 +57,11 @@ impl DocumentedHosts {
     }
 
     fn lines(&self, page: &str, heading: &str, language: &str) -> Result<Vec<String>> {
-        let matching = blocks(&format!("docs/operations/{page}"))?;
-        let matching = matching.iter().filter(|block| block.heading == heading && block.language == language);
-        let text = matching.map(|block| block.lines.join("\n")).collect::<Vec<_>>().join("\n").replace(" \\\n ", "");
+        let section_blocks = blocks(&format!("docs/operations/{page}"))?;
+        let section_blocks =
+            section_blocks.iter().filter(|block| block.heading == heading && block.language == language);
+        let text =
+            section_blocks.map(|block| block.lines.join("\n")).collect::<Vec<_>>().join("\n").replace(" \\\n ", "");
         ensure!(!text.is_empty(), "no code block under {heading:?}");
         let addresses = HOSTS.map(|(name, address)| (address, self.network.address(name).to_string()));
         let mut values: Vec<(&str, &str)> =
@@ -147,7 +149,7 @@ async fn first_cluster_guide_works() -> Result<()> {
 
     let steps = hosts.commands("Start the nodes")?;
     let [copy_namenode, copy_datanode, namenode, datanode, steps @ ..] = &steps[..] else { bail!("{steps:?}") };
-    let mut started = Vec::new();
+    let mut start_commands = Vec::new();
     for (name, _) in HOSTS.iter().filter(|(name, _)| !["nn4", "dn5"].contains(name)) {
         let is_namenode = name.starts_with("nn");
         let (first, copy, serve) =
@@ -156,9 +158,9 @@ async fn first_cluster_guide_works() -> Result<()> {
         let actual = hosts.network.address(name).to_string();
         // The page shows the commands only for the first node of each role.
         hosts.run(&copy.replace(&format!("{first} "), &format!("{name} ")).replace(&example, &actual))?;
-        started.push((*name, serve.replace(first, name)));
+        start_commands.push((*name, serve.replace(first, name)));
     }
-    for (name, serve) in &started {
+    for (name, serve) in &start_commands {
         hosts.run_on(name, &hosts.commands("Open the ports")?.join("\n"))?;
         hosts.serve(name, serve)?;
     }
@@ -181,7 +183,7 @@ async fn first_cluster_guide_works() -> Result<()> {
     hosts.run("ASHLAR_CONFIG=alice.toml ashlar object mb photos")?;
     hosts.stop("s3")?;
 
-    rotate_cluster_key(&mut hosts, &started).await?;
+    rotate_cluster_key(&mut hosts, &start_commands).await?;
     ensure!(hosts.run(cat)? == content);
 
     let steps = hosts.commands("Add a datanode")?;
@@ -228,11 +230,11 @@ async fn rotate_cluster_key(hosts: &mut DocumentedHosts, nodes: &[(&str, String)
     let [create, on_namenode, for_operator, on_datanode, for_user, status, retire, retire_own] = &steps[..] else {
         bail!("{steps:?}")
     };
-    let public = hosts.run(create)?;
+    let public_key = hosts.run(create)?;
     hosts.run("mkdir old; cp -p C/client.toml C/cluster.key old; ashlar fs mkdir /tmp; ashlar fs chmod 1777 /tmp")?;
     let on_each = async |hosts: &mut DocumentedHosts, role: &str, command: &str| {
         for (name, serve) in nodes.iter().filter(|(name, _)| name.starts_with(role)) {
-            hosts.run_on(name, &command.replace(&format!("{role}1"), name).replace("PUBLIC", public.trim()))?;
+            hosts.run_on(name, &command.replace(&format!("{role}1"), name).replace("PUBLIC", public_key.trim()))?;
             hosts.stop(name)?;
             hosts.serve(name, serve)?;
             hosts.run("ASHLAR_CONFIG=alice.toml ashlar fs put -f file /tmp/file")?;
@@ -242,20 +244,20 @@ async fn rotate_cluster_key(hosts: &mut DocumentedHosts, nodes: &[(&str, String)
     };
     on_each(hosts, "nn", on_namenode).await?;
     hosts.run(for_operator)?;
-    let waiting = hosts.run(&format!("! {status}"))?;
+    let status_output = hosts.run(&format!("! {status}"))?;
     let datanode = format!("datanode dn3 on {} is connected with the old key", hosts.network.address("dn3"));
-    ensure!(waiting.contains(&datanode) && waiting.contains("(uid 1001)"), "{waiting}");
+    ensure!(status_output.contains(&datanode) && status_output.contains("(uid 1001)"), "{status_output}");
     on_each(hosts, "dn", on_datanode).await?;
-    hosts.run(&for_user.replace("PUBLIC", public.trim()))?;
+    hosts.run(&for_user.replace("PUBLIC", public_key.trim()))?;
     hosts.until(status, "accepts the old key").await?;
     on_each(hosts, "nn", retire).await?;
     hosts.run(retire_own)?;
 
-    let refused = hosts.run("! ashlar fs --config old/client.toml ls / 2>&1")?;
-    ensure!(refused.contains("its key has been replaced"), "{refused}");
-    hosts.run(&format!("sed -i 's/^cluster_key.*/cluster_key = \"{}\"/' old/client.toml", public.trim()))?;
-    let refused = hosts.run("! ashlar fs --config old/client.toml ls / 2>&1")?;
-    ensure!(refused.contains("does not know the key"), "{refused}");
+    let output = hosts.run("! ashlar fs --config old/client.toml ls / 2>&1")?;
+    ensure!(output.contains("its key has been replaced"), "{output}");
+    hosts.run(&format!("sed -i 's/^cluster_key.*/cluster_key = \"{}\"/' old/client.toml", public_key.trim()))?;
+    let output = hosts.run("! ashlar fs --config old/client.toml ls / 2>&1")?;
+    ensure!(output.contains("does not know the key"), "{output}");
     Ok(())
 }
 

@@ -41,13 +41,13 @@ async fn until_replicated(cluster: &TestCluster) -> Result<()> {
 }
 
 /// Writes files of a few blocks until `stop` is set, and returns their number.
-async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<u64> {
+async fn write_files(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<u64> {
     let mut files = 0;
     while !stop.load(Ordering::Relaxed) {
         let options = CreateOptions { block_size: Some(BLOCK), parents: true, ..CreateOptions::default() };
         let mut file = client.create(&path(&format!("/w{writer}/{files}")), options).await?;
-        for piece in pattern(writer, files).bytes(0, LENGTH).chunks(100_000) {
-            file.write_all(piece).await?;
+        for chunk in pattern(writer, files).bytes(0, LENGTH).chunks(100_000) {
+            file.write_all(chunk).await?;
         }
         file.close().await?;
         files += 1;
@@ -56,15 +56,15 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<u64
 }
 
 /// Returns the output of `admin job show` for the newest job.
-fn job(cluster: &TestCluster) -> Result<Value> {
+fn newest_job(cluster: &TestCluster) -> Result<Value> {
     let jobs: Value = serde_json::from_str(&cluster.ashlar(&["admin", "job", "ls", "--json"])?)?;
-    let newest = jobs.as_array().and_then(|jobs| jobs.last()).context("a job")?["id"].to_string();
-    Ok(serde_json::from_str(&cluster.ashlar(&["admin", "job", "show", "--json", &newest])?)?)
+    let job_id = jobs.as_array().and_then(|jobs| jobs.last()).context("the job list is empty")?["id"].to_string();
+    Ok(serde_json::from_str(&cluster.ashlar(&["admin", "job", "show", "--json", &job_id])?)?)
 }
 
 /// Returns the blocks that prevent the newest decommission job from finishing.
 fn blocking_blocks(cluster: &TestCluster) -> Result<Vec<Value>> {
-    Ok(job(cluster)?["held"].as_array().context("expected an array")?.clone())
+    Ok(newest_job(cluster)?["held"].as_array().context("expected an array")?.clone())
 }
 
 /// The job lists each blocking block with its file and reason, until the cause is resolved.
@@ -75,23 +75,23 @@ async fn drain_reports_blocking_files_and_reasons() -> Result<()> {
     let client = cluster.client().await?;
     put_all(&client, 3, 1).await?;
     let options = CreateOptions { block_size: Some(BLOCK), replication: Some(3), ..CreateOptions::default() };
-    let mut open = client.create(&path("/open"), options).await?;
-    open.write_all(&pattern(9, 1).bytes(0, 1000)).await?;
-    open.flush().await?;
+    let mut writer = client.create(&path("/open"), options).await?;
+    writer.write_all(&pattern(9, 1).bytes(0, 1000)).await?;
+    writer.flush().await?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", "dn3"])?;
-    let find_path = |held: &[Value], path: &str| held.iter().find(|held| held["path"] == path).cloned();
-    let (closed, unclosed) = until_some("both files are reported", async || {
-        let held = blocking_blocks(&cluster)?;
-        Ok(find_path(&held, "/0").zip(find_path(&held, "/open")))
+    let find_path = |blocks: &[Value], path: &str| blocks.iter().find(|block| block["path"] == path).cloned();
+    let (closed_block, open_block) = until_some("both files are reported", async || {
+        let blocks = blocking_blocks(&cluster)?;
+        Ok(find_path(&blocks, "/0").zip(find_path(&blocks, "/open")))
     })
     .await?;
-    ensure!(closed["reason"] == "no-host" && closed["last"] == false, "{closed}");
-    ensure!(unclosed["reason"] == "written" && unclosed["session"].is_u64(), "{unclosed}");
-    let number = job(&cluster)?["id"].to_string();
-    let output = cluster.ashlar(&["admin", "job", "show", &number])?;
+    ensure!(closed_block["reason"] == "no-host" && closed_block["last"] == false, "{closed_block}");
+    ensure!(open_block["reason"] == "written" && open_block["session"].is_u64(), "{open_block}");
+    let job_id = newest_job(&cluster)?["id"].to_string();
+    let output = cluster.ashlar(&["admin", "job", "show", &job_id])?;
     ensure!(output.contains("/0 (blk_") && output.contains("every host in service has a copy"), "{output}");
     ensure!(output.contains("/open (blk_") && output.contains("being written by session"), "{output}");
-    open.close().await?;
+    writer.close().await?;
     cluster.ashlar(&["fs", "setrep", "2", "/0", "/open"])?;
     until("the datanode is decommissioned", async || Ok(datanode(&cluster, "dn3")?["service"] == "decommissioned"))
         .await?;
@@ -107,24 +107,25 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
             .await?;
     let client = cluster.client().await?;
     let stop = Arc::new(AtomicBool::new(false));
-    let writers: Vec<_> = (0..2).map(|writer| tokio::spawn(write(client.clone(), writer, stop.clone()))).collect();
-    let draining = "dn2";
+    let writers: Vec<_> =
+        (0..2).map(|writer| tokio::spawn(write_files(client.clone(), writer, stop.clone()))).collect();
+    let drained_node = "dn2";
     until("the datanode has some blocks", async || {
-        Ok(datanode(&cluster, draining)?["replicas"].as_u64().is_some_and(|replicas| replicas > 3))
+        Ok(datanode(&cluster, drained_node)?["replicas"].as_u64().is_some_and(|replicas| replicas > 3))
     })
     .await?;
-    let number = datanode(&cluster, draining)?["node"].to_string();
-    cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", draining])?;
-    ensure!(datanode(&cluster, draining)?["service"] == "decommissioning");
+    let node_id = datanode(&cluster, drained_node)?["node"].to_string();
+    cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", drained_node])?;
+    ensure!(datanode(&cluster, drained_node)?["service"] == "decommissioning");
     // The drain completes while the writers continue on other datanodes.
     let cluster = Arc::new(cluster);
-    let waiting = tokio::task::spawn_blocking({
+    let decommission = tokio::task::spawn_blocking({
         let cluster = cluster.clone();
-        move || cluster.ashlar(&["admin", "decommission", "--yes", &number])
+        move || cluster.ashlar(&["admin", "decommission", "--yes", &node_id])
     });
-    let output = waiting.await??;
+    let output = decommission.await??;
     ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
-    ensure!(datanode(&cluster, draining)?["service"] == "decommissioned");
+    ensure!(datanode(&cluster, drained_node)?["service"] == "decommissioned");
     stop.store(true, Ordering::Relaxed);
     let mut files = Vec::new();
     for writer in writers {
@@ -132,7 +133,7 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
     }
     ensure!(files.iter().all(|files| *files > 0), "{files:?}");
     let mut cluster = Arc::into_inner(cluster).context("the cluster is still shared")?;
-    cluster.stop(draining).await?;
+    cluster.stop(drained_node).await?;
     for (writer, files) in (0_u64..).zip(files) {
         for file in 0..files {
             let mut reader = client.open(&path(&format!("/w{writer}/{file}"))).await?;
@@ -140,12 +141,12 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
         }
     }
     until_replicated(&cluster).await?;
-    let dead = until("the datanode is dead and the cluster is healthy", async || {
+    let wait_for_death = until("the datanode is dead and the cluster is healthy", async || {
         let status = status(&cluster)?;
         let counts_as_dead = status["datanodes"]["dead"] != 0;
-        Ok(datanode(&cluster, draining)?["state"] == "dead" && !counts_as_dead && status["health"] == "healthy")
+        Ok(datanode(&cluster, drained_node)?["state"] == "dead" && !counts_as_dead && status["health"] == "healthy")
     });
-    dead.await?;
+    wait_for_death.await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
@@ -167,18 +168,21 @@ async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     let heartbeat_age_ms =
         |cluster: &TestCluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
     until("repair_after has elapsed", async || Ok(heartbeat_age_ms(&cluster)?.is_some_and(|age| age > 6000))).await?;
-    let current = status(&cluster)?;
-    ensure!(current["health"] == "healthy" && current["redundancy"]["under_replicated"] == 0, "{current}");
-    ensure!(current["redundancy"]["pending_copies"] == 0, "{current}");
+    let cluster_status = status(&cluster)?;
+    ensure!(
+        cluster_status["health"] == "healthy" && cluster_status["redundancy"]["under_replicated"] == 0,
+        "{cluster_status}"
+    );
+    ensure!(cluster_status["redundancy"]["pending_copies"] == 0, "{cluster_status}");
     let other_replicas = |cluster: &TestCluster| -> Result<u64> {
         ["dn2", "dn3", "dn4"]
             .iter()
             .map(|host| datanode(cluster, host)?["replicas"].as_u64().context("expected a number"))
             .sum()
     };
-    let before = other_replicas(&cluster)?;
+    let initial_replicas = other_replicas(&cluster)?;
     cluster.ashlar(&["admin", "recommission", "dn1"])?;
-    until("the blocks of dn1 are repaired", async || Ok(other_replicas(&cluster)? > before)).await?;
+    until("the blocks of dn1 are repaired", async || Ok(other_replicas(&cluster)? > initial_replicas)).await?;
     until_replicated(&cluster).await?;
     let output = cluster.ashlar_raw(&["admin", "decommission", "nobody"]);
     ensure!(output.status.code() == Some(1), "an unknown datanode must be rejected");
@@ -210,16 +214,16 @@ async fn drain_completes_when_other_sources_are_dead() -> Result<()> {
     let replica_names = |name: &str| -> Result<Vec<_>> {
         Ok(cluster.replicas(name)?.iter().filter_map(|path| path.file_name().map(ToOwned::to_owned)).collect())
     };
-    let all = ["dn1", "dn2", "dn3", "dn4", "dn5"];
-    let replicas = all.iter().map(|name| replica_names(name)).collect::<Result<Vec<_>>>()?;
+    let datanodes = ["dn1", "dn2", "dn3", "dn4", "dn5"];
+    let replicas = datanodes.iter().map(|name| replica_names(name)).collect::<Result<Vec<_>>>()?;
     let share_block =
-        |(one, other): &(usize, usize)| replicas[*one].iter().any(|replica| replicas[*other].contains(replica));
-    let pairs = (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other)));
+        |(first, second): &(usize, usize)| replicas[*first].iter().any(|replica| replicas[*second].contains(replica));
+    let pairs = (0..datanodes.len()).flat_map(|first| (0..first).map(move |second| (first, second)));
     let (draining, victim) = pairs.into_iter().find(share_block).context("no two datanodes share a block")?;
-    cluster.kill(all[victim])?;
-    let output = cluster.ashlar(&["admin", "decommission", "--yes", all[draining]])?;
+    cluster.kill(datanodes[victim])?;
+    let output = cluster.ashlar(&["admin", "decommission", "--yes", datanodes[draining]])?;
     ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
-    cluster.stop(all[draining]).await?;
+    cluster.stop(datanodes[draining]).await?;
     for file in 0..FILES {
         let mut reader = client.open(&path(&format!("/{file}"))).await?;
         check_content(&mut reader, pattern(9, file), LENGTH as u64).await?;
@@ -236,8 +240,8 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
             .await?;
     let client = cluster.client().await?;
     put_all(&client, 1, 1).await?;
-    let all = ["dn1", "dn2", "dn3", "dn4"];
-    let holder = *all
+    let datanodes = ["dn1", "dn2", "dn3", "dn4"];
+    let holder = *datanodes
         .iter()
         .find(|name| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty()))
         .context("no datanode has a replica")?;
@@ -250,13 +254,13 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
     .await?;
     ensure!(datanode(&cluster, holder)?["service"] == "decommissioning");
     // The block counts as stuck only when the leader no longer expects to copy it from the dead datanode.
-    let held = until_some("the block is reported as stuck", async || {
-        Ok(blocking_blocks(&cluster)?.into_iter().find(|held| held["reason"] == "no-source"))
+    let block = until_some("the block is reported as stuck", async || {
+        Ok(blocking_blocks(&cluster)?.into_iter().find(|block| block["reason"] == "no-source"))
     })
     .await?;
-    let number = &datanode(&cluster, holder)?["node"];
-    ensure!(held["path"] == "/0" && held["silent"][0] == *number, "{held}");
-    ensure!(job(&cluster)?["held_total"].as_u64() > Some(0));
+    let node_id = &datanode(&cluster, holder)?["node"];
+    ensure!(block["path"] == "/0" && block["silent"][0] == *node_id, "{block}");
+    ensure!(newest_job(&cluster)?["held_total"].as_u64() > Some(0));
     cluster.spawn(holder)?;
     until("the datanode is decommissioned", async || Ok(datanode(&cluster, holder)?["service"] == "decommissioned"))
         .await?;

@@ -30,14 +30,14 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
     let client = cluster.client().await?;
     // With three datanodes, each is at some position of every pipeline.
     for (index, victim) in ["dn1", "dn2", "dn3"].into_iter().enumerate() {
-        let (call, when) = STEPS[index];
+        let (call, crash_point) = STEPS[index];
         let calls = if call == "rename" { "rename,renameat,renameat2" } else { call };
         let path = Path::parse(format!("/{call}").as_bytes())?;
         let mut writer = client.create(&path, CreateOptions::default()).await?;
         writer.write(Pattern(index as u64).bytes(0, LENGTH)).await?;
         writer.flush().await?;
         let injection = SyscallFault::inject(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
-        writer.close().await.with_context(|| format!("{victim} dies {when}"))?;
+        writer.close().await.with_context(|| format!("{victim} dies {crash_point}"))?;
         cluster.wait_for_crash(victim).await?;
         drop(injection);
         check_content(&mut client.open(&path).await?, Pattern(index as u64), LENGTH as u64).await?;
@@ -47,7 +47,7 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
             Ok(is_clean && cluster.passes_fsck())
         })
         .await
-        .with_context(|| format!("{victim} died {when}: {:?}", cluster.replicas(victim)))?;
+        .with_context(|| format!("{victim} died {crash_point}: {:?}", cluster.replicas(victim)))?;
     }
     // A single datanode can serve all files.
     cluster.kill("dn1")?;

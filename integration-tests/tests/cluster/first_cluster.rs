@@ -34,9 +34,9 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     ensure!(root.join("dn4/client.toml").exists(), "the host has no client.toml");
 
     // Store a file.
-    let local = tempfile::tempdir()?;
+    let local_dir = tempfile::tempdir()?;
     let content = Pattern(1).bytes(0, 8 << 20);
-    let file = local.path().join("file");
+    let file = local_dir.path().join("file");
     std::fs::write(&file, &content)?;
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", path_str(&file)?, "/file"])?;
     let is_intact =
@@ -54,18 +54,18 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     cluster.spawn("dn5")?;
     until("the new datanode is alive", async || {
         let report = json(&cluster, &["admin", "report", "--json"])?;
-        let new = |node: &Value| node["host"] == "dn5" && node["state"] == "alive" && node["rack"] == "/r2";
-        Ok(report["datanodes"].as_array().context("expected an array")?.iter().any(new))
+        let is_new_datanode = |node: &Value| node["host"] == "dn5" && node["state"] == "alive" && node["rack"] == "/r2";
+        Ok(report["datanodes"].as_array().context("expected an array")?.iter().any(is_new_datanode))
     })
     .await?;
-    let balanced = cluster.ashlar(&["admin", "balance"])?;
-    ensure!(balanced.contains("around the mean"), "{balanced}");
-    let repeated = cluster.ashlar_raw(&add);
-    ensure!(String::from_utf8_lossy(&repeated.stderr).contains("already exists"), "{repeated:?}");
+    let output = cluster.ashlar(&["admin", "balance"])?;
+    ensure!(output.contains("around the mean"), "{output}");
+    let output = cluster.ashlar_raw(&add);
+    ensure!(String::from_utf8_lossy(&output.stderr).contains("already exists"), "{output:?}");
 
     // Drain a datanode, and stop it.
-    let drained = cluster.ashlar(&["admin", "decommission", "--yes", "dn2"])?;
-    ensure!(drained.contains("is decommissioned, and may be stopped"), "{drained}");
+    let output = cluster.ashlar(&["admin", "decommission", "--yes", "dn2"])?;
+    ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
     cluster.stop("dn2").await?;
     ensure!(is_intact(&cluster)?);
 
@@ -76,8 +76,8 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     let listen = format!("{}:8020", host_address(14));
     cluster.ashlar(&["init", path_str(&node_dir)?, "--join", &seed, "--listen", &listen])?;
     cluster.spawn("nn4")?;
-    let added = cluster.ashlar(&["admin", "raft", "add", &listen])?;
-    ensure!(added.contains("namenode 4 votes"), "{added}");
+    let output = cluster.ashlar(&["admin", "raft", "add", &listen])?;
+    ensure!(output.contains("namenode 4 votes"), "{output}");
     cluster.ashlar(&["admin", "raft", "remove", "2"])?;
     cluster.until_healthy().await?;
 
@@ -87,11 +87,11 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
         replicas.extend(cluster.replicas(datanode)?);
     }
     let replica = replicas.into_iter().next().context("no datanode has a replica")?;
-    let damaged = File::options().read(true).write(true).open(&replica)?;
-    let offset = damaged.metadata()?.len() - 100;
+    let replica_file = File::options().read(true).write(true).open(&replica)?;
+    let offset = replica_file.metadata()?.len() - 100;
     let mut byte = [0];
-    damaged.read_exact_at(&mut byte, offset)?;
-    damaged.write_all_at(&[byte[0] ^ 1], offset)?;
+    replica_file.read_exact_at(&mut byte, offset)?;
+    replica_file.write_all_at(&[byte[0] ^ 1], offset)?;
     let scrub = json(&cluster, &["admin", "scrub", "--json"])?;
     ensure!(scrub["bad"] == 1, "{scrub}");
     until("every block is fully replicated", async || {
@@ -103,8 +103,8 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
 
     // The job list shows the completed operations.
     until("all jobs have ended", async || {
-        let done = completed_jobs(&cluster)?;
-        Ok(["balance", "decommission", "scrub"].iter().all(|kind| done.iter().any(|done| done == kind)))
+        let job_kinds = completed_jobs(&cluster)?;
+        Ok(["balance", "decommission", "scrub"].iter().all(|kind| job_kinds.iter().any(|job_kind| job_kind == kind)))
     })
     .await
     .with_context(|| format!("{:?}", cluster.ashlar(&["admin", "job", "ls"])))?;

@@ -29,11 +29,11 @@ async fn fsck_reports_under_replicated_blocks() -> Result<()> {
     client.put(&Path::parse(b"/a/small")?, Pattern(2).bytes(0, 10), options).await?;
 
     let (code, findings, summary) = fsck(&cluster, &[])?;
-    let healthy = json!({
+    let expected_summary = json!({
         "healthy": true, "files": 2, "directories": 3, "blocks": BLOCKS, "bytes": (BLOCKS << 20) + 10,
         "broken": 0, "degraded": 0, "missing": 0, "under_replicated": 0, "corrupt_replicas": 0, "unverified_replicas": 0,
     });
-    assert_eq!((code, findings, &summary), (Some(0), vec![], &healthy));
+    assert_eq!((code, findings, &summary), (Some(0), vec![], &expected_summary));
     let (_, blocks, summary) = fsck(&cluster, &["--blocks", "/a/b"])?;
     assert_eq!((blocks.len() as u64, &summary["directories"]), (BLOCKS, &json!(1)));
     let offsets: Vec<_> = blocks.iter().filter_map(|finding| finding["block"]["offset"].as_u64()).collect();
@@ -54,9 +54,9 @@ async fn fsck_reports_under_replicated_blocks() -> Result<()> {
     cluster.spawn("dn2")?;
     until("fsck passes again", async || Ok(fsck(&cluster, &[])?.0 == Some(0))).await?;
 
-    let missing = cluster.ashlar_raw(&["admin", "fsck", "/nothing"]);
-    assert_eq!(missing.status.code(), Some(1));
-    let stderr = String::from_utf8(missing.stderr)?;
+    let output = cluster.ashlar_raw(&["admin", "fsck", "/nothing"]);
+    assert_eq!(output.status.code(), Some(1));
+    let stderr = String::from_utf8(output.stderr)?;
     assert!(stderr.contains("/nothing"), "{stderr}");
     cluster.finish(&[]).await
 }

@@ -35,7 +35,7 @@ async fn abandoned_put_leaves_no_key_or_data() -> Result<()> {
     let objects = client.objects();
     objects.create_bucket("halves", &Path::parse(b"/halves")?, 0o700).await?;
     let upload = objects.create_upload("halves", b"whole", Vec::new()).await?;
-    let stored = || {
+    let stored_bytes = || {
         let names = cluster.names().into_iter().filter(|name| name.starts_with("dn"));
         names.map(|name| replica_bytes(&cluster.root().join(name))).sum::<Result<u64>>()
     };
@@ -46,9 +46,9 @@ async fn abandoned_put_leaves_no_key_or_data() -> Result<()> {
         object.write(Bytes::from(vec![7; MIB as usize])).await?;
         part.write(Bytes::from(vec![7; MIB as usize])).await?;
     }
-    until("the data is on the disks", async || Ok(stored()? >= 3 * 2 * 18 * MIB)).await?;
+    until("the data is on the disks", async || Ok(stored_bytes()? >= 3 * 2 * 18 * MIB)).await?;
     drop((object, part));
-    until("the data is deleted", async || Ok(stored()? == 0)).await?;
+    until("the data is deleted", async || Ok(stored_bytes()? == 0)).await?;
     let error = objects.head("halves", b"half").await.expect_err("the object must not exist");
     assert_eq!(error.code(), Code::NotFound);
     assert_eq!(objects.parts(&upload, 0, 10).await?.parts, Vec::new());

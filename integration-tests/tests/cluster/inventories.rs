@@ -24,9 +24,9 @@ async fn lost_replicas_are_repaired_and_orphans_removed() -> Result<()> {
     client.put(&path, Pattern(3).bytes(0, (BLOCKS << 20) as usize), options).await?;
 
     let orphan = create_orphan(&cluster, &client).await?;
-    let lost = cluster.replicas("dn2")?;
-    assert!(lost.len() > 5, "dn2 holds {} replicas", lost.len());
-    for replica in &lost {
+    let lost_replicas = cluster.replicas("dn2")?;
+    assert!(lost_replicas.len() > 5, "dn2 holds {} replicas", lost_replicas.len());
+    for replica in &lost_replicas {
         fs::remove_file(replica)?;
     }
     until("every block has three copies on disks", async || Ok(replicas(&cluster)? == COPIES && !orphan.exists()))
@@ -42,19 +42,19 @@ fn replicas(cluster: &TestCluster) -> Result<usize> {
 
 /// Creates an orphan replica on dn1, as on a disk that was offline while the file was deleted, and returns its path.
 async fn create_orphan(cluster: &TestCluster, client: &Client) -> Result<PathBuf> {
-    let before = cluster.replicas("dn1")?;
-    let deleted = Path::parse(b"/gone")?;
-    let mut found = None;
+    let old_replicas = cluster.replicas("dn1")?;
+    let path = Path::parse(b"/gone")?;
+    let mut new_replica = None;
     // Only three of the four datanodes get a replica, so retry until dn1 has one.
-    while found.is_none() {
+    while new_replica.is_none() {
         client
-            .put(&deleted, Pattern(9).bytes(0, 1 << 20), CreateOptions { overwrite: true, ..CreateOptions::default() })
+            .put(&path, Pattern(9).bytes(0, 1 << 20), CreateOptions { overwrite: true, ..CreateOptions::default() })
             .await?;
-        found = cluster.replicas("dn1")?.into_iter().find(|replica| !before.contains(replica));
+        new_replica = cluster.replicas("dn1")?.into_iter().find(|replica| !old_replicas.contains(replica));
     }
-    let replica = found.context("dn1 has no new replica")?;
+    let replica = new_replica.context("dn1 has no new replica")?;
     let bytes = fs::read(&replica)?;
-    client.delete(&deleted, false).await?;
+    client.delete(&path, false).await?;
     // Wait for all deletions, including those of overwritten files, so that later counts are exact.
     until("only the replicas of /kept remain", async || Ok(replicas(cluster)? == COPIES && !replica.exists())).await?;
     fs::write(&replica, bytes)?;

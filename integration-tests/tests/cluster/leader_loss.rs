@@ -5,8 +5,8 @@ use client::CreateOptions;
 use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
-const PIECE: usize = 1 << 20;
-const PIECES: u64 = 48;
+const CHUNK_SIZE: usize = 1 << 20;
+const CHUNK_COUNT: u64 = 48;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_writes_survive_leader_crashes() -> Result<()> {
@@ -18,32 +18,32 @@ async fn reads_and_writes_survive_leader_crashes() -> Result<()> {
     // Small blocks: the writer needs the leader for each of them.
     let options = CreateOptions { block_size: Some(ByteSize::mib(4)), ..CreateOptions::default() };
     let mut writer = client.create(&path, options).await?;
-    let first = cluster.leader().await?;
-    for piece in 0..PIECES {
-        if piece == PIECES / 3 {
-            cluster.kill(&first)?;
+    let first_leader = cluster.leader().await?;
+    for chunk_index in 0..CHUNK_COUNT {
+        if chunk_index == CHUNK_COUNT / 3 {
+            cluster.kill(&first_leader)?;
         }
-        writer.write(pattern.bytes(piece * PIECE as u64, PIECE)).await?;
+        writer.write(pattern.bytes(chunk_index * CHUNK_SIZE as u64, CHUNK_SIZE)).await?;
     }
     let attributes = writer.close().await?;
-    assert_eq!(attributes.length, ByteSize::new(PIECES * PIECE as u64));
+    assert_eq!(attributes.length, ByteSize::new(CHUNK_COUNT * CHUNK_SIZE as u64));
 
-    cluster.spawn(&first)?;
-    let second = cluster.leader().await?;
+    cluster.spawn(&first_leader)?;
+    let second_leader = cluster.leader().await?;
     let mut reader = client.open(&path).await?;
-    let mut content = Vec::with_capacity(PIECES as usize * PIECE);
+    let mut content = Vec::with_capacity(CHUNK_COUNT as usize * CHUNK_SIZE);
     while let Some(chunk) = reader.next_chunk().await? {
-        let before = content.len();
+        let previous_len = content.len();
         content.extend_from_slice(&chunk);
         let middle = content.capacity() / 2;
-        if before < middle && content.len() >= middle {
-            cluster.kill(&second)?;
+        if previous_len < middle && content.len() >= middle {
+            cluster.kill(&second_leader)?;
         }
     }
-    assert!(content == pattern.bytes(0, PIECES as usize * PIECE), "the bytes differ");
+    assert!(content == pattern.bytes(0, CHUNK_COUNT as usize * CHUNK_SIZE), "the bytes differ");
 
-    cluster.spawn(&second)?;
-    check_content(&mut client.open(&path).await?, pattern, PIECES * PIECE as u64).await?;
+    cluster.spawn(&second_leader)?;
+    check_content(&mut client.open(&path).await?, pattern, CHUNK_COUNT * CHUNK_SIZE as u64).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
@@ -59,8 +59,8 @@ async fn acknowledged_files_survive_leader_crash() -> Result<()> {
     for worker in 0..16_u64 {
         let client = client.clone();
         writers.push(tokio::spawn(async move {
-            for number in 0..25 {
-                let path = Path::parse(format!("/w{worker}/f{number}").as_bytes())?;
+            for index in 0..25 {
+                let path = Path::parse(format!("/w{worker}/f{index}").as_bytes())?;
                 let options = CreateOptions { parents: true, ..CreateOptions::default() };
                 client.put(&path, Pattern(worker).bytes(0, 100), options).await?;
             }
@@ -74,8 +74,8 @@ async fn acknowledged_files_survive_leader_crash() -> Result<()> {
     }
     cluster.spawn(&leader)?;
 
-    let root = client.stat(&Path::root()).await?.usage.expect("a directory has usage counters");
-    assert_eq!((root.files, root.directories, root.bytes), (16 * 25, 16, 16 * 25 * 100));
+    let usage = client.stat(&Path::root()).await?.usage.expect("a directory has usage counters");
+    assert_eq!((usage.files, usage.directories, usage.bytes), (16 * 25, 16, 16 * 25 * 100));
     client.close().await?;
     cluster.finish(&[]).await
 }

@@ -22,10 +22,10 @@ async fn resumed_leader_serves_no_stale_reads() -> Result<()> {
     let writer = cluster.client().await?;
     writer.put(&path, Bytes::from_static(b"old"), overwrite()).await?;
 
-    let old = cluster.leader().await?;
-    let others: Vec<String> =
-        cluster.names().into_iter().filter(|name| name.starts_with("nn") && *name != old).collect();
-    let namenodes = others.iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
+    let old_leader = cluster.leader().await?;
+    let followers: Vec<String> =
+        cluster.names().into_iter().filter(|name| name.starts_with("nn") && *name != old_leader).collect();
+    let namenodes = followers.iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
     // These clients have open connections to the old leader, and their reads renew its lease until it is suspended.
     let mut readers = Vec::new();
     for _ in 0..READERS {
@@ -33,7 +33,7 @@ async fn resumed_leader_serves_no_stale_reads() -> Result<()> {
         assert_eq!(content(&client, &path).await?, b"old");
         readers.push(client);
     }
-    cluster.pause(&old)?;
+    cluster.pause(&old_leader)?;
     let new_writer = Client::connect(Config { namenodes, ..Config::default() }).await?;
     new_writer.put(&path, Bytes::from_static(b"new"), overwrite()).await?;
 
@@ -45,7 +45,7 @@ async fn resumed_leader_serves_no_stale_reads() -> Result<()> {
             tokio::spawn(async move { content(&client, &path).await })
         })
         .collect();
-    cluster.resume(&old)?;
+    cluster.resume(&old_leader)?;
     for read in reads {
         assert_eq!(read.await??, b"new");
     }

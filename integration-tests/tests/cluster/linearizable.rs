@@ -156,10 +156,10 @@ impl From<anyhow::Error> for ActionError {
     }
 }
 
-fn outcome(result: Result<(), Error>, refused: &[Code]) -> Result<RegisterOutcome, ActionError> {
+fn outcome(result: Result<(), Error>, refusal_codes: &[Code]) -> Result<RegisterOutcome, ActionError> {
     match result {
         Ok(()) => Ok(RegisterOutcome::Done),
-        Err(error) if refused.contains(&error.code()) => Ok(RegisterOutcome::Refused),
+        Err(error) if refusal_codes.contains(&error.code()) => Ok(RegisterOutcome::Refused),
         Err(error) => Err(error.into()),
     }
 }
@@ -179,27 +179,27 @@ impl RunProgress {
 }
 
 struct RegisterClient {
-    number: usize,
+    id: usize,
     client: Client,
     run: Arc<RunProgress>,
     /// The last value that this worker observed for each key.
-    seen: BTreeMap<String, RegisterValue>,
-    written: u64,
+    last_values: BTreeMap<String, RegisterValue>,
+    write_count: u64,
     history: Vec<RegisterOperation>,
 }
 
 impl RegisterClient {
-    fn new(number: usize, client: Client, run: Arc<RunProgress>) -> Self {
-        Self { number, client, run, seen: BTreeMap::new(), written: 0, history: Vec::new() }
+    fn new(id: usize, client: Client, run: Arc<RunProgress>) -> Self {
+        Self { id, client, run, last_values: BTreeMap::new(), write_count: 0, history: Vec::new() }
     }
 
     fn has_default_timeout(&self) -> bool {
-        self.number < NORMAL_CLIENTS
+        self.id < NORMAL_CLIENTS
     }
 
     async fn work(mut self) -> Result<Vec<RegisterOperation>> {
         let keys = RegisterKey::all();
-        let rng = Pattern(self.number as u64);
+        let rng = Pattern(self.id as u64);
         let mut rolls = (0_u64..).map(|index| {
             let bytes = rng.bytes(index * 8, 8);
             u64::from_le_bytes(bytes[..].try_into().expect("eight bytes"))
@@ -214,9 +214,9 @@ impl RegisterClient {
     }
 
     fn choose(&mut self, key: &RegisterKey, roll: u64) -> RegisterAction {
-        self.written += 1;
-        let value = RegisterValue(self.number as u64 * 1_000_000_000 + self.written);
-        match (roll, self.seen.get(&key.name)) {
+        self.write_count += 1;
+        let value = RegisterValue(self.id as u64 * 1_000_000_000 + self.write_count);
+        match (roll, self.last_values.get(&key.name)) {
             (0, _) if key.path == WritePath::Object => RegisterAction::Remove,
             (0, _) => RegisterAction::Delete,
             (1..=2, _) => RegisterAction::Create(value),
@@ -239,33 +239,33 @@ impl RegisterClient {
             }
             Err(ActionError::Fatal(error)) => return Err(error),
             Err(ActionError::NoReply(error)) => {
-                let expected = !self.has_default_timeout() && matches!(error.kind(), ErrorKind::Retry);
-                ensure!(expected, "client {} at {called:?}..{answered:?}, {action:?}: {error:?}", self.number);
+                let is_expected = !self.has_default_timeout() && matches!(error.kind(), ErrorKind::Retry);
+                ensure!(is_expected, "client {} at {called:?}..{answered:?}, {action:?}: {error:?}", self.id);
                 RegisterOutcome::Unknown
             }
         };
-        let known = match outcome {
-            RegisterOutcome::Found(found) => found,
+        let current_value = match outcome {
+            RegisterOutcome::Found(value) => value,
             RegisterOutcome::Done => action.written(),
             RegisterOutcome::Refused | RegisterOutcome::Failed | RegisterOutcome::Unknown => None,
         };
-        if let Some(value) = known {
-            self.seen.insert(key.name.clone(), value);
+        if let Some(value) = current_value {
+            self.last_values.insert(key.name.clone(), value);
         }
         let key = key.name.clone();
-        let client = self.number;
+        let client = self.id;
         self.history.push(RegisterOperation { key, client, action, outcome, called, answered });
         Ok(())
     }
 }
 
-async fn wait_for_progress(run: &RunProgress, when: &str) -> Result<()> {
-    let before = run.replies.load(Ordering::Relaxed);
-    let description = format!("clients get replies {when}");
+async fn wait_for_progress(run: &RunProgress, phase: &str) -> Result<()> {
+    let initial_replies = run.replies.load(Ordering::Relaxed);
+    let description = format!("clients get replies {phase}");
     until(&description, async || {
         // Stop waiting if a client has failed. Its error is reported when it is joined.
         let is_over = run.is_over.load(Ordering::Relaxed);
-        Ok(is_over || run.replies.load(Ordering::Relaxed) >= before + REPLIES_PER_PHASE)
+        Ok(is_over || run.replies.load(Ordering::Relaxed) >= initial_replies + REPLIES_PER_PHASE)
     })
     .await
 }
@@ -330,11 +330,11 @@ async fn history_is_linearizable_under_leader_faults() -> Result<()> {
 
     let run = RunProgress::new();
     let mut workers = Vec::new();
-    for number in 0..NORMAL_CLIENTS + SHORT_TIMEOUT_CLIENTS {
-        let op_timeout = if number < NORMAL_CLIENTS { Config::default().op_timeout } else { SHORT_TIMEOUT };
-        let read_from = if number % 2 == 0 { ReadFrom::Any } else { ReadFrom::Leader };
+    for id in 0..NORMAL_CLIENTS + SHORT_TIMEOUT_CLIENTS {
+        let op_timeout = if id < NORMAL_CLIENTS { Config::default().op_timeout } else { SHORT_TIMEOUT };
+        let read_from = if id % 2 == 0 { ReadFrom::Any } else { ReadFrom::Leader };
         let config = Config { namenodes: namenodes.clone(), op_timeout, read_from, ..Config::default() };
-        let worker = RegisterClient::new(number, Client::connect(config).await?, run.clone());
+        let worker = RegisterClient::new(id, Client::connect(config).await?, run.clone());
         let run = run.clone();
         workers.push(tokio::spawn(async move {
             let result = worker.work().await;
@@ -372,23 +372,23 @@ fn ensure_variety(history: &[RegisterOperation]) -> Result<()> {
     let count = |has_action: fn(RegisterAction) -> bool, outcome: fn(RegisterOutcome) -> bool| {
         history.iter().filter(|operation| has_action(operation.action) && outcome(operation.outcome)).count()
     };
-    let done = |outcome| outcome == RegisterOutcome::Done;
-    let refused = |outcome| outcome == RegisterOutcome::Refused;
-    let found = |outcome| matches!(outcome, RegisterOutcome::Found(Some(_)));
+    let is_done = |outcome| outcome == RegisterOutcome::Done;
+    let is_refused = |outcome| outcome == RegisterOutcome::Refused;
+    let is_found = |outcome| matches!(outcome, RegisterOutcome::Found(Some(_)));
     let counts = [
-        ("found", count(|action| action == RegisterAction::Read, found)),
+        ("found", count(|action| action == RegisterAction::Read, is_found)),
         (
             "not found",
             count(|action| action == RegisterAction::Read, |outcome| outcome == RegisterOutcome::Found(None)),
         ),
-        ("put", count(|action| matches!(action, RegisterAction::Put(_)), done)),
-        ("created", count(|action| matches!(action, RegisterAction::Create(_)), done)),
-        ("not created", count(|action| matches!(action, RegisterAction::Create(_)), refused)),
-        ("deleted", count(|action| action == RegisterAction::Delete, done)),
-        ("removed", count(|action| action == RegisterAction::Remove, done)),
-        ("not deleted", count(|action| action == RegisterAction::Delete, refused)),
-        ("replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), done)),
-        ("not replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), refused)),
+        ("put", count(|action| matches!(action, RegisterAction::Put(_)), is_done)),
+        ("created", count(|action| matches!(action, RegisterAction::Create(_)), is_done)),
+        ("not created", count(|action| matches!(action, RegisterAction::Create(_)), is_refused)),
+        ("deleted", count(|action| action == RegisterAction::Delete, is_done)),
+        ("removed", count(|action| action == RegisterAction::Remove, is_done)),
+        ("not deleted", count(|action| action == RegisterAction::Delete, is_refused)),
+        ("replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), is_done)),
+        ("not replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), is_refused)),
     ];
     ensure!(
         counts.iter().all(|(_, count)| *count > 0),

@@ -72,24 +72,24 @@ async fn other_users_access_files_but_cannot_administer() -> Result<()> {
     }
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
-    let shared = SharedBinary::new()?;
+    let program = SharedBinary::new()?;
     let namenode = cluster.address("nn1")?;
     cluster.ashlar(&["fs", "chmod", "1777", "/"])?;
-    let local = shared.directory.path().join("text");
-    fs::write(&local, "of bob\n".repeat(10_000))?;
-    let local = local.to_str().context("path is not UTF-8")?;
+    let local_file = program.directory.path().join("text");
+    fs::write(&local_file, "sample text\n".repeat(10_000))?;
+    let local_file = local_file.to_str().context("path is not UTF-8")?;
 
-    shared.run_ok(BOB, &namenode, &["fs", "put", local, "/bob"])?;
-    ensure!(shared.run_ok(BOB, &namenode, &["fs", "cat", "/bob"])?.starts_with("of bob\n"));
+    program.run_ok(BOB, &namenode, &["fs", "put", local_file, "/bob"])?;
+    ensure!(program.run_ok(BOB, &namenode, &["fs", "cat", "/bob"])?.starts_with("sample text\n"));
     ensure!(cluster.ashlar(&["fs", "stat", "--json", "/bob"])?.contains("\"uid\":3002"));
-    shared.run_ok(BOB, &namenode, &["fs", "setrep", "--wait", "1", "/bob"])?;
-    shared.run_ok(BOB, &namenode, &["admin", "status"])?;
+    program.run_ok(BOB, &namenode, &["fs", "setrep", "--wait", "1", "/bob"])?;
+    program.run_ok(BOB, &namenode, &["admin", "status"])?;
 
-    shared.check_refused(BOB, &namenode, &["admin", "scrub"], "add \"3002\" to trusted_users")?;
-    shared.check_refused(BOB, &namenode, &["admin", "fsck", "/"], "uid 3002 is not its owner")?;
-    let config = shared.directory.path().join("client.toml");
+    program.check_refused(BOB, &namenode, &["admin", "scrub"], "add \"3002\" to trusted_users")?;
+    program.check_refused(BOB, &namenode, &["admin", "fsck", "/"], "uid 3002 is not its owner")?;
+    let config = program.directory.path().join("client.toml");
     fs::copy(cluster.root().join("client.toml"), &config)?;
-    let mut impostor = shared.command(BOB);
+    let mut impostor = program.command(BOB);
     impostor.env("ASHLAR_CONFIG", config).env("ASHLAR_CLIENT__USER__UID", "0").env("ASHLAR_CLIENT__USER__GID", "0");
     let output = impostor.args(["fs", "rm", "-y", "/bob"]).output()?;
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -102,9 +102,9 @@ async fn ordinary_user_can_own_shared_cluster() -> Result<()> {
     if skipped("ordinary_user_can_own_shared_cluster", &[no_other_users_here()]) {
         return Ok(());
     }
-    let shared = SharedBinary::new()?;
-    let directory = shared.create_home(ANN)?.join("cluster");
-    let mut quickstart = shared.command(ANN);
+    let program = SharedBinary::new()?;
+    let directory = program.create_home(ANN)?.join("cluster");
+    let mut quickstart = program.command(ANN);
     quickstart
         .args(["quickstart", "--namenodes", "1", "--datanodes", "1", "--s3", "127.0.0.1:0", "--dir"])
         .arg(&directory);
@@ -114,12 +114,12 @@ async fn ordinary_user_can_own_shared_cluster() -> Result<()> {
     ensure!(is_ready, "quickstart exited before it was ready");
     let namenode = namenode_address(&directory)?;
 
-    shared.run_ok(ANN, &namenode, &["admin", "scrub"])?;
-    shared.run_ok(ANN, &namenode, &["fs", "mkdir", "/shared"])?;
-    shared.run_ok(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
-    shared.run_ok(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
-    shared.check_refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
-    shared.check_refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
+    program.run_ok(ANN, &namenode, &["admin", "scrub"])?;
+    program.run_ok(ANN, &namenode, &["fs", "mkdir", "/shared"])?;
+    program.run_ok(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
+    program.run_ok(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
+    program.check_refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
+    program.check_refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
 
     kill_process(Pid::from_raw(i32::try_from(quickstart.id())?).context("invalid pid")?, Signal::INT)?;
     until("quickstart stops", async || Ok(quickstart.try_wait()?.is_some())).await?;

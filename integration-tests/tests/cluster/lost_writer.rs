@@ -11,7 +11,7 @@ use types::{Code, Path};
 
 const PATTERN: Pattern = Pattern(11);
 const INITIAL_LENGTH: u64 = 100_000;
-/// The number of bytes sent to the lost writer, which reads them in pieces of 1 MiB.
+/// The number of bytes sent to the lost writer, which reads them in chunks of 1 MiB.
 const APPENDED_LENGTH: u64 = 8 << 20;
 
 fn options() -> ClusterOptions {
@@ -26,7 +26,7 @@ fn path() -> Result<Path> {
 }
 
 /// Starts a process that appends to a file, and waits until it is in the middle of a block.
-async fn lost_writer(cluster: &TestCluster, client: &Client) -> Result<(Child, ChildStdin)> {
+async fn spawn_writer(cluster: &TestCluster, client: &Client) -> Result<(Child, ChildStdin)> {
     client.put(&path()?, PATTERN.bytes(0, INITIAL_LENGTH as usize), CreateOptions::default()).await?;
     let mut writer =
         cluster.command().args(["fs", "append", "-", "/log"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
@@ -51,38 +51,42 @@ fn has_open_replica(directory: &std::path::Path) -> Result<bool> {
     Ok(false)
 }
 
-/// Takes over the file once its lease has passed the soft limit, appends `more` bytes, and returns the new length.
-async fn take_over(client: &Client, more: u64) -> Result<u64> {
-    let mut opened = None;
+/// Takes over the file once its lease has passed the soft limit, appends `extra_len` bytes, and returns the new length.
+async fn take_over(client: &Client, extra_len: u64) -> Result<u64> {
+    let mut new_writer = None;
     until("the file is taken over", async || match client.append(&path()?, AppendOptions::default()).await {
         Ok(writer) => {
-            opened = Some(writer);
+            new_writer = Some(writer);
             Ok(true)
         }
         Err(error) if error.code() == Code::LeaseHeld => Ok(false),
         Err(error) => Err(error.into()),
     })
     .await?;
-    let mut writer = opened.context("the file was not opened")?;
-    let recovered = writer.position();
+    let mut writer = new_writer.context("the file was not opened")?;
+    let recovered_len = writer.position();
     ensure!(
-        (INITIAL_LENGTH..=INITIAL_LENGTH + APPENDED_LENGTH).contains(&recovered),
-        "unexpected recovered length {recovered}"
+        (INITIAL_LENGTH..=INITIAL_LENGTH + APPENDED_LENGTH).contains(&recovered_len),
+        "unexpected recovered length {recovered_len}"
     );
-    let start = recovered / 8 * 8;
+    let start = recovered_len / 8 * 8;
     writer
-        .write(PATTERN.bytes(start, (recovered - start + more) as usize).slice((recovered - start) as usize..))
+        .write(
+            PATTERN
+                .bytes(start, (recovered_len - start + extra_len) as usize)
+                .slice((recovered_len - start) as usize..),
+        )
         .await?;
     let attributes = writer.close().await?;
-    ensure!(attributes.length.get() == recovered + more, "{} after {recovered}", attributes.length);
-    Ok(recovered + more)
+    ensure!(attributes.length.get() == recovered_len + extra_len, "{} after {recovered_len}", attributes.length);
+    Ok(recovered_len + extra_len)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_writer_is_taken_over_mid_block() -> Result<()> {
     let cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
-    let (mut writer, stdin) = lost_writer(&cluster, &client).await?;
+    let (mut writer, stdin) = spawn_writer(&cluster, &client).await?;
     writer.kill()?;
     writer.wait()?;
     drop(stdin);
@@ -95,7 +99,7 @@ async fn killed_writer_is_taken_over_mid_block() -> Result<()> {
 async fn suspended_writer_is_fenced_after_takeover() -> Result<()> {
     let mut cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
-    let (zombie, mut stdin) = lost_writer(&cluster, &client).await?;
+    let (zombie, mut stdin) = spawn_writer(&cluster, &client).await?;
     let signal = |name: &str| -> Result<()> {
         ensure!(Command::new("kill").args([name, &zombie.id().to_string()]).status()?.success(), "kill {name}");
         Ok(())
@@ -124,9 +128,9 @@ async fn write_survives_two_datanode_crashes_in_one_block() -> Result<()> {
     let mut cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
     let mut writer = client.create(&path()?, CreateOptions::default()).await?;
-    const PIECE: usize = 1 << 20;
-    for piece in 0..48_u64 {
-        match piece {
+    const CHUNK_SIZE: usize = 1 << 20;
+    for chunk_index in 0..48_u64 {
+        match chunk_index {
             10 => cluster.kill("dn2")?,
             // The write must complete with two live datanodes.
             20 => {
@@ -135,12 +139,12 @@ async fn write_survives_two_datanode_crashes_in_one_block() -> Result<()> {
             }
             _ => {}
         }
-        writer.write(PATTERN.bytes(piece * PIECE as u64, PIECE)).await?;
+        writer.write(PATTERN.bytes(chunk_index * CHUNK_SIZE as u64, CHUNK_SIZE)).await?;
     }
     // The close waits for a repair. If that stalls, only the server logs show why.
     let log = |name: &String| format!("{name}:\n{}", cluster.log_of(name));
     writer.close().await.with_context(|| cluster.names().iter().map(log).collect::<String>())?;
-    check_content(&mut client.open(&path()?).await?, PATTERN, 48 * PIECE as u64).await?;
+    check_content(&mut client.open(&path()?).await?, PATTERN, 48 * CHUNK_SIZE as u64).await?;
     cluster.finish(&[]).await
 }
 

@@ -37,30 +37,30 @@ fn sources(directory: &str) -> Result<Vec<(String, String)>> {
         let path = entry?.into_path();
         let name = path.strip_prefix(&root)?.display().to_string();
         if path.extension().is_some_and(|extension| extension == "rs") && !name.contains("tests") {
-            files.push((name, before(&fs::read_to_string(path)?, "\nmod tests {").to_owned()));
+            files.push((name, text_before(&fs::read_to_string(path)?, "\nmod tests {").to_owned()));
         }
     }
     Ok(files)
 }
 
-fn before<'a>(text: &'a str, end: &str) -> &'a str {
+fn text_before<'a>(text: &'a str, end: &str) -> &'a str {
     text.split_once(end).map_or(text, |(head, _)| head)
 }
 
 /// Returns the text from the first `start` to the next `end`, or to the end of the text.
-fn between<'a>(text: &'a str, start: &str, end: &str) -> Result<&'a str> {
+fn text_between<'a>(text: &'a str, start: &str, end: &str) -> Result<&'a str> {
     let (_, rest) = text.split_once(start).with_context(|| format!("{start:?} not found"))?;
-    Ok(before(rest, end))
+    Ok(text_before(rest, end))
 }
 
 /// Returns the parts of a text that are enclosed in `quote`.
-fn quoted(text: &str, quote: char) -> impl Iterator<Item = &str> {
+fn quoted_spans(text: &str, quote: char) -> impl Iterator<Item = &str> {
     text.split(quote).skip(1).step_by(2)
 }
 
 /// Returns the code spans in the first column of all tables in a text.
 fn row_names(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().filter_map(|line| line.strip_prefix("| ")).flat_map(|row| quoted(before(row, " |"), '`'))
+    text.lines().filter_map(|line| line.strip_prefix("| ")).flat_map(|row| quoted_spans(text_before(row, " |"), '`'))
 }
 
 fn names<'a>(items: impl Iterator<Item = &'a str>) -> Names {
@@ -69,12 +69,12 @@ fn names<'a>(items: impl Iterator<Item = &'a str>) -> Names {
 
 /// Returns the variants of an enum, each followed by its stored number if it has one.
 fn variants(source: &str, name: &str) -> Result<Names> {
-    let body = between(source, &format!("enum {name} {{"), "\n}")?;
+    let body = text_between(source, &format!("enum {name} {{"), "\n}")?;
     let mut variants = Names::new();
     let mut number = None;
     for line in body.lines().filter_map(|line| line.strip_prefix("    ")) {
         if let Some(attribute) = line.strip_prefix("#[n(") {
-            number = Some(before(attribute, ")"));
+            number = Some(text_before(attribute, ")"));
         } else if line.starts_with(char::is_uppercase) {
             let variant: String = line.chars().take_while(char::is_ascii_alphanumeric).collect();
             variants.insert(match number.take() {
@@ -90,8 +90,8 @@ fn variants(source: &str, name: &str) -> Result<Names> {
 fn fields(path: &str, member: &str) -> Result<Names> {
     let source = read(path)?;
     let mut structs = source.split(" struct ").skip(1).map(|rest| {
-        let lines = before(rest, "\n}").lines().filter(|line| line.starts_with("    pub"));
-        names(lines.filter_map(|line| before(line, ":").rsplit(' ').next()))
+        let lines = text_before(rest, "\n}").lines().filter(|line| line.starts_with("    pub"));
+        names(lines.filter_map(|line| text_before(line, ":").rsplit(' ').next()))
     });
     structs.find(|fields| fields.contains(member)).with_context(|| format!("{path} has no field {member}"))
 }
@@ -122,14 +122,14 @@ fn registered_metrics() -> Result<Names> {
             for (_, code) in sources(directory)? {
                 let calls = code.split(".register(").skip(1).chain(code.split(".encode_descriptor(").skip(1));
                 let literals = calls.filter_map(|arguments| arguments.trim_start().strip_prefix('"'));
-                metrics.extend(literals.map(|literal| format!("{prefix}_{}", before(literal, "\""))));
+                metrics.extend(literals.map(|literal| format!("{prefix}_{}", text_before(literal, "\""))));
             }
         }
     }
     // The names of the health metrics are formatted with their subject.
     for (_, code) in sources("gateways/web/src")? {
         for template in code.split("format!(\"ashlar_{").skip(1) {
-            let suffix = between(template, "}", "\"")?;
+            let suffix = text_between(template, "}", "\"")?;
             metrics.extend(["cluster", "datanode"].map(|subject| format!("ashlar_{subject}{suffix}")));
         }
     }
@@ -141,13 +141,13 @@ fn manual_lists_every_metric() -> Result<()> {
     let page = read("docs/operations/monitoring.md")?;
     let mut documented = Names::new();
     let mut role = "";
-    for span in row_names(between(&page, "## Metrics\n", "\n## ")?) {
+    for span in row_names(text_between(&page, "## Metrics\n", "\n## ")?) {
         // The encoder appends `_total` to the registered name of a counter.
-        let name = before(span, "{").trim_end_matches("_total");
+        let name = text_before(span, "{").trim_end_matches("_total");
         if let Some(suffix) = name.strip_prefix("..") {
             documented.insert(format!("ashlar_{role}{suffix}"));
         } else {
-            role = between(name, "ashlar_", "_")?;
+            role = text_between(name, "ashlar_", "_")?;
             documented.insert(name.to_owned());
         }
     }
@@ -159,13 +159,13 @@ fn manual_lists_every_cause() -> Result<()> {
     let source = read("client/src/health/finding.rs")?;
     let declared = variants(&source, "Cause")?.iter().map(|variant| kebab_case(variant)).collect();
     let page = read("docs/operations/cli-json.md")?;
-    compare(&names(quoted(between(&page, "| area | causes |", "\n\n")?, '`')), &declared)
+    compare(&names(quoted_spans(text_between(&page, "| area | causes |", "\n\n")?, '`')), &declared)
 }
 
 #[test]
 fn runbook_has_a_section_for_every_cause() -> Result<()> {
     let source = read("client/src/health/finding.rs")?;
-    let mut expected = names(quoted(between(&source, "fn name(", "\n    }")?, '"'));
+    let mut expected = names(quoted_spans(text_between(&source, "fn name(", "\n    }")?, '"'));
     // These sections describe special cases of a cause, or an error that is not a finding.
     let special_cases = [
         "stuck journal",
@@ -183,10 +183,10 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
 #[test]
 fn manual_lists_every_exit_code() -> Result<()> {
     let source = read("cli/src/base/exit.rs")?;
-    let arms = between(&source, "fn code(", "\n    }")?.split("=> ").skip(1);
+    let arms = text_between(&source, "fn code(", "\n    }")?.split("=> ").skip(1);
     let page = read("docs/operations/cli.md")?;
-    let rows = between(&page, "| code | meaning |", "\n\n")?.lines().filter_map(|line| line.strip_prefix("| "));
-    compare(&names(rows.map(|row| before(row, " "))), &names(arms.map(|arm| before(arm, ","))))
+    let rows = text_between(&page, "| code | meaning |", "\n\n")?.lines().filter_map(|line| line.strip_prefix("| "));
+    compare(&names(rows.map(|row| text_before(row, " "))), &names(arms.map(|arm| text_before(arm, ","))))
 }
 
 #[test]
@@ -195,19 +195,19 @@ fn manual_lists_every_command_that_exits_with_3() -> Result<()> {
     for (path, code) in sources("cli/src")? {
         if code.contains("::Unhealthy") && !path.starts_with("base/") {
             // Modules are named after their commands; only `prepare` is nested in another one.
-            let module = before(&path, ".").trim_start_matches("init/").trim_end_matches("/mod").replace('_', "-");
+            let module = text_before(&path, ".").trim_start_matches("init/").trim_end_matches("/mod").replace('_', "-");
             declared.insert(module.split('/').take(2).collect::<Vec<_>>().join(" "));
         }
     }
     let page = read("docs/operations/cli.md")?;
-    let commands = row_names(between(&page, "| exits with 3 if |", "\n\n")?);
+    let commands = row_names(text_between(&page, "| exits with 3 if |", "\n\n")?);
     compare(&commands.map(|command| command.split(' ').take(2).collect::<Vec<_>>().join(" ")).collect(), &declared)
 }
 
 #[test]
 fn manual_lists_every_shared_setting() -> Result<()> {
     let page = read("docs/operations/configuration.md")?;
-    let keys = |heading| between(&page, heading, "\n## ").map(|section| names(row_names(section)));
+    let keys = |heading| text_between(&page, heading, "\n## ").map(|section| names(row_names(section)));
     compare(&keys("## `[http]`")?, &fields("gateways/web/src/settings.rs", "listen")?)?;
     compare(&keys("## `[log]`")?, &fields("cli/src/config/mod.rs", "level")?)?;
     compare(&keys("## `[credentials]`")?, &fields("client-config/src/credentials.rs", "key_file")?)?;
@@ -219,18 +219,18 @@ fn manual_lists_every_shared_setting() -> Result<()> {
 #[test]
 fn manual_lists_every_background_task() -> Result<()> {
     let source = read("namespace/src/model/background_task.rs")?;
-    let declared = names(quoted(between(&source, "fn name(", "\n    }")?, '"'));
+    let declared = names(quoted_spans(text_between(&source, "fn name(", "\n    }")?, '"'));
     let page = read("docs/operations/cli-admin.md")?;
-    compare(&names(quoted(between(&page, "*background tasks*:", ".")?, '`')), &declared)
+    compare(&names(quoted_spans(text_between(&page, "*background tasks*:", ".")?, '`')), &declared)
 }
 
 #[test]
 fn log_format_lists_every_variant() -> Result<()> {
     let page = read("docs/formats/log.md")?;
-    for row in between(&page, "| variants |\n|---|---|---|\n", "\n\n")?.lines() {
-        let name = between(row, "`", "`")?;
-        let source = read(between(row, "(../../", ")")?)?;
-        let documented = names(between(row, "` | ", " |")?.split(", "));
+    for row in text_between(&page, "| variants |\n|---|---|---|\n", "\n\n")?.lines() {
+        let name = text_between(row, "`", "`")?;
+        let source = read(text_between(row, "(../../", ")")?)?;
+        let documented = names(text_between(row, "` | ", " |")?.split(", "));
         compare(&documented, &variants(&source, name)?).with_context(|| name.to_owned())?;
     }
     Ok(())
@@ -241,6 +241,6 @@ fn state_format_lists_every_job_plan() -> Result<()> {
     let source = read("namespace/src/model/job.rs")?;
     let declared = variants(&source, "JobPlan")?.iter().map(|variant| kebab_case(variant).replace('-', " ")).collect();
     let page = read("docs/formats/state.md")?;
-    let plans = between(&page, "| `plan` | variant ", " |")?.split("`, ").filter_map(|plan| plan.split_once(": "));
-    compare(&plans.map(|(number, plan)| format!("{} {number}", before(plan, " `"))).collect(), &declared)
+    let plans = text_between(&page, "| `plan` | variant ", " |")?.split("`, ").filter_map(|plan| plan.split_once(": "));
+    compare(&plans.map(|(number, plan)| format!("{} {number}", text_before(plan, " `"))).collect(), &declared)
 }

@@ -8,19 +8,20 @@ use serde_json::Value;
 
 fn members(cluster: &TestCluster) -> Result<Vec<Value>> {
     let status: Value = serde_json::from_str(&cluster.ashlar(&["admin", "raft", "status", "--json"])?)?;
-    Ok(status["members"].as_array().context("a list of members")?.clone())
+    Ok(status["members"].as_array().context("the status has no member list")?.clone())
 }
 
 fn voters(cluster: &TestCluster) -> Result<Vec<u64>> {
-    let voting = members(cluster)?.into_iter().filter(|member| member["voter"] == true);
-    Ok(voting.filter_map(|member| member["node"].as_u64()).collect())
+    let voters = members(cluster)?.into_iter().filter(|member| member["voter"] == true);
+    Ok(voters.filter_map(|member| member["node"].as_u64()).collect())
 }
 
 /// Initializes and starts an additional namenode, and returns its name and address.
 fn join(cluster: &mut TestCluster) -> Result<(String, String)> {
     let root = cluster.root();
-    let seed = members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("a live member")?;
-    let seed = seed["address"].as_str().context("an address")?.to_owned();
+    let seed =
+        members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("no member is reachable")?;
+    let seed = seed["address"].as_str().context("the member has no address")?.to_owned();
     let output = cluster.ashlar(&["init", root.to_str().context("path is not UTF-8")?, "--join", &seed])?;
     let address =
         output.lines().find_map(|line| line.trim().strip_prefix("ashlar admin raft add ")).context(output.clone())?;
@@ -54,8 +55,8 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
     command.args(["-c", script]).arg(integration_tests::binary()).arg(&content);
     command.env("ASHLAR_CONFIG", cluster.root().join("client.toml"));
     let mut load = command.spawn()?;
-    let added = cluster.ashlar(&["admin", "raft", "add", &address])?;
-    ensure!(added.contains("namenode 4 votes"), "{added}");
+    let output = cluster.ashlar(&["admin", "raft", "add", &address])?;
+    ensure!(output.contains("namenode 4 votes"), "{output}");
     cluster.ashlar(&["admin", "raft", "remove", "2"])?;
     ensure!(voters(&cluster)? == [1, 3, 4], "{:?}", members(&cluster)?);
     let status = load.wait()?;
@@ -63,8 +64,8 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
     cluster.until_healthy().await?;
 
     // The new member restarts from its own disk, and is needed for the majority.
-    let unknown = cluster.ashlar_raw(&["admin", "raft", "remove", "9"]);
-    ensure!(String::from_utf8_lossy(&unknown.stderr).contains("node 9 is not a member"), "{unknown:?}");
+    let output = cluster.ashlar_raw(&["admin", "raft", "remove", "9"]);
+    ensure!(String::from_utf8_lossy(&output.stderr).contains("node 9 is not a member"), "{output:?}");
     cluster.kill("nn3")?;
     cluster.kill("nn4")?;
     cluster.spawn("nn4")?;
@@ -82,8 +83,8 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
 async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     cluster.ashlar(&["fs", "mkdir", "/kept"])?;
-    let compacted = cluster.ashlar(&["admin", "raft", "snapshot"])?;
-    ensure!(compacted.lines().count() == 3, "{compacted}");
+    let output = cluster.ashlar(&["admin", "raft", "snapshot"])?;
+    ensure!(output.lines().count() == 3, "{output}");
     for _ in 0..2 {
         let (_, address) = join(&mut cluster)?;
         cluster.ashlar(&["admin", "raft", "add", &address])?;
@@ -91,14 +92,14 @@ async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
     ensure!(voters(&cluster)? == [1, 2, 3, 4, 5]);
     let leader = cluster.leader().await?;
     let leader = leader.trim_start_matches("nn").to_owned();
-    let other = if leader == "3" { "2" } else { "3" };
-    for removed in [leader.as_str(), other] {
-        cluster.ashlar(&["admin", "raft", "remove", removed])?;
-        cluster.wait_for_crash(&format!("nn{removed}")).await?;
+    let follower = if leader == "3" { "2" } else { "3" };
+    for node_id in [leader.as_str(), follower] {
+        cluster.ashlar(&["admin", "raft", "remove", node_id])?;
+        cluster.wait_for_crash(&format!("nn{node_id}")).await?;
     }
-    let remaining: Vec<u64> =
-        (1..=5).filter(|node| ![leader.as_str(), other].contains(&node.to_string().as_str())).collect();
-    ensure!(voters(&cluster)? == remaining, "{:?}", members(&cluster)?);
+    let expected_voters: Vec<u64> =
+        (1..=5).filter(|node| ![leader.as_str(), follower].contains(&node.to_string().as_str())).collect();
+    ensure!(voters(&cluster)? == expected_voters, "{:?}", members(&cluster)?);
     cluster.ashlar(&["fs", "stat", "/kept"])?;
     cluster.ashlar(&["fs", "mkdir", "/more"])?;
     cluster.until_healthy().await?;
@@ -136,7 +137,7 @@ fn datanode_state(cluster: &TestCluster, namenode: &str, datanode: &str) -> Resu
     let output = cluster.ashlar_raw(&["admin", "report", "--json", "--cluster", namenode]);
     // The report may fail while there is no leader.
     let Ok(report) = serde_json::from_slice::<Value>(&output.stdout) else { return Ok(None) };
-    let datanodes = report["datanodes"].as_array().context("a list of datanodes")?;
+    let datanodes = report["datanodes"].as_array().context("the report has no datanode list")?;
     let node = datanodes.iter().find(|node| node["host"] == datanode);
     Ok(node.and_then(|node| node["state"].as_str()).map(str::to_owned))
 }
@@ -150,16 +151,18 @@ async fn datanodes_discover_new_namenodes() -> Result<()> {
         let (_, address) = join(&mut cluster)?;
         cluster.ashlar(&["admin", "raft", "add", &address])?;
     }
-    let second = cluster.address("nn2")?;
+    let nn2_address = cluster.address("nn2")?;
     let restart = async |cluster: &mut TestCluster| -> Result<()> {
         cluster.kill("dn1")?;
         until("the outage is detected", async || {
-            Ok(datanode_state(cluster, &second, "dn1")?.is_some_and(|state| state != "alive"))
+            Ok(datanode_state(cluster, &nn2_address, "dn1")?.is_some_and(|state| state != "alive"))
         })
         .await?;
         cluster.spawn("dn1")?;
-        until("dn1 is alive again", async || Ok(datanode_state(cluster, &second, "dn1")?.as_deref() == Some("alive")))
-            .await
+        until("dn1 is alive again", async || {
+            Ok(datanode_state(cluster, &nn2_address, "dn1")?.as_deref() == Some("alive"))
+        })
+        .await
     };
     cluster.ashlar(&["admin", "raft", "transfer", "2"])?;
     restart(&mut cluster).await.context("with the configured namenode as a follower")?;

@@ -29,7 +29,7 @@ fn has_token(frames: &[u8]) -> Result<bool> {
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a command on the host `client` with the configuration file of a user, if any.
-fn as_user(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&str]) -> Result<Output> {
+fn run_as_user(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&str]) -> Result<Output> {
     let mut command = network.command("client", binary());
     command.args(arguments).env_remove("ASHLAR_CONFIG").env_remove("ASHLAR_CLUSTER");
     Ok(command.envs(file.map(|file| ("ASHLAR_CONFIG", file))).output()?)
@@ -38,10 +38,10 @@ fn as_user(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&str]) ->
 /// Checks that a command fails promptly and reports `reason`.
 fn check_refused(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&str], reason: &str) -> Result<()> {
     let started = Instant::now();
-    let output = as_user(network, file, arguments)?;
-    let printed = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    let output = run_as_user(network, file, arguments)?;
+    let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
     ensure!(
-        !output.status.success() && printed.contains(reason),
+        !output.status.success() && text.contains(reason),
         "{arguments:?}, which should report {reason:?}: {output:?}"
     );
     ensure!(started.elapsed() < REFUSAL_TIMEOUT, "{arguments:?} took {:?}", started.elapsed());
@@ -80,9 +80,9 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
     let cluster = TestCluster::start(options.fast_repair()).await?;
 
     let content = LINE.repeat((2 << 20) / LINE.len());
-    let local = tempfile::tempdir()?;
+    let local_dir = tempfile::tempdir()?;
     let file = format!("/{NAME}");
-    let source = local.path().join("source");
+    let source = local_dir.path().join("source");
     std::fs::write(&source, &content)?;
     let source = source.to_str().expect("path is UTF-8");
     let is_intact = |file: &str| cluster.ashlar_raw(&["fs", "cat", file]).stdout == content.as_bytes();
@@ -110,9 +110,9 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
 
     for host in [cluster.leader().await?, "dn2".to_owned()] {
         network.unplug(&host)?;
-        let other = format!("/without-{host}");
-        cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &other])?;
-        ensure!(is_intact(&file) && is_intact(&other), "without {host} the content differs");
+        let new_file = format!("/without-{host}");
+        cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &new_file])?;
+        ensure!(is_intact(&file) && is_intact(&new_file), "without {host} the content differs");
         network.plug_in(&host)?;
     }
     // Asymmetric partitions: a host can send but not receive, or it accepts no connections.
@@ -133,8 +133,8 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         network.block(to, &format!("ip saddr {} tcp dport {port}", network.address(from)))?;
         let target = format!("{}:{port}", network.address(to));
         until(&format!("the doctor finds that {target} {finding}"), async || {
-            let printed = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
-            Ok(printed.lines().any(|line| line.contains(&target) && line.contains(finding)))
+            let report = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
+            Ok(report.lines().any(|line| line.contains(&target) && line.contains(finding)))
         })
         .await?;
         network.unblock(to)?;
@@ -169,9 +169,9 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     let error = join(&mut cluster, &network, "dn2", &invitation).expect_err("the datanode exists");
     ensure!(error.to_string().contains("already exists"), "{error}");
 
-    let local = tempfile::tempdir()?;
-    let file = local.path().join("alice.toml");
-    let source = local.path().join("source");
+    let local_dir = tempfile::tempdir()?;
+    let file = local_dir.path().join("alice.toml");
+    let source = local_dir.path().join("source");
     std::fs::write(&source, LINE)?;
     let text = |path: &Path| path.to_str().expect("path is UTF-8").to_owned();
     cluster.ashlar(&["fs", "mkdir", "/home"])?;
@@ -180,30 +180,30 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     let key =
         cluster.ashlar(&["admin", "key", "create", "--user", "alice", "--client-file", &text(&file), "--json"])?;
     let key: Value = serde_json::from_str(&key)?;
-    let put = as_user(&network, Some(&file), &["fs", "put", &text(&source), "/home/plans"])?;
+    let put = run_as_user(&network, Some(&file), &["fs", "put", &text(&source), "/home/plans"])?;
     ensure!(put.status.success(), "{put:?}");
-    let owner: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/home/plans"])?)?;
-    ensure!(owner[0]["uid"] == 1001, "{owner}");
+    let stat: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/home/plans"])?)?;
+    ensure!(stat[0]["uid"] == 1001, "{stat}");
     check_refused(&network, Some(&file), &["fs", "mkdir", "/other"], "ermission")?;
     check_refused(&network, Some(&file), &["admin", "expel", "dn2"], "not a superuser")?;
 
     cluster.ashlar(&["admin", "user", "disable", "alice"])?;
     check_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
     cluster.ashlar(&["admin", "user", "enable", "alice"])?;
-    ensure!(as_user(&network, Some(&file), &["fs", "ls", "/"])?.status.success());
+    ensure!(run_as_user(&network, Some(&file), &["fs", "ls", "/"])?.status.success());
     cluster.ashlar(&["admin", "key", "rm", key["access_key"].as_str().context("the output has no access_key")?])?;
     check_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
 
     // Run the command that the output suggests.
-    let expelled = cluster.ashlar(&["admin", "expel", "--force", "dn2"])?;
-    let advice = expelled
+    let output = cluster.ashlar(&["admin", "expel", "--force", "dn2"])?;
+    let command = output
         .lines()
         .find(|line| line.trim_start().starts_with("ashlar "))
         .context("the output suggests no command")?;
     until("the datanode is dead", async || Ok(datanode_state(&cluster, "dn2")?.is_some_and(|state| state == "dead")))
         .await?;
     cluster.kill("dn2")?;
-    cluster.shell(advice)?;
+    cluster.shell(command)?;
     ensure!(datanode_state(&cluster, "dn2")?.is_none(), "dn2 is still listed");
     cluster.finish(&[]).await
 }

@@ -35,19 +35,19 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     let bob = 1001;
     run_ok(&cluster, root, &["fs", "chmod", "1777", "/"])?;
     let file = cluster.root().join("local");
-    std::fs::write(&file, b"of alice")?;
-    let local = file.to_str().expect("path is UTF-8");
+    std::fs::write(&file, b"contents")?;
+    let local_path = file.to_str().expect("path is UTF-8");
 
     run_ok(&cluster, alice, &["fs", "mkdir", "-p", "/alice/sub"])?;
-    run_ok(&cluster, alice, &["fs", "put", local, "/alice/sub/f"])?;
+    run_ok(&cluster, alice, &["fs", "put", local_path, "/alice/sub/f"])?;
     let stat = run_ok(&cluster, bob, &["fs", "stat", "--json", "/alice/sub/f"])?;
     ensure!(stat.contains("\"uid\":1000") && stat.contains("\"gid\":100"), "{stat}");
-    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "of alice");
+    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "contents");
 
     check_refused(
         &cluster,
         bob,
-        &["fs", "put", local, "/alice/mine"],
+        &["fs", "put", local_path, "/alice/mine"],
         "/alice: permission denied: uid 1001 has no write",
     )?;
     check_refused(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"], "/alice: operation not permitted")?;
@@ -63,13 +63,13 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     check_refused(&cluster, bob, &["fs", "cat", "/alice/sub/f"], "/alice: permission denied: uid 1001 has no search")?;
     check_refused(&cluster, bob, &["fs", "ls", "/alice"], "/alice: permission denied: uid 1001 has no read")?;
     run_ok(&cluster, root, &["fs", "chown", "-R", "1001:100", "/alice"])?;
-    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "of alice");
+    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "contents");
     check_refused(&cluster, alice, &["fs", "touch", "/alice/new"], "/alice: permission denied")?;
     run_ok(&cluster, bob, &["fs", "touch", "/alice/new", "/alice/sub/f"])?;
     ensure!(run_ok(&cluster, bob, &["fs", "ls", "/alice"])? == "new\nsub/\n");
 
     run_ok(&cluster, bob, &["fs", "mv", "--exchange", "/alice/new", "/alice/sub"])?;
-    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/new/f"])? == "of alice");
+    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/new/f"])? == "contents");
     check_refused(
         &cluster,
         alice,
@@ -79,8 +79,8 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
 
     run_ok(&cluster, bob, &["fs", "setfattr", "-n", "user.colour", "-v", "red", "/alice/sub"])?;
     ensure!(run_ok(&cluster, bob, &["fs", "getfattr", "-n", "user.colour", "/alice/sub"])? == "red");
-    let dumped = run_ok(&cluster, bob, &["fs", "getfattr", "-d", "/alice/sub"])?;
-    ensure!(dumped == "# file: /alice/sub\nuser.colour=\"red\"\n\n", "{dumped}");
+    let dump = run_ok(&cluster, bob, &["fs", "getfattr", "-d", "/alice/sub"])?;
+    ensure!(dump == "# file: /alice/sub\nuser.colour=\"red\"\n\n", "{dump}");
     check_refused(
         &cluster,
         bob,
@@ -100,8 +100,8 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     let user = User { uid: alice, gid: 100, groups: Vec::new() };
     let client = Client::connect(Config { namenodes, user, ..Config::default() }).await?;
     let path = |text: &str| Path::parse(text.as_bytes());
-    let created = client.mkdir(&path("/m")?, MkdirOptions::default()).await?;
-    ensure!((created.uid, created.gid) == (alice, 100));
+    let attributes = client.mkdir(&path("/m")?, MkdirOptions::default()).await?;
+    ensure!((attributes.uid, attributes.gid) == (alice, 100));
     let error =
         client.create(&path("/alice/x")?, CreateOptions::default()).await.expect_err("the directory belongs to bob");
     ensure!(error.code() == Code::Denied, "{error}");
@@ -136,8 +136,8 @@ async fn acls_and_supergroup_grant_access() -> Result<()> {
     let expected = "rwx\nuser:4001:r-x\ngroup::---\nmask::r-x\nother::---\ndefault:user::rwx\ndefault:user:4001:rwx\n\
                   default:group::---\ndefault:mask::rwx\ndefault:other::---\n\n";
     ensure!(entries == expected, "{acl}");
-    let long = run_ok(&cluster, root, &["fs", "ls", "-ld", "/alice", "/"])?;
-    ensure!(long.contains("drwxr-x---+ ") && !long.contains("drwxrwxrwt+"), "{long}");
+    let listing = run_ok(&cluster, root, &["fs", "ls", "-ld", "/alice", "/"])?;
+    ensure!(listing.contains("drwxr-x---+ ") && !listing.contains("drwxrwxrwt+"), "{listing}");
     run_ok(&cluster, alice, &["fs", "mkdir", "/alice/new"])?;
     run_ok(&cluster, bob, &["fs", "touch", "/alice/new/of-bob"])?;
     check_refused(&cluster, bob, &["fs", "setfacl", "-b", "/alice"], "neither its owner nor the superuser")?;

@@ -6,9 +6,9 @@ use integration_tests::{ClusterOptions, TestCluster, until};
 use serde_json::Value;
 
 fn policy(cluster: &TestCluster, name: &str) -> Result<Value> {
-    let all: Value = serde_json::from_str(&cluster.ashlar(&["admin", "policy", "ls", "--json"])?)?;
-    let found = all.as_array().context("expected an array")?.iter().find(|policy| policy["name"] == name);
-    Ok(found.context("a policy")?.clone())
+    let policies: Value = serde_json::from_str(&cluster.ashlar(&["admin", "policy", "ls", "--json"])?)?;
+    let entry = policies.as_array().context("expected an array")?.iter().find(|policy| policy["name"] == name);
+    Ok(entry.context("the policy is not listed")?.clone())
 }
 
 fn put(cluster: &TestCluster, name: &str) -> Result<Value> {
@@ -26,8 +26,8 @@ async fn policy_applies_immediately_and_survives_failover() -> Result<()> {
     cluster.ashlar(&["admin", "policy", "set", "replication", "2"])?;
     cluster.ashlar(&["admin", "policy", "set", "block_size", "1MiB"])?;
     cluster.ashlar(&["admin", "policy", "set", "trash_expiry", "0s"])?;
-    let after = put(&cluster, "/after")?;
-    ensure!(after["replication"] == 2 && after["block_size"] == 1 << 20, "{after}");
+    let stat = put(&cluster, "/after")?;
+    ensure!(stat["replication"] == 2 && stat["block_size"] == 1 << 20, "{stat}");
     cluster.ashlar(&["fs", "rm", "/after"])?;
     let trash = cluster.ashlar(&["fs", "trash", "ls", "--json"])?;
     ensure!(!trash.contains("/after"), "the trash must be disabled: {trash}");
@@ -39,10 +39,11 @@ async fn policy_applies_immediately_and_survives_failover() -> Result<()> {
     ensure!(policy(&cluster, "replication")?["set"] == 2);
     cluster.ashlar(&["admin", "policy", "unset", "replication"])?;
     ensure!(put(&cluster, "/last")?["replication"] == 3);
-    let invalid = [("replication", "0", 1), ("replication", "many", 2), ("block_size", "5000", 1), ("colour", "1", 2)];
-    for (name, value, code) in invalid {
-        let refused = cluster.ashlar_raw(&["admin", "policy", "set", name, value]);
-        ensure!(refused.status.code() == Some(code), "{name} {value}: {refused:?}");
+    let invalid_settings =
+        [("replication", "0", 1), ("replication", "many", 2), ("block_size", "5000", 1), ("colour", "1", 2)];
+    for (name, value, code) in invalid_settings {
+        let output = cluster.ashlar_raw(&["admin", "policy", "set", name, value]);
+        ensure!(output.status.code() == Some(code), "{name} {value}: {output:?}");
     }
     cluster.spawn(&leader)?;
     cluster.until_healthy().await?;
@@ -59,9 +60,9 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     until("the removed replicas are deleted", async || Ok(replicas(&cluster)? == 3)).await?;
     ensure!(cluster.ashlar(&["admin", "safemode", "enter"])?.contains("is on"));
     check_safe_mode_reported(&cluster).await?;
-    let refused = cluster.ashlar_raw(&["fs", "mkdir", "/new"]);
-    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
-    ensure!(refused.status.code() == Some(1) && stderr.contains("admin safemode leave"), "{stderr}");
+    let output = cluster.ashlar_raw(&["fs", "mkdir", "/new"]);
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.code() == Some(1) && stderr.contains("admin safemode leave"), "{stderr}");
     let read = cluster.ashlar_raw(&["fs", "cat", "/kept"]);
     ensure!(read.status.success() && read.stdout == vec![7; 100_000], "reads must succeed in safe mode");
 
@@ -83,8 +84,8 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     let heartbeat_age_ms = |cluster: &TestCluster| -> Result<u64> {
         let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
         let nodes = report["datanodes"].as_array().context("expected an array")?;
-        let lost = nodes.iter().find(|node| node["host"] == holder).context("the datanode is not in the report")?;
-        lost["last_heartbeat_ms"].as_u64().context("expected a number")
+        let datanode = nodes.iter().find(|node| node["host"] == holder).context("the datanode is not in the report")?;
+        datanode["last_heartbeat_ms"].as_u64().context("expected a number")
     };
     until("repair_after has elapsed twice", async || Ok(heartbeat_age_ms(&cluster)? > 8000)).await?;
     ensure!(replicas(&cluster)? == 3, "safe mode must suppress repairs");
@@ -101,7 +102,9 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
 async fn check_safe_mode_reported(cluster: &TestCluster) -> Result<()> {
     let status = cluster.ashlar_raw(&["admin", "status", "--json"]);
     let health: Value = serde_json::from_slice(&status.stdout)?;
-    let reasons = |health: &Value| Ok::<_, anyhow::Error>(health["reasons"].as_array().context("reasons")?.clone());
+    let reasons = |health: &Value| {
+        Ok::<_, anyhow::Error>(health["reasons"].as_array().context("the health report has no reasons")?.clone())
+    };
     let has_safe_mode = |reasons: &[Value]| {
         let reason =
             reasons.iter().filter_map(Value::as_str).find(|reason| reason.starts_with("safe mode is on since"));

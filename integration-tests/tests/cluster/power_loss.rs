@@ -28,14 +28,14 @@ enum LastOperation {
 }
 
 fn options() -> ClusterOptions {
-    let small = |options: ClusterOptions, name| options.on_disk(name, if name == "nn1" { 192 } else { 96 });
+    let add_disk = |options: ClusterOptions, name| options.on_disk(name, if name == "nn1" { 192 } else { 96 });
     let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_DATANODE__RESERVE", "4MiB")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "5s")
         .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s");
-    NODES.into_iter().fold(options, small)
+    NODES.into_iter().fold(options, add_disk)
 }
 
 fn path(name: &str) -> Path {
@@ -69,7 +69,7 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
     }
     let mut cluster = TestCluster::start(options()).await?;
     // The expected pattern and length of each durable file.
-    let mut durable: BTreeMap<&str, (Pattern, u64)> = BTreeMap::new();
+    let mut durable_files: BTreeMap<&str, (Pattern, u64)> = BTreeMap::new();
     let rounds = [
         ("closed", LastOperation::Close(Durability::Close)),
         ("synced", LastOperation::Sync),
@@ -77,13 +77,13 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
         ("flushed", LastOperation::Flush),
         ("memory", LastOperation::Close(Durability::Memory)),
     ];
-    for (seed, (name, last)) in (1..).zip(rounds) {
+    for (seed, (name, last_operation)) in (1..).zip(rounds) {
         let client = cluster.client().await?;
         let pattern = Pattern(seed);
-        let unsynced = format!("{name}-loose");
+        let unsynced_name = format!("{name}-loose");
         // A concurrent writer has unsynced data without any guarantee.
-        let _unfinished = create_and_write(&client, &unsynced, Pattern(100 + seed), Durability::Close).await?;
-        let open = match last {
+        let _unfinished = create_and_write(&client, &unsynced_name, Pattern(100 + seed), Durability::Close).await?;
+        let open_writer = match last_operation {
             LastOperation::Close(level) => {
                 create_and_write(&client, name, pattern, level).await?.close().await?;
                 None
@@ -102,22 +102,24 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
         lose_power(&mut cluster).await?;
 
         let client = cluster.client().await?;
-        match last {
+        match last_operation {
             LastOperation::Close(Durability::Memory) => check_no_wrong_data(&client, name, pattern).await?,
             LastOperation::Close(Durability::Close | Durability::Always) => {
-                durable.insert(name, (pattern, LENGTH));
+                durable_files.insert(name, (pattern, LENGTH));
             }
             LastOperation::Sync | LastOperation::Flush => {
                 client.recover_lease(&path(name), true).await.context("recovering the lease")?;
                 let length = client.stat(&path(name)).await?.length.get();
                 ensure!((LENGTH..=LENGTH + MAX_UNSYNCED).contains(&length), "{name} has {length} bytes");
-                durable.insert(name, (pattern, length));
+                durable_files.insert(name, (pattern, length));
             }
         }
-        drop(open);
-        for (name, (pattern, length)) in &durable {
+        drop(open_writer);
+        for (name, (pattern, length)) in &durable_files {
             let mut reader = client.open(&path(name)).await?;
-            check_content(&mut reader, *pattern, *length).await.with_context(|| format!("{name} after {last:?}"))?;
+            check_content(&mut reader, *pattern, *length)
+                .await
+                .with_context(|| format!("{name} after {last_operation:?}"))?;
         }
         client
             .put(&path("fresh"), pattern.bytes(0, 100_000), CreateOptions { overwrite: true, ..Default::default() })
@@ -147,25 +149,25 @@ async fn small_files_survive_power_loss_and_full_disk() -> Result<()> {
         return Ok(());
     }
     let mut cluster = TestCluster::start(options().with("ASHLAR_DATANODE__RESERVE", "0B")).await?;
-    let mut durable = Vec::new();
+    let mut durable_ids = Vec::new();
     // Lose power after the first record of a container, after a later one, and with a full disk.
-    for (first, count) in [(0, 1), (1000, 60), (2000, 150)] {
+    for (first_id, count) in [(0, 1), (1000, 60), (2000, 150)] {
         let client = cluster.client().await?;
         let options = CreateOptions { block_size: Some(ByteSize::kib(64)), ..CreateOptions::default() };
-        let put = async |number: u64| {
-            let content = Pattern(number).bytes(0, SMALL as usize);
-            client.put(&path(&number.to_string()), content, options.clone()).await.map(|_| number)
+        let put = async |id: u64| {
+            let content = Pattern(id).bytes(0, SMALL as usize);
+            client.put(&path(&id.to_string()), content, options.clone()).await.map(|_| id)
         };
-        if first == 2000 {
+        if first_id == 2000 {
             cluster.disk("dn1")?.fill(1 << 20)?;
         }
-        let mut writes = stream::iter(first..).map(&put).buffer_unordered(8);
-        durable.extend(writes.by_ref().take(count).try_collect::<Vec<_>>().await?);
+        let mut writes = stream::iter(first_id..).map(&put).buffer_unordered(8);
+        durable_ids.extend(writes.by_ref().take(count).try_collect::<Vec<_>>().await?);
         lose_power(&mut cluster).await?;
         drop(writes);
         let reader = cluster.client().await?;
-        for number in &durable {
-            check_content(&mut reader.open(&path(&number.to_string())).await?, Pattern(*number), SMALL).await?;
+        for id in &durable_ids {
+            check_content(&mut reader.open(&path(&id.to_string())).await?, Pattern(*id), SMALL).await?;
         }
     }
     let records = cluster.replicas("dn2")?.into_iter().filter(|replica| containers::locate(replica).1.is_some());

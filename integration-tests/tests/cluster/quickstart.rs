@@ -16,8 +16,8 @@ impl Quickstart {
         command.args(["quickstart", "--dir"]).arg(dir).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = Self(command.spawn()?);
         let stdout = child.0.stdout.take().context("stdout is not piped")?;
-        let ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
-        ensure!(ready, "quickstart exited before it was ready");
+        let is_ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
+        ensure!(is_ready, "quickstart exited before it was ready");
         Ok(child)
     }
 
@@ -52,13 +52,13 @@ async fn quickstart_serves_when_ready_and_keeps_data() -> Result<()> {
     let text = base.path().join("text");
     std::fs::write(&text, "ashlar\n".repeat(10_000))?;
 
-    let running = Quickstart::start(&dir)?;
+    let quickstart = Quickstart::start(&dir)?;
     ashlar(&dir, &["fs", "put", text.to_str().context("path is not UTF-8")?, "/text"])?;
-    let second = Command::new(binary()).args(["quickstart", "--dir"]).arg(&dir).output()?;
-    assert_eq!(second.status.code(), Some(1), "a second quickstart must not share the directory");
-    running.interrupt().await?;
+    let output = Command::new(binary()).args(["quickstart", "--dir"]).arg(&dir).output()?;
+    assert_eq!(output.status.code(), Some(1), "a second quickstart must not share the directory");
+    quickstart.interrupt().await?;
 
-    let running = Quickstart::start(&dir)?;
+    let quickstart = Quickstart::start(&dir)?;
     assert_eq!(ashlar(&dir, &["fs", "cat", "/text"])?, "ashlar\n".repeat(10_000));
-    running.interrupt().await
+    quickstart.interrupt().await
 }

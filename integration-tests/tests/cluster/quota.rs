@@ -52,22 +52,22 @@ async fn rejected_close_reports_quota() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_append_releases_lease() -> Result<()> {
-    const FITS: usize = 100_000;
+    const WITHIN_QUOTA: usize = 100_000;
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
             .await?;
     let client = cluster.client().await?;
     cluster.shell("ashlar fs mkdir /small && ashlar fs quota --space 512KiB /small")?;
-    for (name, flushed) in [("/small/unflushed", 0), ("/small/flushed", FITS)] {
+    for (name, flushed_len) in [("/small/unflushed", 0), ("/small/flushed", WITHIN_QUOTA)] {
         let path = Path::parse(name.as_bytes())?;
         cluster.ashlar(&["fs", "touch", name])?;
         let mut writer = client.append(&path, AppendOptions::default()).await?;
-        writer.write_all(&vec![1; flushed]).await?;
+        writer.write_all(&vec![1; flushed_len]).await?;
         writer.flush().await?;
         writer.write_all(&vec![2; 1 << 20]).await?;
         ensure!(writer.close().await.err().map(|error| error.code()) == Some(Code::QuotaExceeded), "{name}");
         until("the file is closed", async || Ok(!client.stat(&path).await?.writing)).await?;
-        ensure!(client.open(&path).await?.bytes_at(0, 2 << 20).await? == vec![1; flushed], "{name}");
+        ensure!(client.open(&path).await?.bytes_at(0, 2 << 20).await? == vec![1; flushed_len], "{name}");
     }
     cluster.finish(&[]).await
 }

@@ -9,9 +9,9 @@ use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, unt
 use serde_json::Value;
 use types::{ByteSize, Path};
 
-const PIECE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
 const FILES: u64 = 8;
-/// The number of blocks per file, each `PIECE` bytes long.
+/// The number of blocks per file, each `CHUNK_SIZE` bytes long.
 const BLOCKS: usize = 4;
 
 fn path(name: &str) -> Path {
@@ -54,9 +54,9 @@ fn is_spread(cluster: &TestCluster, map: &BTreeMap<&str, &str>) -> Result<bool> 
 fn write_map(path: &std::path::Path, map: &BTreeMap<&str, &str>) -> Result<()> {
     let lines: Vec<String> = map.iter().map(|(host, rack)| format!("{host} {rack}\n")).collect();
     // Replace the file atomically, because a namenode may be reading it.
-    let new = path.with_extension("new");
-    fs::write(&new, lines.concat())?;
-    Ok(fs::rename(new, path)?)
+    let temp_path = path.with_extension("new");
+    fs::write(&temp_path, lines.concat())?;
+    Ok(fs::rename(temp_path, path)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +75,7 @@ async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
 
     let client = cluster.client().await?;
     for file in 0..FILES {
-        let content = Pattern(file).bytes(0, BLOCKS * PIECE);
+        let content = Pattern(file).bytes(0, BLOCKS * CHUNK_SIZE);
         client.put(&path(&format!("/f{file}")), content, options()).await?;
     }
     ensure!(is_spread(&cluster, &map)?, "a block is in one rack: {:?}", blocks(&cluster)?);
@@ -83,18 +83,18 @@ async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
     // A rack is lost in the middle of a write.
     let mut writer = client.create(&path("/written"), options()).await?;
     let pattern = Pattern(FILES);
-    for piece in 0..2 * BLOCKS {
-        if piece == BLOCKS {
+    for chunk_index in 0..2 * BLOCKS {
+        if chunk_index == BLOCKS {
             cluster.kill("dn3")?;
             cluster.kill("dn4")?;
         }
-        writer.write(pattern.bytes((piece * PIECE) as u64, PIECE)).await?;
+        writer.write(pattern.bytes((chunk_index * CHUNK_SIZE) as u64, CHUNK_SIZE)).await?;
     }
     writer.close().await?;
-    check_content(&mut client.open(&path("/written")).await?, pattern, (2 * BLOCKS * PIECE) as u64).await?;
+    check_content(&mut client.open(&path("/written")).await?, pattern, (2 * BLOCKS * CHUNK_SIZE) as u64).await?;
     for file in 0..FILES {
         let mut reader = client.open(&path(&format!("/f{file}"))).await?;
-        check_content(&mut reader, Pattern(file), (BLOCKS * PIECE) as u64).await?;
+        check_content(&mut reader, Pattern(file), (BLOCKS * CHUNK_SIZE) as u64).await?;
     }
     until("the blocks of the lost rack are repaired", async || cluster.is_redundant()).await?;
 

@@ -9,7 +9,7 @@ use types::Path;
 const DEFAULT_OPTIONS: ContentOptions = ContentOptions { mtime: None, clear_suid: false, durability: None };
 
 fn path(text: &str) -> Path {
-    Path::parse(text.as_bytes()).expect("a path")
+    Path::parse(text.as_bytes()).expect("a valid path")
 }
 
 async fn read(client: &Client, name: &str) -> Result<Vec<u8>> {
@@ -59,7 +59,7 @@ impl ModeledFile {
 
     async fn check(&self) -> Result<()> {
         let content = read(&self.client, Self::PATH).await?;
-        let first_difference = content.iter().zip(&self.expected).position(|(one, other)| one != other);
+        let first_difference = content.iter().zip(&self.expected).position(|(actual, expected)| actual != expected);
         ensure!(
             first_difference.is_none() && content.len() == self.expected.len(),
             "{} bytes, {first_difference:?}",
@@ -74,41 +74,41 @@ async fn random_writes_match_model_across_restart() -> Result<()> {
     let mut cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     let client = cluster.client().await?;
     client.put(&path(ModeledFile::PATH), Bytes::from_static(b"short"), CreateOptions::default()).await?;
-    let mut modeled = ModeledFile { client: client.clone(), expected: b"short".to_vec() };
-    modeled.write(9, test_data(1, 20)).await?;
+    let mut file = ModeledFile { client: client.clone(), expected: b"short".to_vec() };
+    file.write(9, test_data(1, 20)).await?;
     ensure!(client.extents(&path(ModeledFile::PATH), 0).await?.count == 0, "the file must still be inline");
     // The file exceeds the inline limit, gets holes, and is overwritten across block boundaries.
-    modeled.truncate(300_000).await?;
-    modeled.write(100_001, test_data(2, 100_000)).await?;
-    modeled.write(99_000, test_data(3, 5_000)).await?;
-    modeled.write(150_000, test_data(4, 1)).await?;
-    modeled.punch(120_000, 40_000).await?;
-    modeled.write(400_000, test_data(5, 3_000_000)).await?;
-    modeled.truncate(3_000_001).await?;
+    file.truncate(300_000).await?;
+    file.write(100_001, test_data(2, 100_000)).await?;
+    file.write(99_000, test_data(3, 5_000)).await?;
+    file.write(150_000, test_data(4, 1)).await?;
+    file.punch(120_000, 40_000).await?;
+    file.write(400_000, test_data(5, 3_000_000)).await?;
+    file.truncate(3_000_001).await?;
     let map = client.extents(&path(ModeledFile::PATH), 0).await?;
-    let stored: u64 = map.data.iter().map(|(_, length)| length).sum();
-    ensure!(stored < modeled.expected.len() as u64 - 200_000 && map.count == 5, "{map:?}");
+    let stored_bytes: u64 = map.data.iter().map(|(_, length)| length).sum();
+    ensure!(stored_bytes < file.expected.len() as u64 - 200_000 && map.count == 5, "{map:?}");
     // A copy shares the existing blocks, and is unaffected by later changes of the source.
     let replicas = cluster.replicas("dn1")?.len();
     cluster.ashlar(&["fs", "cp", "/file", "/copy"])?;
-    let copied = modeled.expected.clone();
+    let copy_content = file.expected.clone();
     client.clone_range(&path("/file"), (99_500, 1_000_000), &path("/file"), 5_000_000, DEFAULT_OPTIONS).await?;
-    modeled.expected.resize(6_000_000, 0);
-    modeled.expected.copy_within(99_500..1_099_500, 5_000_000);
-    modeled.check().await?;
+    file.expected.resize(6_000_000, 0);
+    file.expected.copy_within(99_500..1_099_500, 5_000_000);
+    file.check().await?;
     ensure!(cluster.replicas("dn1")?.len() == replicas, "a clone must not create replicas");
-    modeled.write(500_000, test_data(6, 70_000)).await?;
-    ensure!(read(&client, "/copy").await? == copied, "the copy changed");
+    file.write(500_000, test_data(6, 70_000)).await?;
+    ensure!(read(&client, "/copy").await? == copy_content, "the copy changed");
     client.concat(&path("/file"), &[Place::from(path("/copy"))], DEFAULT_OPTIONS).await?;
-    modeled.expected.extend_from_slice(&copied);
-    modeled.check().await?;
+    file.expected.extend_from_slice(&copy_content);
+    file.check().await?;
     ensure!(client.stat(&path("/copy")).await.is_err(), "concat must remove its source");
     let names = cluster.names();
     cluster.kill_all()?;
     for name in names {
         cluster.spawn(&name)?;
     }
-    modeled.check().await?;
+    file.check().await?;
     cluster.ashlar(&["fs", "truncate", "-s", "5", "/file"])?;
     ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == "short");
     cluster.finish(&[]).await
@@ -122,14 +122,14 @@ async fn concurrent_appends_lose_no_line() -> Result<()> {
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     // The lines are long enough for the file to exceed the inline limit during the test.
     let line = |client: usize, number: usize| format!("{client} {number} {}\n", "x".repeat(400));
-    let first = cluster.client().await?;
-    first.put(&path("/log"), Bytes::new(), CreateOptions::default()).await?;
+    let reader = cluster.client().await?;
+    reader.put(&path("/log"), Bytes::new(), CreateOptions::default()).await?;
     let mut writers = Vec::new();
-    for number in 0..CLIENTS {
+    for client_id in 0..CLIENTS {
         let client = cluster.client().await?;
         writers.push(tokio::spawn(async move {
             for index in 0..LINES {
-                client.append_whole(&path("/log"), Bytes::from(line(number, index)), DEFAULT_OPTIONS).await?;
+                client.append_whole(&path("/log"), Bytes::from(line(client_id, index)), DEFAULT_OPTIONS).await?;
             }
             client.close().await
         }));
@@ -137,15 +137,15 @@ async fn concurrent_appends_lose_no_line() -> Result<()> {
     for writer in writers {
         writer.await??;
     }
-    let content = String::from_utf8(read(&first, "/log").await?).context("the content is not UTF-8")?;
-    for number in 0..CLIENTS {
-        let prefix = format!("{number} ");
+    let content = String::from_utf8(read(&reader, "/log").await?).context("the content is not UTF-8")?;
+    for client_id in 0..CLIENTS {
+        let prefix = format!("{client_id} ");
         let lines: Vec<&str> = content.split_inclusive('\n').filter(|line| line.starts_with(&prefix)).collect();
-        let expected: Vec<String> = (0..LINES).map(|index| line(number, index)).collect();
-        ensure!(lines == expected, "the lines of client {number} differ");
+        let expected: Vec<String> = (0..LINES).map(|index| line(client_id, index)).collect();
+        ensure!(lines == expected, "the lines of client {client_id} differ");
     }
     ensure!(content.lines().count() == CLIENTS * LINES);
-    ensure!(first.extents(&path("/log"), 0).await?.count > 0, "the file is still inline");
+    ensure!(reader.extents(&path("/log"), 0).await?.count > 0, "the file is still inline");
     cluster.finish(&[]).await
 }
 
@@ -160,18 +160,18 @@ async fn small_file_takes_one_command_and_leaks_no_block() -> Result<()> {
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let client = cluster.client().await?;
-    let other = cluster.client().await?;
-    let before = status(&other).await?.log.commands;
-    for number in 0..100_usize {
-        let file = path(&format!("/f{number}"));
-        client.put(&file, test_data(number, 20_000), CreateOptions::default()).await?;
+    let observer = cluster.client().await?;
+    let initial_commands = status(&observer).await?.log.commands;
+    for index in 0..100_usize {
+        let file = path(&format!("/f{index}"));
+        client.put(&file, test_data(index, 20_000), CreateOptions::default()).await?;
     }
-    let commands = status(&other).await?.log.commands - before;
+    let commands = status(&observer).await?.log.commands - initial_commands;
     ensure!((100..140).contains(&commands), "{commands} commands for 100 files");
     ensure!(read(&client, "/f7").await? == test_data(7, 20_000));
-    let refused = client.put(&path("/f7"), test_data(1, 20_000), CreateOptions::default()).await;
-    ensure!(refused.is_err_and(|error| error.code() == types::Code::Exists));
+    let result = client.put(&path("/f7"), test_data(1, 20_000), CreateOptions::default()).await;
+    ensure!(result.is_err_and(|error| error.code() == types::Code::Exists));
     client.close().await?;
-    ensure!(status(&other).await?.blocks == 100, "preallocated blocks must be freed");
+    ensure!(status(&observer).await?.blocks == 100, "preallocated blocks must be freed");
     cluster.finish(&[]).await
 }

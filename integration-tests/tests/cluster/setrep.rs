@@ -5,7 +5,7 @@ use client::CreateOptions;
 use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
-const PIECE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
 const BLOCKS: usize = 3;
 
 /// Returns the number of replicas on all disks.
@@ -22,7 +22,7 @@ async fn setrep_adds_and_removes_replicas() -> Result<()> {
     let client = cluster.client().await?;
     let path = Path::parse(b"/d/f")?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
-    client.put(&path, Pattern(7).bytes(0, BLOCKS * PIECE), options).await?;
+    client.put(&path, Pattern(7).bytes(0, BLOCKS * CHUNK_SIZE), options).await?;
     ensure!(replicas(&cluster)? == 3 * BLOCKS);
     ensure!(!cluster.ashlar_raw(&["fs", "setrep", "2", "/d"]).status.success(), "a directory requires -R");
     for (replication, path) in [("4", "/d/f"), ("2", "/d"), ("1", "/d/f"), ("3", "/d")] {
@@ -30,7 +30,7 @@ async fn setrep_adds_and_removes_replicas() -> Result<()> {
         let expected = replication.parse::<usize>()? * BLOCKS;
         until("the replica count matches", async || Ok(replicas(&cluster)? == expected)).await?;
     }
-    check_content(&mut client.open(&path).await?, Pattern(7), (BLOCKS * PIECE) as u64).await?;
+    check_content(&mut client.open(&path).await?, Pattern(7), (BLOCKS * CHUNK_SIZE) as u64).await?;
     cluster.finish(&[]).await
 }
 
@@ -42,8 +42,8 @@ async fn repair_adds_the_replicas_that_exceed_a_pipeline() -> Result<()> {
     let client = cluster.client().await?;
     let path = Path::parse(b"/f")?;
     let options = CreateOptions { replication: Some(REPLICATION), ..CreateOptions::default() };
-    client.put(&path, Pattern(7).bytes(0, PIECE), options).await?;
+    client.put(&path, Pattern(7).bytes(0, CHUNK_SIZE), options).await?;
     until("each datanode has a replica", async || Ok(replicas(&cluster)? == usize::from(REPLICATION))).await?;
-    check_content(&mut client.open(&path).await?, Pattern(7), PIECE as u64).await?;
+    check_content(&mut client.open(&path).await?, Pattern(7), CHUNK_SIZE as u64).await?;
     cluster.finish(&[]).await
 }

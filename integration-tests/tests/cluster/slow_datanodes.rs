@@ -10,7 +10,7 @@ use integration_tests::{
 };
 use types::{ByteSize, Path};
 
-const PIECE: usize = 1 << 20;
+const CHUNK_SIZE: usize = 1 << 20;
 /// The injected delay of each disk operation, with which the whole file would take minutes.
 const DELAY: &str = "delay_enter=3s";
 const TIME_LIMIT: Duration = Duration::from_secs(60);
@@ -27,23 +27,23 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     let client = cluster.client().await?;
     let path = Path::parse(b"/slow")?;
     let options = || CreateOptions { block_size: Some(ByteSize::mib(2)), overwrite: true, ..CreateOptions::default() };
-    client.put(&path, Pattern(1).bytes(0, 8 * PIECE), options()).await?;
+    client.put(&path, Pattern(1).bytes(0, 8 * CHUNK_SIZE), options()).await?;
 
     let calls = "pwrite64,pwritev,fdatasync,sendfile,pread64";
     let injection = SyscallFault::inject(cluster.pid("dn2")?, calls, DELAY, None).await?;
     let started = Instant::now();
-    check_content(&mut client.open(&path).await?, Pattern(1), 8 * PIECE as u64).await?;
+    check_content(&mut client.open(&path).await?, Pattern(1), 8 * CHUNK_SIZE as u64).await?;
     ensure!(started.elapsed() < TIME_LIMIT, "reading took {:?}", started.elapsed());
 
     let started = Instant::now();
     let mut writer = client.create(&path, options()).await?;
-    for piece in 0..8 {
-        writer.write(Pattern(2).bytes(piece * PIECE as u64, PIECE)).await?;
+    for chunk_index in 0..8 {
+        writer.write(Pattern(2).bytes(chunk_index * CHUNK_SIZE as u64, CHUNK_SIZE)).await?;
     }
     writer.close().await?;
     ensure!(started.elapsed() < TIME_LIMIT, "writing took {:?}", started.elapsed());
     drop(injection);
-    check_content(&mut client.open(&path).await?, Pattern(2), 8 * PIECE as u64).await?;
+    check_content(&mut client.open(&path).await?, Pattern(2), 8 * CHUNK_SIZE as u64).await?;
     until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     client.close().await?;
     cluster.finish(&[]).await
@@ -68,17 +68,17 @@ fn replicas(cluster: &TestCluster, datanodes: &[&str]) -> Result<BTreeMap<String
 async fn modify_files(client: &Client) -> Result<()> {
     // Append to one file, replace one and delete one while the datanode is suspended.
     let mut writer = client.append(&path(0), AppendOptions::default()).await?;
-    writer.write(Pattern(0).bytes(PIECE as u64, PIECE)).await?;
+    writer.write(Pattern(0).bytes(CHUNK_SIZE as u64, CHUNK_SIZE)).await?;
     writer.close().await?;
     let options = CreateOptions { overwrite: true, ..CreateOptions::default() };
-    client.put(&path(1), Pattern(11).bytes(0, PIECE), options).await?;
+    client.put(&path(1), Pattern(11).bytes(0, CHUNK_SIZE), options).await?;
     Ok(client.delete(&path(2), false).await?)
 }
 
-async fn check(client: &Client) -> Result<()> {
-    check_content(&mut client.open(&path(0)).await?, Pattern(0), 2 * PIECE as u64).await?;
-    check_content(&mut client.open(&path(1)).await?, Pattern(11), PIECE as u64).await?;
-    check_content(&mut client.open(&path(3)).await?, Pattern(3), PIECE as u64).await
+async fn check_files(client: &Client) -> Result<()> {
+    check_content(&mut client.open(&path(0)).await?, Pattern(0), 2 * CHUNK_SIZE as u64).await?;
+    check_content(&mut client.open(&path(1)).await?, Pattern(11), CHUNK_SIZE as u64).await?;
+    check_content(&mut client.open(&path(3)).await?, Pattern(3), CHUNK_SIZE as u64).await
 }
 
 /// With the default settings, this corresponds to an outage of ten minutes.
@@ -92,22 +92,22 @@ async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
     let client = cluster.client().await?;
     for file in 0..4 {
         let options = CreateOptions { block_size: Some(ByteSize::kib(256)), ..CreateOptions::default() };
-        client.put(&path(file), Pattern(file).bytes(0, PIECE), options).await?;
+        client.put(&path(file), Pattern(file).bytes(0, CHUNK_SIZE), options).await?;
     }
     // One file is open in the middle of a block when the datanode is suspended.
-    let mut open = client.create(&path(4), CreateOptions::default()).await?;
-    open.write(Pattern(4).bytes(0, PIECE)).await?;
-    open.flush().await?;
+    let mut writer = client.create(&path(4), CreateOptions::default()).await?;
+    writer.write(Pattern(4).bytes(0, CHUNK_SIZE)).await?;
+    writer.flush().await?;
     cluster.pause("dn2")?;
     modify_files(&client).await?;
-    open.write(Pattern(4).bytes(PIECE as u64, PIECE)).await?;
-    open.close().await?;
+    writer.write(Pattern(4).bytes(CHUNK_SIZE as u64, CHUNK_SIZE)).await?;
+    writer.close().await?;
     until("the blocks of dn2 are repaired", async || {
         Ok(replicas(&cluster, &["dn1", "dn3", "dn4"])?.values().all(|copies| *copies == 3) && cluster.passes_fsck())
     })
     .await?;
     cluster.resume("dn2")?;
-    check(&client).await?;
+    check_files(&client).await?;
     until("every block has exactly three replicas", async || {
         let counts = replicas(&cluster, &["dn1", "dn2", "dn3", "dn4"])?;
         Ok(counts.values().all(|copies| *copies == 3) && cluster.passes_fsck())
@@ -116,8 +116,8 @@ async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
     // The remaining replicas of the resumed datanode are current.
     cluster.kill("dn1")?;
     cluster.kill("dn3")?;
-    check(&client).await?;
-    check_content(&mut client.open(&path(4)).await?, Pattern(4), 2 * PIECE as u64).await?;
+    check_files(&client).await?;
+    check_content(&mut client.open(&path(4)).await?, Pattern(4), 2 * CHUNK_SIZE as u64).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }

@@ -5,8 +5,8 @@ use integration_tests::{ClusterOptions, TestCluster, until};
 use serde_json::Value;
 
 fn trash(cluster: &TestCluster) -> Result<Vec<Value>> {
-    let listed: Value = serde_json::from_str(&cluster.ashlar(&["fs", "trash", "ls", "--json"])?)?;
-    Ok(listed.as_array().context("expected an array")?.clone())
+    let items: Value = serde_json::from_str(&cluster.ashlar(&["fs", "trash", "ls", "--json"])?)?;
+    Ok(items.as_array().context("expected an array")?.clone())
 }
 
 fn check_refused(cluster: &TestCluster, arguments: &[&str], reason: &str) -> Result<()> {
@@ -24,9 +24,9 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     let file = cluster.root().join("local");
     let content: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
     std::fs::write(&file, &content)?;
-    let local = file.to_str().expect("path is UTF-8");
+    let local_path = file.to_str().expect("path is UTF-8");
     cluster.ashlar(&["fs", "mkdir", "-p", "/a/b"])?;
-    cluster.ashlar(&["fs", "put", local, "/a/b/f"])?;
+    cluster.ashlar(&["fs", "put", local_path, "/a/b/f"])?;
     let before = cluster.ashlar(&["fs", "stat", "--json", "/a/b/f"])?;
     cluster.ashlar(&["fs", "rm", "-r", "/a"])?;
     ensure!(cluster.ashlar(&["fs", "ls", "/"])? == "");
@@ -46,9 +46,9 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     cluster.ashlar(&["fs", "trash", "restore", "/a"])?;
     ensure!(trash(&cluster)?.is_empty());
     ensure!(cluster.ashlar(&["fs", "stat", "--json", "/a/b"])?.contains("\"files\":1"));
-    let fetched = cluster.root().join("fetched");
-    cluster.ashlar(&["fs", "get", "/a/b/f", fetched.to_str().expect("path is UTF-8")])?;
-    ensure!(std::fs::read(fetched)? == content, "the bytes differ");
+    let download_path = cluster.root().join("fetched");
+    cluster.ashlar(&["fs", "get", "/a/b/f", download_path.to_str().expect("path is UTF-8")])?;
+    ensure!(std::fs::read(download_path)? == content, "the bytes differ");
     let after = cluster.ashlar(&["fs", "stat", "--json", "/a/b/f"])?;
     ensure!(after == before, "the attributes differ: {before} and {after}");
 
@@ -63,7 +63,7 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     ensure!(trash(&cluster)?.is_empty());
 
     // The superuser can undo a soft delete for a limited time.
-    cluster.ashlar(&["fs", "put", local, "/gone"])?;
+    cluster.ashlar(&["fs", "put", local_path, "/gone"])?;
     // Ignore the ctime, which a restore changes like a rename.
     let stat = |cluster: &TestCluster| -> Result<Value> {
         let mut attributes: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/gone"])?)?;
@@ -76,14 +76,14 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     let soft_deleted: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["admin", "undelete", "ls", "--json"])?)?;
     ensure!(soft_deleted.iter().any(|item| item["path"] == "/gone"), "{soft_deleted:?}");
     let user = ["ASHLAR_CLIENT__USER__UID", "ASHLAR_CLIENT__USER__GID"].map(|name| (name, "1000"));
-    let denied = cluster.command().envs(user).args(["admin", "undelete", "ls"]).output()?;
-    ensure!(!denied.status.success(), "{denied:?}");
+    let output = cluster.command().envs(user).args(["admin", "undelete", "ls"]).output()?;
+    ensure!(!output.status.success(), "{output:?}");
     cluster.ashlar(&["admin", "undelete", "restore", "/gone"])?;
     let after = stat(&cluster)?;
     ensure!(after == before, "the attributes differ: {before} and {after}");
-    let undeleted = cluster.root().join("again");
-    cluster.ashlar(&["fs", "get", "/gone", undeleted.to_str().expect("path is UTF-8")])?;
-    ensure!(std::fs::read(undeleted)? == content, "the bytes differ");
+    let undeleted_path = cluster.root().join("again");
+    cluster.ashlar(&["fs", "get", "/gone", undeleted_path.to_str().expect("path is UTF-8")])?;
+    ensure!(std::fs::read(undeleted_path)? == content, "the bytes differ");
     cluster.finish(&[]).await
 }
 
@@ -110,18 +110,18 @@ async fn reclaim_counts_recently_removed_files() -> Result<()> {
     let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 3 << 20])?;
-    let local = file.to_str().expect("path is UTF-8");
-    cluster.ashlar(&["fs", "put", local, "/emptied"])?;
+    let local_path = file.to_str().expect("path is UTF-8");
+    cluster.ashlar(&["fs", "put", local_path, "/emptied"])?;
     cluster.ashlar(&["fs", "rm", "/emptied"])?;
     // This caches the space usage for a moment, which `reclaim` must not reuse.
     cluster.ashlar(&["admin", "status"])?;
     cluster.ashlar(&["fs", "trash", "empty", "--yes"])?;
-    let freed = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    let output = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
     // The replica includes its header and its checksums.
-    ensure!(freed == "3.01MiB are free again\n", "{freed}");
-    cluster.ashlar(&["fs", "put", local, "/trashed"])?;
+    ensure!(output == "3.01MiB are free again\n", "{output}");
+    cluster.ashlar(&["fs", "put", local_path, "/trashed"])?;
     cluster.ashlar(&["fs", "rm", "/trashed"])?;
-    let freed = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
-    ensure!(freed == "3.01MiB are free again\n", "{freed}");
+    let output = cluster.ashlar(&["admin", "reclaim", "--yes"])?;
+    ensure!(output == "3.01MiB are free again\n", "{output}");
     cluster.finish(&[]).await
 }

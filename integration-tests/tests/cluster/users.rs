@@ -19,11 +19,11 @@ impl QuickstartWithS3 {
     fn start(dir: &Path) -> Result<Self> {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--s3", "127.0.0.1:0", "--dir"]).arg(dir);
-        let mut running = Self(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
-        let stdout = running.0.stdout.take().context("stdout is not piped")?;
-        let ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
-        ensure!(ready, "quickstart exited before it was ready");
-        Ok(running)
+        let mut quickstart = Self(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
+        let stdout = quickstart.0.stdout.take().context("stdout is not piped")?;
+        let is_ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line == "ashlar is ready");
+        ensure!(is_ready, "quickstart exited before it was ready");
+        Ok(quickstart)
     }
 }
 
@@ -66,7 +66,7 @@ async fn presigned_get(dir: &Path, endpoint: &str, key: &Value, object: &str) ->
 async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     let base = tempfile::tempdir()?;
     let dir = base.path().join("q");
-    let _running = QuickstartWithS3::start(&dir)?;
+    let _quickstart = QuickstartWithS3::start(&dir)?;
     let s3: BTreeMap<String, String> = fs::read_to_string(dir.join("s3.env"))?
         .lines()
         .filter_map(|line| line.trim_start_matches("export ").split_once('='))
@@ -94,15 +94,15 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     ashlar(&dir, &["fs", "chown", ":71009", bucket, path])?;
     ashlar(&dir, &["fs", "chmod", "0750", bucket])?;
     ashlar(&dir, &["fs", "chmod", "0640", path])?;
-    let refused = get_object().await?;
-    ensure!(refused.status == 403 && refused.text().contains("AccessDenied"), "{refused:?}");
+    let response = get_object().await?;
+    ensure!(response.status == 403 && response.text().contains("AccessDenied"), "{response:?}");
     ashlar(&dir, &["admin", "user", "set", "ann", "--groups", "71007,71009"])?;
     until("the new group grants access", async || Ok(get_object().await?.status == 200)).await?;
 
     ashlar(&dir, &["admin", "user", "disable", "ann"])?;
     until("the key is rejected", async || {
-        let refused = get_object().await?;
-        Ok(refused.status == 403 && refused.text().contains("InvalidAccessKeyId"))
+        let response = get_object().await?;
+        Ok(response.status == 403 && response.text().contains("InvalidAccessKeyId"))
     })
     .await?;
     let user: Value = serde_json::from_str(&ashlar(&dir, &["admin", "user", "show", "ann", "--json"])?)?;
@@ -117,7 +117,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     ensure!(ashlar(&dir, &["fs", "ls", "-l", path])?.contains(" ann "));
     ensure!(ashlar(&dir, &["fs", "stat", path])?.contains("ann (71001)"));
 
-    let refused = [
+    let invalid_commands = [
         (&["user", "rm", "ann"][..], 1),
         (&["user", "add", "bob", "--uid", "71001"], 1),
         (&["user", "add", "7up", "--uid", "71002"], 1),
@@ -126,7 +126,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
         (&["user", "disable", "bob"], 1),
         (&["user", "show", "bob"], 1),
     ];
-    for (arguments, code) in refused {
+    for (arguments, code) in invalid_commands {
         let output = ashlar_raw(&dir, &[&["admin"], arguments].concat(), &[])?;
         ensure!(output.status.code() == Some(code), "{arguments:?}: {output:?}");
     }

@@ -13,8 +13,8 @@ async fn killed_put_leaves_no_file_or_replicas() -> Result<()> {
     let mut put = cluster.command().args(["fs", "put", "-", "/half"]).stdin(Stdio::piped()).spawn()?;
     let mut stdin = put.stdin.take().expect("stdin is piped");
     // Send far more than the pipe and the buffers hold, so that data reaches the datanodes.
-    for piece in 0..64 {
-        stdin.write_all(&Pattern(1).bytes(piece << 20, 1 << 20))?;
+    for chunk_index in 0..64 {
+        stdin.write_all(&Pattern(1).bytes(chunk_index << 20, 1 << 20))?;
     }
     put.kill()?;
     put.wait()?;

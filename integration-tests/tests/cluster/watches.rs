@@ -39,19 +39,19 @@ async fn watch_survives_leader_crash() -> Result<()> {
     cluster.kill(&leader)?;
     // This event occurs when the stream is lost and when the watches are restored. The two may be merged.
     assert_eq!(next(&watcher).await?, Event::Everything);
-    let mut written = 0;
-    let changed = loop {
-        written += 1;
-        let path = Path::parse(format!("/d/after{written}").as_bytes())?;
+    let mut file_count = 0;
+    let change = loop {
+        file_count += 1;
+        let path = Path::parse(format!("/d/after{file_count}").as_bytes())?;
         writer.put(&path, "after".into(), CreateOptions::default()).await?;
         match next(&watcher).await? {
             Event::Everything => {}
-            Event::Changed(changed) => break changed,
+            Event::Changed(change) => break change,
         }
     };
     // The event may belong to an earlier write than the last.
-    assert_eq!((changed.inode, changed.attributes, changed.content), (directory, true, false));
-    assert!(changed.names.iter().all(|name| name.starts_with(b"after")), "{changed:?}");
+    assert_eq!((change.inode, change.attributes, change.content), (directory, true, false));
+    assert!(change.names.iter().all(|name| name.starts_with(b"after")), "{change:?}");
     cluster.spawn(&leader)?;
     reader.close().await?;
     writer.close().await?;

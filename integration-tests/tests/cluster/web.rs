@@ -23,15 +23,15 @@ async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
     std::fs::write(&content, vec![7; 1 << 20])?;
     cluster.ashlar(&["fs", "put", content.to_str().context("path is not UTF-8")?, "/f"])?;
     ensure!(cluster.ashlar_raw(&["fs", "cat", "/f"]).stdout == vec![7; 1 << 20]);
-    let mut opens = 0;
+    let mut local_opens = 0;
     for name in cluster.names() {
         let web = cluster.web_address(&name)?;
         ensure!(get(web, "/livez", &[]).await?.text() == "alive\n", "{name}");
         let metrics = get(web, "/metrics", &[]).await?.text();
         ensure!(metrics.ends_with("# EOF\n"), "{name}: {metrics}");
-        opens += u64::from(has_line(&metrics, "ashlar_datanode_local_opens_total{result=\"ok\"} 1"));
+        local_opens += u64::from(has_line(&metrics, "ashlar_datanode_local_opens_total{result=\"ok\"} 1"));
     }
-    ensure!(opens == 1, "expected exactly one local open: {opens}");
+    ensure!(local_opens == 1, "expected exactly one local open: {local_opens}");
     let leader = cluster.web_address(&cluster.leader().await?)?;
     let metrics = get(leader, "/metrics", &[]).await?.text();
     for line in [
@@ -50,10 +50,10 @@ async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
             let actual = get(web, "/healthz", &[]).await?;
             let expected = status(&cluster)?;
             let actual: Value = serde_json::from_slice(&actual.body)?;
-            let dead = expected["reasons"]
+            let is_dead = expected["reasons"]
                 .as_array()
                 .is_some_and(|reasons| reasons.iter().any(|reason| reason.to_string().contains("(dn2) is dead")));
-            Ok(dead && actual["health"] == "degraded" && actual["reasons"] == expected["reasons"])
+            Ok(is_dead && actual["health"] == "degraded" && actual["reasons"] == expected["reasons"])
         })
         .await?;
     }
@@ -69,8 +69,8 @@ impl Browser {
     pub(crate) async fn sign_in(web: SocketAddr, key: &Value) -> Result<Self> {
         let response = submit(web, text(key, "access_key")?, text(key, "secret_key")?).await?;
         ensure!(response.status == 303, "{response:?}");
-        let cookie = response.header("set-cookie").context("a cookie")?;
-        Ok(Self { web, cookie: cookie.split(';').next().context("a pair")?.to_owned() })
+        let cookie = response.header("set-cookie").context("the response sets no cookie")?;
+        Ok(Self { web, cookie: cookie.split(';').next().context("the cookie is empty")?.to_owned() })
     }
 
     pub(crate) async fn get(&self, path: &str) -> Result<HttpTestResponse> {
@@ -84,8 +84,8 @@ impl Browser {
 
     pub(crate) async fn token(&self) -> Result<String> {
         let page = self.get("/").await?.text();
-        let (_, rest) = page.split_once("name=\"form_token\" value=\"").context("a form")?;
-        Ok(rest.split('"').next().context("a value")?.to_owned())
+        let (_, rest) = page.split_once("name=\"form_token\" value=\"").context("the page has no form token")?;
+        Ok(rest.split('"').next().context("the form token has no value")?.to_owned())
     }
 
     async fn upload(&self, token: &str, directory: &str, name: &[u8], content: &[u8]) -> Result<HttpTestResponse> {
@@ -109,8 +109,8 @@ fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
 
 async fn submit(web: SocketAddr, id: &str, secret: &str) -> Result<HttpTestResponse> {
     // These are the only characters of a key or secret that need escaping.
-    let encoded = |text: &str| text.replace('+', "%2B").replace('/', "%2F");
-    let form = format!("access_key={}&secret_key={}&next=/files/", encoded(id), encoded(secret));
+    let encode = |text: &str| text.replace('+', "%2B").replace('/', "%2F");
+    let form = format!("access_key={}&secret_key={}&next=/files/", encode(id), encode(secret));
     post(web, "/sign-in", &[("content-type", "application/x-www-form-urlencoded")], form.as_bytes()).await
 }
 
@@ -128,8 +128,8 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     let ann = key(&cluster, "1000")?;
     // Every namenode serves the page.
     let web = cluster.web_address("nn3")?;
-    let wrong = submit(web, text(&root, "access_key")?, "wrong").await?;
-    ensure!(wrong.status == 401 && wrong.header("set-cookie").is_none(), "{wrong:?}");
+    let response = submit(web, text(&root, "access_key")?, "wrong").await?;
+    ensure!(response.status == 401 && response.header("set-cookie").is_none(), "{response:?}");
     let browser = Browser::sign_in(web, &root).await?;
     let overview = browser.get("/").await?.text();
     ensure!(overview.contains("healthy") && overview.contains("3<small> alive"), "{overview}");
@@ -141,30 +141,37 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     let token = browser.token().await?;
     let content: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
     let name = "<script>alert(1)<\u{2215}script>'&.bin";
-    let stored = browser.upload(&token, "", name.as_bytes(), &content).await?;
-    ensure!(stored.status == 303, "{stored:?}");
+    let response = browser.upload(&token, "", name.as_bytes(), &content).await?;
+    ensure!(response.status == 303, "{response:?}");
     let listing = browser.get("/files/").await?.text();
     ensure!(!listing.contains("<script>alert") && listing.contains("&#60;script&#62;alert(1)"), "{listing}");
-    let href = listing.split('"').find(|part| part.starts_with("/files/%3Cscript")).context("a link")?.to_owned();
+    let href = listing
+        .split('"')
+        .find(|part| part.starts_with("/files/%3Cscript"))
+        .context("the listing has no link to the file")?
+        .to_owned();
     let page = browser.get(&href).await?.text();
     ensure!(page.contains("3 replicas") && page.contains("blk_"), "the block map: {page}");
     let file = browser.get(&href.replace("/files/", "/download/")).await?;
     ensure!(
         file.body == content && file.header("content-disposition").is_some_and(|value| value.starts_with("attachment"))
     );
-    let forged = browser.upload("00", "", b"forged", b"x").await?;
-    ensure!(forged.status == 403 && !browser.get("/files/").await?.text().contains("forged"));
+    let response = browser.upload("00", "", b"forged", b"x").await?;
+    ensure!(response.status == 403 && !browser.get("/files/").await?.text().contains("forged"));
 
     // A rejected upload reports its reason, and the runbook's commands resolve it.
     cluster.ashlar(&["fs", "mkdir", "/team"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1KiB", "/team"])?;
-    let refused = browser.upload(&token, "team", b"large", &content).await?;
-    ensure!(refused.status >= 400 && refused.text().contains("/team: quota exceeded"), "{refused:?}");
+    let response = browser.upload(&token, "team", b"large", &content).await?;
+    ensure!(response.status >= 400 && response.text().contains("/team: quota exceeded"), "{response:?}");
     for command in manual::commands("runbook.md", "Full quota", &[("SIZE", "1GiB"), ("PATH", "/team")])? {
         cluster.shell(&command)?;
     }
-    let stored = browser.upload(&token, "team", b"large", &content).await?;
-    ensure!(stored.status == 303 && cluster.ashlar_raw(&["fs", "cat", "/team/large"]).stdout == content, "{stored:?}");
+    let response = browser.upload(&token, "team", b"large", &content).await?;
+    ensure!(
+        response.status == 303 && cluster.ashlar_raw(&["fs", "cat", "/team/large"]).stdout == content,
+        "{response:?}"
+    );
 
     // The JSON API agrees with the command line.
     let user = format!(
@@ -186,11 +193,11 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     ensure!(get(web, "/api/v1/status", &[]).await?.status == 401);
 
     // Another user's upload is denied, and the audit log records the attempt.
-    let other = Browser::sign_in(web, &ann).await?;
-    let token = other.token().await?;
-    let denied = other.upload(&token, "", b"hers", b"x").await?;
-    ensure!(denied.status == 403, "{denied:?}");
-    ensure!(other.get("/audit").await?.status == 403);
+    let ann_browser = Browser::sign_in(web, &ann).await?;
+    let token = ann_browser.token().await?;
+    let response = ann_browser.upload(&token, "", b"hers", b"x").await?;
+    ensure!(response.status == 403, "{response:?}");
+    ensure!(ann_browser.get("/audit").await?.status == 403);
     until("the audit page shows the denied upload", async || {
         let page = browser.get("/audit").await?.text();
         Ok(page.contains("/hers") && page.contains("permission denied") && page.contains("uid 1000"))
@@ -198,16 +205,19 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     .await?;
     let leader = cluster.leader().await?;
     let log = std::fs::read_to_string(cluster.root().join(&leader).join("audit.log"))?;
-    let denied = log.lines().map(serde_json::from_str::<Value>).filter_map(Result::ok);
-    let denied: Vec<Value> = denied.filter(|line| line["path"] == "/hers").collect();
-    ensure!(denied.iter().all(|line| line["result"] == "Denied" && line["uid"] == 1000) && !denied.is_empty(), "{log}");
+    let entries = log.lines().map(serde_json::from_str::<Value>).filter_map(Result::ok);
+    let entries: Vec<Value> = entries.filter(|line| line["path"] == "/hers").collect();
+    ensure!(
+        entries.iter().all(|line| line["result"] == "Denied" && line["uid"] == 1000) && !entries.is_empty(),
+        "{log}"
+    );
 
     // Repeated wrong secrets throttle all sign-ins with that key.
-    let mut last = 0;
+    let mut last_status = 0;
     for _ in 0..12 {
-        last = submit(web, text(&ann, "access_key")?, "guess").await?.status;
+        last_status = submit(web, text(&ann, "access_key")?, "guess").await?.status;
     }
-    ensure!(last == 429, "{last}");
+    ensure!(last_status == 429, "{last_status}");
     cluster.finish(&[]).await
 }
 

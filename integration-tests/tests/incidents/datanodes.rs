@@ -93,11 +93,11 @@ async fn other_version(cluster: &mut TestCluster) -> Result<()> {
     for offset in offsets {
         program[offset + "ashlar-".len()] = b'9';
     }
-    let other = cluster.root().join("ashlar-9");
-    fs::write(&other, program)?;
-    ensure!(Command::new("chmod").arg("+x").arg(&other).status()?.success(), "chmod failed");
+    let patched_binary = cluster.root().join("ashlar-9");
+    fs::write(&patched_binary, program)?;
+    ensure!(Command::new("chmod").arg("+x").arg(&patched_binary).status()?.success(), "chmod failed");
     cluster.stop("dn4").await?;
-    cluster.spawn_with("dn4", &other, &[])?;
+    cluster.spawn_with("dn4", &patched_binary, &[])?;
     let finding = until_finding(cluster, "version-skew").await?;
     ensure!(finding.summary.contains("(dn4) runs ashlar-9"), "{}", finding.summary);
     ensure!(finding.remedy == "upgrade all nodes to the same version", "{}", finding.remedy);

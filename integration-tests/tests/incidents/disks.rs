@@ -63,8 +63,8 @@ async fn damaged_replica(cluster: &TestCluster) -> Result<()> {
 
 /// A missing replica is replaced, and reported like a damaged one.
 async fn missing_replica(cluster: &TestCluster) -> Result<()> {
-    let (datanode, lost) = any_replica(cluster)?;
-    fs::remove_file(&lost)?;
+    let (datanode, replica) = any_replica(cluster)?;
+    fs::remove_file(&replica)?;
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);

@@ -16,15 +16,15 @@ pub(crate) struct DoctorFinding {
 
 /// Waits until the doctor's first finding has `cause`, and returns it.
 pub(crate) async fn until_finding(cluster: &TestCluster, cause: &str) -> Result<DoctorFinding> {
-    let mut printed = String::new();
+    let mut stdout = String::new();
     let description = format!("the doctor names {cause} first");
     let finding = until_some(&description, async || {
         let output = cluster.ashlar_raw(&["admin", "doctor", "--json"]);
-        printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         first_finding(&output, cause)
     });
     let finding = finding.await;
-    finding.with_context(|| format!("the doctor printed: {printed}"))
+    finding.with_context(|| format!("the doctor printed: {stdout}"))
 }
 
 /// Returns the first finding in the doctor's output, or `None` if it has another cause or there is none.
@@ -35,21 +35,21 @@ pub(crate) fn first_finding(output: &Output, cause: &str) -> Result<Option<Docto
     ensure!(output.status.code() == Some(if findings.is_empty() { 0 } else { 3 }), "{output:?}");
     let Some(first) = findings.first().filter(|first| first["cause"] == cause) else { return Ok(None) };
     let text = |key: &str| first[key].as_str().map(str::to_owned).with_context(|| format!("{key}: {first}"));
-    let commands = first["commands"].as_array().context("a list of commands")?;
+    let commands = first["commands"].as_array().context("the finding has no command list")?;
     let commands = commands.iter().filter_map(|command| command.as_str().map(str::to_owned)).collect();
     Ok(Some(DoctorFinding { summary: text("what")?, remedy: text("way_out")?, commands }))
 }
 
 /// Waits until the doctor has no findings.
 pub(crate) async fn until_no_findings(cluster: &TestCluster) -> Result<()> {
-    let mut printed = String::new();
+    let mut stdout = String::new();
     let result = until("the doctor finds nothing", async || {
         let output = cluster.ashlar_raw(&["admin", "doctor"]);
-        printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        Ok(printed == "nothing is wrong\n")
+        stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        Ok(stdout == "nothing is wrong\n")
     });
     let result = result.await;
-    result.with_context(|| format!("the doctor printed: {printed}"))
+    result.with_context(|| format!("the doctor printed: {stdout}"))
 }
 
 impl DoctorFinding {

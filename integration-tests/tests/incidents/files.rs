@@ -65,8 +65,8 @@ async fn lost_writer(cluster: &TestCluster) -> Result<()> {
 fn full_quota(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/team"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/team"])?;
-    let refused = put(cluster, "/team/file").expect_err("the file exceeds the quota").to_string();
-    ensure!(refused.contains("/team: quota exceeded"), "{refused}");
+    let error = put(cluster, "/team/file").expect_err("the file exceeds the quota").to_string();
+    ensure!(error.contains("/team: quota exceeded"), "{error}");
     for command in manual::commands("runbook.md", "Full quota", &[("SIZE", "1GiB"), ("PATH", "/team")])? {
         cluster.shell(&command)?;
     }

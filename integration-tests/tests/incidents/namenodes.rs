@@ -30,7 +30,7 @@ async fn namenodes() -> Result<()> {
     lost_directory(&mut cluster).await.context("lost directory")?;
     removed_address(&cluster).await.context("removed namenode in client.toml")?;
     majority_lost(&mut cluster).await.context("majority lost")?;
-    let expected = [
+    let expected_errors = [
         "stable storage failed",
         "panicked at",
         "has to stop",
@@ -38,19 +38,19 @@ async fn namenodes() -> Result<()> {
         "audit log",
         "excluded from the cluster",
     ];
-    cluster.finish(&expected).await
+    cluster.finish(&expected_errors).await
 }
 
 /// Every command reports a wrong port immediately.
 async fn wrong_port(cluster: &TestCluster) -> Result<()> {
     let datanode: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
-    let datanode = datanode["datanodes"][0]["address"].as_str().context("an address")?.to_owned();
+    let datanode = datanode["datanodes"][0]["address"].as_str().context("the datanode has no address")?.to_owned();
     let web = cluster.web_address("nn1")?.to_string();
     let started = Instant::now();
     for (address, kind) in [(&datanode, "the port of a datanode"), (&web, "the HTTP port of a node")] {
-        let refused = cluster.ashlar_raw(&["fs", "ls", "/", "--cluster", address]);
-        let stderr = String::from_utf8_lossy(&refused.stderr);
-        ensure!(refused.status.code() == Some(1) && stderr.contains(kind), "{stderr}");
+        let output = cluster.ashlar_raw(&["fs", "ls", "/", "--cluster", address]);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(1) && stderr.contains(kind), "{stderr}");
         let finding =
             first_finding(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--cluster", address]), "no-answer")?;
         let summary = finding.context("the first finding is not no-answer")?.summary;
@@ -59,12 +59,12 @@ async fn wrong_port(cluster: &TestCluster) -> Result<()> {
     ensure!(started.elapsed() < Duration::from_secs(30), "the errors must be immediate: {:?}", started.elapsed());
 
     let port = ReservedPort::new()?;
-    let unused = port.address;
+    let unused_address = port.address;
     let file = cluster.root().join("wrong.toml");
-    fs::write(&file, format!("namenodes = [\"{unused}\"]\n[client]\nop_timeout = \"4s\"\n"))?;
+    fs::write(&file, format!("namenodes = [\"{unused_address}\"]\n[client]\nop_timeout = \"4s\"\n"))?;
     let file = file.to_str().context("path is not UTF-8")?;
-    let refused = cluster.ashlar_raw(&["fs", "ls", "/", "--config", file]);
-    let stderr = String::from_utf8_lossy(&refused.stderr);
+    let output = cluster.ashlar_raw(&["fs", "ls", "/", "--config", file]);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(
         stderr.starts_with("ashlar: no namenode answers:")
             && stderr.contains(&format!("are the addresses in {file} right?"))
@@ -106,14 +106,14 @@ async fn full_disk(cluster: &mut TestCluster) -> Result<()> {
     ensure!(finding.remedy.starts_with("remove other files from it"), "{}", finding.remedy);
     let filler = cluster.root().join("nn3/rest");
     let mut file = fs::File::create(&filler)?;
-    let mut number = 0;
+    let mut attempt = 0;
     until("nn3 runs out of space", async || {
         while file.write_all(&[7; 4096]).is_ok() {}
-        number += 1;
-        cluster.ashlar(&["fs", "mkdir", "-p", &format!("/full/{number}")])?;
+        attempt += 1;
+        cluster.ashlar(&["fs", "mkdir", "-p", &format!("/full/{attempt}")])?;
         // Each member writes its state.
-        let written = cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
-        Ok(!written.status.success())
+        let output = cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
+        Ok(!output.status.success())
     })
     .await?;
     cluster.wait_for_crash("nn3").await?;
@@ -143,8 +143,8 @@ async fn wrong_clock(cluster: &mut TestCluster) -> Result<()> {
     until_no_findings(cluster).await?;
     let client = cluster.client().await?;
     let writer = client.append(&Path::parse(b"/held")?, AppendOptions::default()).await?;
-    let refused = cluster.shell("ashlar fs recover /held").expect_err("the file has a writer").to_string();
-    ensure!(refused.contains("is being written by"), "{refused}");
+    let error = cluster.shell("ashlar fs recover /held").expect_err("the file has a writer").to_string();
+    ensure!(error.contains("is being written by"), "{error}");
     writer.close().await?;
     Ok(client.close().await?)
 }
@@ -162,7 +162,7 @@ async fn lost_directory(cluster: &mut TestCluster) -> Result<()> {
     ensure!(finding.summary.contains("was deleted, moved or unmounted while it was in use"), "{}", finding.summary);
     let node_dir = cluster.root().join("nn4");
     let node_dir = node_dir.to_str().context("path is not UTF-8")?;
-    let seed = finding.commands[0].rsplit(' ').next().context("an address")?.to_owned();
+    let seed = finding.commands[0].rsplit(' ').next().context("the command has no address")?.to_owned();
     let values = [("NEWDIR", node_dir), ("ADDRESS", &seed), ("NODE", "2")];
     let commands = finding.runbook_commands("Lost namenode", &values)?;
     let [init, remove] = &commands[..] else { anyhow::bail!("{commands:?}") };
@@ -171,8 +171,8 @@ async fn lost_directory(cluster: &mut TestCluster) -> Result<()> {
     ensure!(output.contains("web page, metrics and health: http://"), "{output}");
     cluster.spawn("nn4")?;
     let add = output.lines().find(|line| line.contains("raft add")).context("the output has no raft add command")?;
-    let added = cluster.shell(add.trim())?;
-    ensure!(added.contains("namenode 4 votes"), "{added}");
+    let add_output = cluster.shell(add.trim())?;
+    ensure!(add_output.contains("namenode 4 votes"), "{add_output}");
     cluster.shell(remove)?;
 
     cluster.shell("ashlar admin raft transfer 4")?;

@@ -24,8 +24,8 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
         return Ok(());
     }
     let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
-    let hour = ["-o", "attr_timeout=1h"];
-    let mounts = [TestMount::start(&cluster, &hour)?, TestMount::start(&cluster, &hour)?];
+    let mount_options = ["-o", "attr_timeout=1h"];
+    let mounts = [TestMount::start(&cluster, &mount_options)?, TestMount::start(&cluster, &mount_options)?];
     let mounts = tokio::task::spawn_blocking(move || {
         let [first, second] = [mounts[0].path(), mounts[1].path()];
         fs::create_dir(first.join("d"))?;
@@ -130,10 +130,10 @@ fn check_attributes(first: &Path, second: &Path) -> Result<()> {
 }
 
 fn check_content(first: &Path, second: &Path) -> Result<()> {
-    let open = File::open(second.join("d/file"))?;
+    let reader = File::open(second.join("d/file"))?;
     let read = || -> Result<Vec<u8>> {
         let mut bytes = vec![0; 64];
-        let count = open.read_at(&mut bytes, 0)?;
+        let count = reader.read_at(&mut bytes, 0)?;
         bytes.truncate(count);
         Ok(bytes)
     };
@@ -151,15 +151,15 @@ fn check_content(first: &Path, second: &Path) -> Result<()> {
     file.sync_all()?;
     eventually("an append is visible", || Ok(read()? == b"other, and more"))?;
     // Grow the file beyond the inline limit.
-    let long: Vec<u8> = (0..200_000_u32).map(|index| (index % 251) as u8).collect();
-    fs::write(first.join("d/file"), &long)?;
-    eventually("the new content is visible", || Ok(fs::read(second.join("d/file"))? == long))?;
+    let large_content: Vec<u8> = (0..200_000_u32).map(|index| (index % 251) as u8).collect();
+    fs::write(first.join("d/file"), &large_content)?;
+    eventually("the new content is visible", || Ok(fs::read(second.join("d/file"))? == large_content))?;
     let file = OpenOptions::new().write(true).open(first.join("d/file"))?;
     file.write_all_at(b"changed", 150_000)?;
     file.sync_all()?;
     let mut bytes = [0; 7];
     eventually("a part of a long file is overwritten", || {
-        open.read_exact_at(&mut bytes, 150_000)?;
+        reader.read_exact_at(&mut bytes, 150_000)?;
         Ok(&bytes == b"changed")
     })
 }
@@ -182,19 +182,19 @@ fn check_names(first: &Path, second: &Path) -> Result<()> {
     eventually("a replacing rename is visible", || Ok(fs::read(second.join("d/back"))? == b"new" && !exists("d/new")))?;
     symlink("here", first.join("d/link"))?;
     eventually("a symbolic link exists", || {
-        Ok(fs::read_link(second.join("d/link")).is_ok_and(|to| to == Path::new("here")))
+        Ok(fs::read_link(second.join("d/link")).is_ok_and(|target| target == Path::new("here")))
     })?;
     fs::remove_file(first.join("d/link"))?;
     symlink("there", first.join("d/link"))?;
     eventually("the new link target is visible", || {
-        Ok(fs::read_link(second.join("d/link")).is_ok_and(|to| to == Path::new("there")))
+        Ok(fs::read_link(second.join("d/link")).is_ok_and(|target| target == Path::new("there")))
     })?;
     // Rename a directory while the other mount has a file in it open.
-    let open = File::open(second.join("d/back"))?;
+    let open_file = File::open(second.join("d/back"))?;
     fs::rename(first.join("d"), first.join("renamed"))?;
     eventually("a directory is renamed", || Ok(exists("renamed/back") && !exists("d")))?;
     fs::remove_file(first.join("renamed/back"))?;
-    eventually("an open file is removed", || Ok(!exists("renamed/back") && open.metadata()?.nlink() == 0))?;
+    eventually("an open file is removed", || Ok(!exists("renamed/back") && open_file.metadata()?.nlink() == 0))?;
     fs::create_dir(first.join("d"))?;
     eventually("a recreated directory is visible", || Ok(exists("d") && fs::read_dir(second.join("d"))?.count() == 0))
 }
@@ -233,8 +233,8 @@ fn check_negative_dentries(mount: &TestMount, first: &Path) -> Result<()> {
     let in_first = in_first.join("made");
     let in_second = in_second.join("made");
     fs::create_dir(&in_second)?;
-    for number in 0..100 {
-        let name = number.to_string();
+    for index in 0..100 {
+        let name = index.to_string();
         ensure!(!in_second.join(&name).exists());
         fs::write(in_second.join(&name), &name)?;
         ensure!(fs::read(in_second.join(&name))? == name.as_bytes());
@@ -274,15 +274,15 @@ fn check_listings(first: &Path, second: &Path) -> Result<()> {
         for _ in 0..3 {
             ensure!(list(&in_second)? == expected, "{round}");
         }
-        let before = fs::metadata(&in_first)?.modified()?;
+        let mtime = fs::metadata(&in_first)?.modified()?;
         let name = format!("{round:02}");
         fs::write(in_first.join(&name), b"")?;
-        File::open(&in_first)?.set_modified(before)?;
+        File::open(&in_first)?.set_modified(mtime)?;
         expected.push(name);
         eventually("a new file is listed", || Ok(list(&in_second)? == expected))?;
         if round % 3 == 2 {
             fs::remove_file(in_first.join(expected.remove(0)))?;
-            File::open(&in_first)?.set_modified(before)?;
+            File::open(&in_first)?.set_modified(mtime)?;
             eventually("a removed file is no longer listed", || Ok(list(&in_second)? == expected))?;
         }
         // A mount's own changes are listed immediately.

@@ -22,10 +22,10 @@ const DEFERRING: &[&str] = &["-o", "durability=fsync"];
 const STEPS: [fn(&Path) -> io::Result<()>; 11] = [
     |root| fs::create_dir(root.join("a")),
     |root| File::create(root.join("a/new")).map(drop),
-    |root| fill(&root.join("a/new"), 700),
+    |root| write_pattern(&root.join("a/new"), 700),
     |root| fs::rename(root.join("a/new"), root.join("file")),
     |root| File::create(root.join("a/long")).map(drop),
-    |root| fill(&root.join("a/long"), 50_000),
+    |root| write_pattern(&root.join("a/long"), 50_000),
     |root| fs::hard_link(root.join("file"), root.join("a/old")),
     |root| fs::rename(root.join("a/long"), root.join("file")),
     |root| fs::rename(root.join("a"), root.join("b")),
@@ -33,7 +33,7 @@ const STEPS: [fn(&Path) -> io::Result<()>; 11] = [
     |root| fs::remove_dir(root.join("b")),
 ];
 
-fn fill(path: &Path, length: usize) -> io::Result<()> {
+fn write_pattern(path: &Path, length: usize) -> io::Result<()> {
     File::options().write(true).open(path)?.write_all(&Pattern(1).bytes(0, length))
 }
 
@@ -45,11 +45,11 @@ fn run_steps(parent: &Path, steps: usize) -> Result<PathBuf> {
     Ok(root)
 }
 
-fn expected(steps: usize) -> Result<Snapshot> {
+fn expected_tree(steps: usize) -> Result<Snapshot> {
     snapshot(&run_steps(tempfile::tempdir()?.path(), steps)?)
 }
 
-fn observed(mount: &TestMount, steps: usize) -> Result<Snapshot> {
+fn mounted_tree(mount: &TestMount, steps: usize) -> Result<Snapshot> {
     snapshot(&mount.path().join(steps.to_string()))
 }
 
@@ -74,11 +74,16 @@ async fn second_mount_sees_every_deferred_change() -> Result<()> {
         let reader_dir = reader.path().join(step_count.to_string());
         let work = move || Ok((run_steps(&writer_root, step_count)?, snapshot(&reader_dir)?));
         let (commits, (root, actual)) = count_requests(&cluster, &["CommitDeferred"], work).await?;
-        ensure!(commits[0] > 0 && actual == expected(step_count)?, "after {step_count} steps: {:?}", actual.keys());
+        ensure!(
+            commits[0] > 0 && actual == expected_tree(step_count)?,
+            "after {step_count} steps: {:?}",
+            actual.keys()
+        );
         // The writer watches the inodes that it created.
         STEPS[step_count..].iter().try_for_each(|step| step(&reader.path().join(step_count.to_string())))?;
-        let end = expected(STEPS.len())?;
-        until("the first mount sees the rest", async || Ok(snapshot(&root).is_ok_and(|actual| actual == end))).await?;
+        let final_tree = expected_tree(STEPS.len())?;
+        until("the first mount sees the rest", async || Ok(snapshot(&root).is_ok_and(|actual| actual == final_tree)))
+            .await?;
         writer.finish().await?;
     }
     reader.finish().await?;
@@ -91,19 +96,19 @@ async fn killed_mount_leaves_prefix_with_all_synced_changes() -> Result<()> {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    for synced in 0..=STEPS.len() {
+    for synced_steps in 0..=STEPS.len() {
         let mut mount = TestMount::start(&cluster, DEFERRING)?;
-        let root = run_steps(mount.path(), synced)?;
+        let root = run_steps(mount.path(), synced_steps)?;
         File::open(&root)?.sync_all()?;
-        STEPS[synced..].iter().take(3).try_for_each(|step| step(&root))?;
+        STEPS[synced_steps..].iter().take(3).try_for_each(|step| step(&root))?;
         mount.kill()?;
     }
     // This command blocks until all delegations are revoked.
     cluster.ashlar(&["fs", "ls", "/"])?;
     let mount = TestMount::start(&cluster, &[])?;
-    for synced in 0..=STEPS.len() {
-        let prefixes = (synced..=STEPS.len()).take(4).map(expected).collect::<Result<Vec<_>>>()?;
-        ensure!(prefixes.contains(&observed(&mount, synced)?), "with {synced} synced steps");
+    for synced_steps in 0..=STEPS.len() {
+        let prefixes = (synced_steps..=STEPS.len()).take(4).map(expected_tree).collect::<Result<Vec<_>>>()?;
+        ensure!(prefixes.contains(&mounted_tree(&mount, synced_steps)?), "with {synced_steps} synced steps");
     }
     cluster.ashlar(&["admin", "fsck", "/"])?;
     mount.finish().await?;
@@ -135,10 +140,10 @@ async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
     }
     let cluster = small_cluster().await?;
     // The cache timeout of this mount exceeds the duration of the test.
-    let idle = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
-    ensure!(snapshot(&run_steps(idle.path(), 4)?)? == expected(4)?);
-    let busy = TestMount::start(&cluster, DEFERRING)?;
-    let root = busy.path().join("4");
+    let idle_mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    ensure!(snapshot(&run_steps(idle_mount.path(), 4)?)? == expected_tree(4)?);
+    let busy_mount = TestMount::start(&cluster, DEFERRING)?;
+    let root = busy_mount.path().join("4");
     until("changes are deferred", async || {
         let root = root.clone();
         let churn = move || {
@@ -150,8 +155,11 @@ async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
     })
     .await?;
     fs::rename(root.join("file"), root.join("renamed"))?;
-    ensure!(!idle.path().join("4/file").try_exists()? && observed(&idle, 4)? == observed(&busy, 4)?);
-    tokio::try_join!(idle.finish(), busy.finish())?;
+    ensure!(
+        !idle_mount.path().join("4/file").try_exists()?
+            && mounted_tree(&idle_mount, 4)? == mounted_tree(&busy_mount, 4)?
+    );
+    tokio::try_join!(idle_mount.finish(), busy_mount.finish())?;
     cluster.finish(&[]).await
 }
 
@@ -170,11 +178,14 @@ async fn leader_crash_loses_no_deferred_change() -> Result<()> {
         STEPS[step_count..].iter().try_for_each(|step| step(&root))?;
         File::open(&root)?.sync_all()?;
     }
-    let other = TestMount::start(&cluster, &[])?;
+    let second_mount = TestMount::start(&cluster, &[])?;
     for step_count in 1..=STEPS.len() {
-        ensure!(observed(&other, step_count)? == expected(STEPS.len())?, "killed after {step_count} steps");
+        ensure!(
+            mounted_tree(&second_mount, step_count)? == expected_tree(STEPS.len())?,
+            "killed after {step_count} steps"
+        );
     }
-    tokio::try_join!(mount.finish(), other.finish())?;
+    tokio::try_join!(mount.finish(), second_mount.finish())?;
     cluster.finish(&[]).await
 }
 
@@ -194,7 +205,7 @@ async fn synced_changes_survive_power_cut() -> Result<()> {
     cluster.disk("nn1")?.remount()?;
     cluster.spawn("nn1")?;
     mount.restart(&cluster, &[])?;
-    ensure!(observed(&mount, 9)? == expected(9)?);
+    ensure!(mounted_tree(&mount, 9)? == expected_tree(9)?);
     mount.finish().await?;
     cluster.finish(&[]).await
 }
@@ -297,15 +308,15 @@ async fn concurrent_exclusive_creates_have_one_winner() -> Result<()> {
     let race = |index: usize| {
         let root = mounts[index].path().to_owned();
         tokio::task::spawn_blocking(move || {
-            let mut won = 0;
-            for number in 0..200 {
-                let directory = root.join(((index + number / 25) % 2).to_string());
-                match File::create_new(directory.join(format!("{}-{}", number / 50, number % 25))) {
-                    Ok(_) => won += 1,
+            let mut win_count = 0;
+            for attempt in 0..200 {
+                let directory = root.join(((index + attempt / 25) % 2).to_string());
+                match File::create_new(directory.join(format!("{}-{}", attempt / 50, attempt % 25))) {
+                    Ok(_) => win_count += 1,
                     Err(error) => ensure!(error.kind() == io::ErrorKind::AlreadyExists, error),
                 }
             }
-            Ok(won)
+            Ok(win_count)
         })
     };
     cluster.ashlar(&["fs", "mkdir", "/0", "/1"])?;

@@ -59,19 +59,19 @@ fn compare(
     for root in [mount_root, local_root] {
         std::fs::create_dir(root).map_err(|error| TestCaseError::fail(error.to_string()))?;
     }
-    let mut mounted = PosixSandbox::new(mount_root);
-    let mut local = PosixSandbox::new(local_root);
+    let mut mount_sandbox = PosixSandbox::new(mount_root);
+    let mut local_sandbox = PosixSandbox::new(local_root);
     for (index, step) in steps.iter().enumerate() {
-        let actual = mounted.step(step);
-        let expected = local.step(step);
+        let actual = mount_sandbox.step(step);
+        let expected = local_sandbox.step(step);
         if actual != expected {
             return Err(TestCaseError::fail(format!(
                 "step {index}, {step:?}: {actual:?} on the mount, {expected:?} locally"
             )));
         }
     }
-    let actual = mounted.snapshot();
-    let expected = local.snapshot();
+    let actual = mount_sandbox.snapshot();
+    let expected = local_sandbox.snapshot();
     if actual != expected {
         return Err(TestCaseError::fail(format!("in the end: {actual:?} on the mount, {expected:?} locally")));
     }

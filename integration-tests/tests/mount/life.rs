@@ -15,7 +15,7 @@ use integration_tests::{ClusterOptions, DEADLINE, TestCluster, TestMount, binary
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The size of each file that the workload writes during faults.
-const PIECE: usize = 64 << 10;
+const FILE_SIZE: usize = 64 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quickstart_mounts_and_unmounts() -> Result<()> {
@@ -43,9 +43,9 @@ async fn quickstart_mounts_and_unmounts() -> Result<()> {
         ensure!(fs::read_dir(&mount_point)?.count() == run, "the files of the earlier run must persist");
         fs::write(mount_point.join(run.to_string()), b"through the mount")?;
         // Overwrite the file without a sync just before the shutdown.
-        let mut open = OpenOptions::new().write(true).open(mount_point.join("0"))?;
-        open.write_all(b"THROUGH")?;
-        drop(open);
+        let mut file = OpenOptions::new().write(true).open(mount_point.join("0"))?;
+        file.write_all(b"THROUGH")?;
+        drop(file);
         quickstart.signal(Signal::INT)?;
         until("quickstart stops", async || Ok(quickstart.0.try_wait()?.is_some())).await?;
         ensure!(quickstart.0.wait()?.success());
@@ -68,8 +68,8 @@ async fn mount_point_path_is_normalized() -> Result<()> {
     let _guard = UnmountGuard(&mount_point);
     let absolute = format!("{}/", mount_point.display());
     for spelling in [&absolute, "point/", "./point/.", "point//", "link", "point/below/..", "link/", "point/"] {
-        let mounted = cluster.command().args(["mount", spelling]).current_dir(base.path()).output()?;
-        ensure!(mounted.status.success(), "{spelling}: {mounted:?}");
+        let output = cluster.command().args(["mount", spelling]).current_dir(base.path()).output()?;
+        ensure!(output.status.success(), "{spelling}: {output:?}");
         fs::write(mount_point.join("file"), spelling)?;
         ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == *spelling);
         if spelling == "link/" {
@@ -77,8 +77,8 @@ async fn mount_point_path_is_normalized() -> Result<()> {
             kill_process(Pid::from_raw(i32::try_from(daemon_pid(spelling)?)?).context("invalid pid")?, Signal::KILL)?;
             until("the mount is disconnected", async || Ok(fs::metadata(&mount_point).is_err())).await?;
         } else {
-            let umounted = Command::new("umount").arg(&mount_point).output()?;
-            ensure!(umounted.status.success(), "{umounted:?}");
+            let output = Command::new("umount").arg(&mount_point).output()?;
+            ensure!(output.status.success(), "{output:?}");
         }
     }
     cluster.finish(&[]).await
@@ -104,14 +104,14 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
         // This returns while the mount runs only if the daemon has closed its inherited pipes.
         command.output()
     };
-    let fake = Command::new(&helper).arg(&address).arg(&mount_point).args(["-f", "-o", "rw"]).output()?;
-    ensure!(fake.status.success() && fs::read_dir(&mount_point)?.count() == 0, "{fake:?}");
-    let rejected = run("rw,allow_others")?;
-    ensure!(String::from_utf8_lossy(&rejected.stderr).contains("did you mean allow_other?"), "{rejected:?}");
-    let rejected = run("config=absent.toml")?;
-    ensure!(String::from_utf8_lossy(&rejected.stderr).contains("absent.toml"), "{rejected:?}");
-    let mounted = run("rw,nosuid,nodev,noatime,_netdev,allow_other,log_file=mount.log")?;
-    ensure!(mounted.status.success() && base.path().join("mount.log").exists(), "{mounted:?}");
+    let output = Command::new(&helper).arg(&address).arg(&mount_point).args(["-f", "-o", "rw"]).output()?;
+    ensure!(output.status.success() && fs::read_dir(&mount_point)?.count() == 0, "{output:?}");
+    let output = run("rw,allow_others")?;
+    ensure!(String::from_utf8_lossy(&output.stderr).contains("did you mean allow_other?"), "{output:?}");
+    let output = run("config=absent.toml")?;
+    ensure!(String::from_utf8_lossy(&output.stderr).contains("absent.toml"), "{output:?}");
+    let output = run("rw,nosuid,nodev,noatime,_netdev,allow_other,log_file=mount.log")?;
+    ensure!(output.status.success() && base.path().join("mount.log").exists(), "{output:?}");
     fs::write(mount_point.join("file"), b"text")?;
     let table = fs::read_to_string("/proc/self/mounts")?;
     let line = table
@@ -119,20 +119,21 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
         .find(|line| line.contains(mount_point.to_str().unwrap_or_default()))
         .context("the mount is not in /proc/self/mounts")?;
     ensure!(line.contains("fuse.ashlar") && line.contains("nosuid") && line.contains("nodev"), "{line}");
-    let remounted = run("remount,ro,nosuid")?;
-    ensure!(remounted.status.success(), "{remounted:?}");
-    let refused = fs::write(mount_point.join("file"), b"more").expect_err("the mount is read-only");
-    ensure!(refused.raw_os_error() == Some(30), "EROFS: {refused}");
+    let output = run("remount,ro,nosuid")?;
+    ensure!(output.status.success(), "{output:?}");
+    let error = fs::write(mount_point.join("file"), b"more").expect_err("the mount is read-only");
+    ensure!(error.raw_os_error() == Some(30), "EROFS: {error}");
     ensure!(fs::read(mount_point.join("file"))? == b"text");
     let daemon = daemon_pid(mount_point.to_str().context("path is not UTF-8")?)?;
-    let umounted = Command::new("umount").arg(&mount_point).output()?;
-    ensure!(umounted.status.success(), "{umounted:?}");
+    let output = Command::new("umount").arg(&mount_point).output()?;
+    ensure!(output.status.success(), "{output:?}");
     until("the daemon exits", async || Ok(!Path::new(&format!("/proc/{daemon}")).exists())).await?;
     ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == "text");
     cluster.finish(&[]).await
 }
 
-/// Mounts on `$2` with the program `$1` and unmounts, while the directory `$3` stands for `/dev`.
+/// A script that bind-mounts the directory `$3` on `/dev`, mounts the cluster on `$2` with the program `$1`, and
+/// unmounts it.
 const WITH_OWN_DEVICES: &str = r#"
 for device in fuse null urandom; do touch "$3/$device"; mount --bind "/dev/$device" "$3/$device"; done
 mount --rbind "$3" /dev
@@ -166,22 +167,22 @@ async fn interrupted_mount_leaves_no_process() -> Result<()> {
         return Ok(());
     }
     // This listener never responds, so the mount keeps waiting.
-    let silent = TcpListener::bind("127.0.0.1:0")?;
+    let listener = TcpListener::bind("127.0.0.1:0")?;
     let mount_point = tempfile::tempdir()?;
     let name = mount_point.path().to_str().context("path is not UTF-8")?;
     for signal in [Signal::INT, Signal::KILL] {
         let mut command = Command::new(binary());
-        command.args(["mount", name, "--cluster", &silent.local_addr()?.to_string()]).stderr(Stdio::null());
-        let mut waiting = ChildGuard(command.spawn()?);
+        command.args(["mount", name, "--cluster", &listener.local_addr()?.to_string()]).stderr(Stdio::null());
+        let mut child = ChildGuard(command.spawn()?);
         until("the daemon has started", async || Ok(daemon_pid(name).is_ok())).await?;
-        waiting.signal(signal)?;
-        ensure!(!waiting.0.wait()?.success());
+        child.signal(signal)?;
+        ensure!(!child.0.wait()?.success());
         until("the daemon has exited", async || Ok(daemon_pid(name).is_err())).await?;
     }
     Ok(())
 }
 
-/// Returns the pid of the background daemon that has `point` on its command line.
+/// Returns the pid of the background daemon that has `mount_point` on its command line. Fails if there is none.
 fn daemon_pid(mount_point: &str) -> Result<u32> {
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
@@ -207,7 +208,7 @@ async fn unmount_flushes_open_files() -> Result<()> {
     let mut file = File::create(mount.path().join("open"))?;
     file.write_all(&[5; 300_000])?;
     let mount_point = mount.path().to_owned();
-    let (unmounted, written) = tokio::join!(mount.finish(), async {
+    let (unmount_result, write_result) = tokio::join!(mount.finish(), async {
         // The mount is detached once all data is in the cluster. The open file remains usable.
         until("the name is gone", async || Ok(!mount_point.join("open").exists())).await?;
         ensure!(cluster.ashlar(&["fs", "cat", "/open"])?.len() == 300_000);
@@ -215,8 +216,8 @@ async fn unmount_flushes_open_files() -> Result<()> {
         drop(file);
         anyhow::Ok(())
     });
-    written?;
-    unmounted?;
+    write_result?;
+    unmount_result?;
     ensure!(cluster.ashlar(&["fs", "cat", "/open"])?.ends_with("more"));
     cluster.finish(&[]).await
 }
@@ -229,7 +230,7 @@ fn worker(root: &Path, stop: Arc<AtomicBool>, progress: mpsc::Sender<u64>) -> Re
     let mut round = 0_u64;
     while !stop.load(Ordering::Relaxed) {
         let path = directory.join(format!("file{}", round % 7));
-        let bytes = vec![(round % 251) as u8; PIECE];
+        let bytes = vec![(round % 251) as u8; FILE_SIZE];
         let file = File::options().create(true).truncate(true).read(true).write(true).open(&path)?;
         file.write_all_at(&bytes, 0)?;
         file.sync_all()?;
@@ -260,8 +261,8 @@ async fn node_failures_are_transparent_to_programs() -> Result<()> {
     let root = mount.path().to_owned();
     let stop = Arc::new(AtomicBool::new(false));
     let (sender, progress) = mpsc::channel();
-    let stopped = stop.clone();
-    let worker = std::thread::spawn(move || worker(&root, stopped, sender));
+    let worker_stop = stop.clone();
+    let worker = std::thread::spawn(move || worker(&root, worker_stop, sender));
     // Waits for several further rounds of the workload.
     let check_progress = |event: &str| -> Result<()> {
         progress.try_iter().for_each(drop);

@@ -33,8 +33,8 @@ async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
     log.write_all(b"second\n")?;
     file.write_all_at(&[2; 100], 200_000)?;
     // `fsync` fails after the timeout instead of reporting the data as durable.
-    for (label, synced) in [("the file", file.sync_all()), ("the log", log.sync_all()), ("again", file.sync_all())] {
-        let error = synced.expect_err("fsync must fail during the outage");
+    for (label, result) in [("the file", file.sync_all()), ("the log", log.sync_all()), ("again", file.sync_all())] {
+        let error = result.expect_err("fsync must fail during the outage");
         ensure!(error.raw_os_error() == EIO, "{label}: {error}");
     }
     log.write_all(b"third\n")?;
@@ -100,8 +100,8 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
     for program in [["cat", "file"], ["ls", "."]] {
         let mut reader = Command::new(program[0]);
         let mut reader = reader.arg(root.join(program[1])).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
-        let stat = format!("/proc/{}/wchan", reader.id());
-        until("the process blocks on the mount", async || Ok(fs::read_to_string(&stat)?.contains("request_wait")))
+        let wchan = format!("/proc/{}/wchan", reader.id());
+        until("the process blocks on the mount", async || Ok(fs::read_to_string(&wchan)?.contains("request_wait")))
             .await?;
         let started = Instant::now();
         reader.kill()?;
@@ -111,12 +111,12 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
     // The mount point still reports its last known attributes.
     let started = Instant::now();
     ensure!(fs::symlink_metadata(&root)?.is_dir() && rustix::fs::statvfs(&root)?.f_blocks == total_blocks);
-    let listed = Command::new("ls").arg("-ld").arg(&root).output()?;
-    ensure!(listed.status.success() && listed.stderr.is_empty(), "{listed:?}");
+    let output = Command::new("ls").arg("-ld").arg(&root).output()?;
+    ensure!(output.status.success() && output.stderr.is_empty(), "{output:?}");
     ensure!(started.elapsed() < PROMPT_LIMIT, "stat took {:?}", started.elapsed());
     // After the first timeout, requests fail at once.
-    let refused = fs::read(root.join("file")).expect_err("the cluster is down");
-    ensure!(refused.raw_os_error() == EIO, "{refused}");
+    let error = fs::read(root.join("file")).expect_err("the cluster is down");
+    ensure!(error.raw_os_error() == EIO, "{error}");
     let started = Instant::now();
     for _ in 0..100 {
         ensure!(fs::read(root.join("file")).is_err_and(|error| error.raw_os_error() == EIO));
@@ -143,20 +143,20 @@ async fn working_directory_survives_namenode_restart() -> Result<()> {
     let mut cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let mount = TestMount::start(&cluster, &[])?;
-    let inside = mount.path().join("a/b");
-    fs::create_dir_all(&inside)?;
+    let working_dir = mount.path().join("a/b");
+    fs::create_dir_all(&working_dir)?;
     // Waits for a line, then prints its working directory.
     let mut program = Command::new("bash");
-    program.args(["-c", "read; /bin/pwd && ls -d ../b"]).current_dir(&inside);
+    program.args(["-c", "read; /bin/pwd && ls -d ../b"]).current_dir(&working_dir);
     let mut program = program.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
-    until("the mount is served again", async || Ok(fs::write(inside.join("file"), b"").is_ok())).await?;
+    until("the mount is served again", async || Ok(fs::write(working_dir.join("file"), b"").is_ok())).await?;
     program.stdin.take().context("stdin is not piped")?.write_all(b"go\n")?;
     let output = program.wait_with_output()?;
-    let expected = format!("{}\n../b\n", inside.display());
+    let expected = format!("{}\n../b\n", working_dir.display());
     ensure!(String::from_utf8_lossy(&output.stdout) == expected, "{output:?}");
-    ensure!(fs::metadata(&inside)?.nlink() == 2, "the directory's link count changed");
+    ensure!(fs::metadata(&working_dir)?.nlink() == 2, "the directory's link count changed");
     mount.finish().await?;
     cluster.finish(&[]).await
 }
@@ -204,12 +204,12 @@ async fn handled_signal_interrupts_queries_but_not_changes() -> Result<()> {
         let pid = Pid::from_child(caller);
         kill_process(pid, Signal::TERM)?;
     }
-    let [(mut locker, mut locked), (mut truncator, mut truncated), (mut opener, mut opened)] = callers;
+    let [(mut locker, mut lock_output), (mut truncator, mut truncate_output), (mut opener, mut open_output)] = callers;
     // By now the other calls would have been interrupted too.
-    ensure!(opened.next().context("the script exited early")?? == "Interrupted system call");
+    ensure!(open_output.next().context("the script exited early")?? == "Interrupted system call");
     cluster.spawn("nn1")?;
-    ensure!(locked.next().context("the script exited early")?? == "0");
-    let result = truncated.next().context("the script exited early")??;
+    ensure!(lock_output.next().context("the script exited early")?? == "0");
+    let result = truncate_output.next().context("the script exited early")??;
     ensure!(result == "0" && fs::read(&path)? == b"t", "ftruncate returned {result}");
     let attempt = Command::new("flock").arg("--nonblock").arg(&path).arg("true").status()?;
     ensure!(!attempt.success(), "the lock that was granted is not held");

@@ -17,32 +17,33 @@ async fn mount_acts_as_owner_of_client_key() -> Result<()> {
         cluster.ashlar(&["fs", "mkdir", directory])?;
         cluster.ashlar(&["fs", "chown", owner, directory])?;
     }
-    let file = cluster.root().join("ann.toml");
+    let config_file = cluster.root().join("ann.toml");
     let base_config = fs::read_to_string(cluster.root().join("client.toml"))?;
-    fs::write(&file, format!("{base_config}\n[client.user]\nuid = 4242\ngid = 4243\n"))?;
-    let mounted = TestMount::start(&cluster, &["--config", file.to_str().expect("path is UTF-8")])?;
+    fs::write(&config_file, format!("{base_config}\n[client.user]\nuid = 4242\ngid = 4243\n"))?;
+    let mount = TestMount::start(&cluster, &["--config", config_file.to_str().expect("path is UTF-8")])?;
 
-    let local = fs::metadata("/proc/self")?;
-    let home = mounted.path().join("home");
+    let process = fs::metadata("/proc/self")?;
+    let home = mount.path().join("home");
     let owner = |path: &std::path::Path| fs::metadata(path).map(|metadata| (metadata.uid(), metadata.gid()));
-    ensure!(owner(&home)? == (local.uid(), local.gid()), "{:?}", owner(&home)?);
-    ensure!(owner(&mounted.path().join("others"))? == (5000, 5000));
+    ensure!(owner(&home)? == (process.uid(), process.gid()), "{:?}", owner(&home)?);
+    ensure!(owner(&mount.path().join("others"))? == (5000, 5000));
 
-    let letter = home.join("letter");
-    fs::write(&letter, "dear cluster")?;
-    fs::set_permissions(&letter, fs::Permissions::from_mode(0o600))?;
+    let new_file = home.join("letter");
+    fs::write(&new_file, "dear cluster")?;
+    fs::set_permissions(&new_file, fs::Permissions::from_mode(0o600))?;
     // Changing the owner to the local user is a no-op.
-    chown(&letter, Some(local.uid()), Some(local.gid()))?;
+    chown(&new_file, Some(process.uid()), Some(process.gid()))?;
     fs::create_dir(home.join("drawer"))?;
     ensure!(
-        owner(&letter)? == (local.uid(), local.gid()) && owner(&home.join("drawer"))? == (local.uid(), local.gid())
+        owner(&new_file)? == (process.uid(), process.gid())
+            && owner(&home.join("drawer"))? == (process.uid(), process.gid())
     );
-    ensure!(fs::read_to_string(&letter)? == "dear cluster");
+    ensure!(fs::read_to_string(&new_file)? == "dear cluster");
     ensure!(
-        fs::write(mounted.path().join("others/letter"), "").is_err(),
+        fs::write(mount.path().join("others/letter"), "").is_err(),
         "the permissions of the cluster user must apply"
     );
-    mounted.finish().await?;
+    mount.finish().await?;
 
     let stat = cluster.ashlar(&["fs", "stat", "--json", "/home/letter"])?;
     let stat: serde_json::Value = serde_json::from_str(&stat)?;

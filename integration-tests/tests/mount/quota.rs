@@ -28,38 +28,38 @@ async fn check_full_quota(option: &str) -> Result<()> {
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let mount = TestMount::start(&cluster, &["-o", option])?;
     let root = mount.path().to_owned();
-    let small = root.join("small");
-    fs::create_dir_all(small.join("below"))?;
-    fs::write(small.join("full"), vec![1; MIB])?;
+    let quota_dir = root.join("small");
+    fs::create_dir_all(quota_dir.join("below"))?;
+    fs::write(quota_dir.join("full"), vec![1; MIB])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
     // A shell checks the result of write(2), but not that of close(2).
-    let append = Command::new("bash").args(["-c", "echo more >>full"]).current_dir(&small).output()?;
+    let append = Command::new("bash").args(["-c", "echo more >>full"]).current_dir(&quota_dir).output()?;
     ensure!(!append.status.success(), "{append:?}");
     ensure!(String::from_utf8_lossy(&append.stderr).contains("Disk quota exceeded"), "{append:?}");
-    let create = Command::new("bash").args(["-c", "echo more >new"]).current_dir(small.join("below")).output()?;
+    let create = Command::new("bash").args(["-c", "echo more >new"]).current_dir(quota_dir.join("below")).output()?;
     ensure!(!create.status.success(), "{create:?}");
-    ensure!(fs::metadata(small.join("full"))?.len() == MIB as u64);
+    ensure!(fs::metadata(quota_dir.join("full"))?.len() == MIB as u64);
     // Unflushed data counts against the quota of a rename's destination.
     let file = File::create(root.join("file"))?;
     file.write_all_at(&[2; 3 * MIB], 0)?;
-    let refused = fs::rename(root.join("file"), small.join("file")).expect_err("the rename exceeds the quota");
-    ensure!(refused.raw_os_error() == EDQUOT, "{refused}");
+    let error = fs::rename(root.join("file"), quota_dir.join("file")).expect_err("the rename exceeds the quota");
+    ensure!(error.raw_os_error() == EDQUOT, "{error}");
     fs::create_dir(root.join("tree"))?;
-    let nested = File::create(root.join("tree/file"))?;
-    nested.write_all_at(&[3; 10], 0)?;
-    let refused = fs::rename(root.join("tree"), small.join("tree")).expect_err("the rename exceeds the quota");
-    ensure!(refused.raw_os_error() == EDQUOT, "{refused}");
+    let nested_file = File::create(root.join("tree/file"))?;
+    nested_file.write_all_at(&[3; 10], 0)?;
+    let error = fs::rename(root.join("tree"), quota_dir.join("tree")).expect_err("the rename exceeds the quota");
+    ensure!(error.raw_os_error() == EDQUOT, "{error}");
     file.sync_all()?;
-    drop((file, nested));
+    drop((file, nested_file));
     ensure!(fs::read(root.join("file"))? == vec![2; 3 * MIB] && fs::read(root.join("tree/file"))? == [3; 10]);
     // Allocating more than the capacity fails without effect. A local file system would fill up before it fails.
     let capacity = rustix::fs::statvfs(&root)?;
     let file = File::create(root.join("huge"))?;
-    let refused = fallocate(&file, FallocateFlags::empty(), 0, (capacity.f_blocks + 1) * capacity.f_frsize);
-    ensure!(refused == Err(rustix::io::Errno::NOSPC) && file.metadata()?.len() == 0, "{refused:?}");
+    let result = fallocate(&file, FallocateFlags::empty(), 0, (capacity.f_blocks + 1) * capacity.f_frsize);
+    ensure!(result == Err(rustix::io::Errno::NOSPC) && file.metadata()?.len() == 0, "{result:?}");
     fallocate(&file, FallocateFlags::KEEP_SIZE, 0, 1 << 20)?;
     drop(file);
-    let stats = rustix::fs::statvfs(&small)?;
+    let stats = rustix::fs::statvfs(&quota_dir)?;
     ensure!(
         stats.f_blocks * stats.f_frsize == MIB as u64 && stats.f_bavail == 0,
         "{} of {} blocks are free",
@@ -80,20 +80,20 @@ async fn statfs_keeps_last_values_during_outage() -> Result<()> {
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let mount = TestMount::start(&cluster, &[])?;
     let root = mount.path().to_owned();
-    let small = mount.path().join("small");
-    fs::create_dir(&small)?;
+    let quota_dir = mount.path().join("small");
+    fs::create_dir(&quota_dir)?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
-    let directories = [File::open(&root)?, File::open(&small)?];
+    let directories = [File::open(&root)?, File::open(&quota_dir)?];
     let blocks = || -> Result<Vec<u64>> {
         directories.iter().map(|directory| Ok(rustix::fs::fstatvfs(directory)?.f_blocks)).collect()
     };
-    let before = blocks()?;
-    ensure!(before[1] == MIB as u64 / 4096 && before[0] > before[1], "{before:?}");
+    let initial_blocks = blocks()?;
+    ensure!(initial_blocks[1] == MIB as u64 / 4096 && initial_blocks[0] > initial_blocks[1], "{initial_blocks:?}");
     cluster.kill_all()?;
     // Poll for longer than the mount caches these values.
     let started = Instant::now();
     while started.elapsed() < Duration::from_secs(7) {
-        ensure!(blocks()? == before, "after {:?}", started.elapsed());
+        ensure!(blocks()? == initial_blocks, "after {:?}", started.elapsed());
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for name in cluster.names() {

@@ -42,9 +42,9 @@ pub(crate) async fn count_requests<T: Send + 'static>(
 
 pub(crate) async fn make_files(client: &Client, directory: &str, count: u64) -> Result<()> {
     client.mkdir(Path::parse(directory.as_bytes())?, MkdirOptions::default()).await?;
-    let create = |number: u64| async move {
-        let path = Path::parse(format!("{directory}/{number}").as_bytes())?;
-        let content = vec![b'x'; usize::try_from(number % 7)?];
+    let create = |index: u64| async move {
+        let path = Path::parse(format!("{directory}/{index}").as_bytes())?;
+        let content = vec![b'x'; usize::try_from(index % 7)?];
         client.put(path, content.into(), CreateOptions::default()).await?;
         anyhow::Ok(())
     };
@@ -55,8 +55,8 @@ pub(crate) async fn make_files(client: &Client, directory: &str, count: u64) -> 
 fn lengths(directory: &std::path::Path) -> Result<BTreeMap<u64, u64>> {
     let names: Vec<_> = fs::read_dir(directory)?.collect::<std::io::Result<_>>()?;
     let length = |entry: &fs::DirEntry| {
-        let number = entry.file_name().to_string_lossy().parse()?;
-        Ok((number, fs::symlink_metadata(entry.path())?.size()))
+        let index = entry.file_name().to_string_lossy().parse()?;
+        Ok((index, fs::symlink_metadata(entry.path())?.size()))
     };
     names.iter().map(length).collect()
 }
@@ -71,15 +71,15 @@ async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     make_files(&cluster.client().await?, "/large", FILES).await?;
     let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
-    let expected: BTreeMap<u64, u64> = (0..FILES).map(|number| (number, number % 7)).collect();
+    let expected: BTreeMap<u64, u64> = (0..FILES).map(|index| (index, index % 7)).collect();
     let directory = mount.path().join("large");
     fs::metadata(&directory)?;
-    for lists in [6, 0] {
+    for expected_pages in [6, 0] {
         let directory = directory.clone();
         let (counts, actual) = count_requests(&cluster, &["List", "Stat"], move || lengths(&directory)).await?;
         ensure!(actual == expected);
         // The kernel may look up the parent directories again.
-        ensure!(counts[0] == lists && counts[1] < 10, "{lists} pages: {counts:?}");
+        ensure!(counts[0] == expected_pages && counts[1] < 10, "{expected_pages} pages: {counts:?}");
     }
     // A listing in progress must not resurrect a file that was removed.
     make_files(&cluster.client().await?, "/read", 900).await?;
@@ -104,14 +104,14 @@ async fn record_requests<T: Send + 'static>(
 ) -> Result<(Requests, T)> {
     let before = requests(cluster).await?;
     let result = tokio::task::spawn_blocking(work).await??;
-    let mut sent = requests(cluster).await?;
+    let mut request_counts = requests(cluster).await?;
     for (operation, count) in before {
-        sent.entry(operation).and_modify(|after| *after -= count);
+        request_counts.entry(operation).and_modify(|after| *after -= count);
     }
-    sent.retain(|operation, count| {
+    request_counts.retain(|operation, count| {
         *count > 0 && !["KeepAlive", "NoteReads", "OpenHandle", "CloseHandles"].contains(&operation.as_str())
     });
-    Ok((sent, result))
+    Ok((request_counts, result))
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,37 +121,38 @@ async fn cached_file_is_reopened_without_requests() -> Result<()> {
     }
     let cluster =
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
-    let hour = ["-o", "attr_timeout=1h"];
-    let mount = TestMount::start(&cluster, &hour)?;
-    let other = TestMount::start(&cluster, &hour)?;
-    fs::create_dir(other.path().join("d"))?;
+    let mount_options = ["-o", "attr_timeout=1h"];
+    let mount = TestMount::start(&cluster, &mount_options)?;
+    let writer_mount = TestMount::start(&cluster, &mount_options)?;
+    fs::create_dir(writer_mount.path().join("d"))?;
     let reader_path = mount.path().join("d/file");
-    let writer_path = other.path().join("d/file");
+    let writer_path = writer_mount.path().join("d/file");
     for content in ["short".to_owned(), "long".repeat(100_000)] {
         fs::write(&writer_path, &content)?;
         // The directory is watched, and the other mount has closed the file.
         until("the file is served from the cache", async || {
             let path = reader_path.clone();
-            let (sent, read) = record_requests(&cluster, move || Ok(fs::read(path).unwrap_or_default())).await?;
-            Ok(sent.is_empty() && read == content.as_bytes())
+            let (request_counts, read) =
+                record_requests(&cluster, move || Ok(fs::read(path).unwrap_or_default())).await?;
+            Ok(request_counts.is_empty() && read == content.as_bytes())
         })
         .await?;
         let path = reader_path.clone();
         let read = move || (0..100).map(|_| Ok(fs::read(&path)?.len())).collect::<Result<Vec<_>>>();
-        let (sent, lengths) = record_requests(&cluster, read).await?;
-        ensure!(sent.is_empty() && lengths == [content.len(); 100], "{sent:?}");
+        let (request_counts, lengths) = record_requests(&cluster, read).await?;
+        ensure!(request_counts.is_empty() && lengths == [content.len(); 100], "{request_counts:?}");
     }
     // A file that was opened without a request stays readable after its removal.
     let path = reader_path.clone();
-    let (sent, mut open) = record_requests(&cluster, move || Ok(File::open(path)?)).await?;
-    ensure!(sent.is_empty(), "{sent:?}");
+    let (request_counts, mut open_file) = record_requests(&cluster, move || Ok(File::open(path)?)).await?;
+    ensure!(request_counts.is_empty(), "{request_counts:?}");
     fs::remove_file(&writer_path)?;
-    until("the removal is visible", async || Ok(!reader_path.exists() && open.metadata()?.nlink() == 0)).await?;
+    until("the removal is visible", async || Ok(!reader_path.exists() && open_file.metadata()?.nlink() == 0)).await?;
     let mut content = String::new();
-    open.read_to_string(&mut content)?;
+    open_file.read_to_string(&mut content)?;
     ensure!(content == "long".repeat(100_000));
-    drop(open);
-    for mount in [mount, other] {
+    drop(open_file);
+    for mount in [mount, writer_mount] {
         mount.finish().await?;
     }
     cluster.finish(&[]).await
@@ -170,17 +171,17 @@ async fn files_opened_in_a_scan_stay_readable_after_removal() -> Result<()> {
     for (name, is_local) in [("here", true), ("there", false)] {
         make_files(&client, &format!("/{name}"), FILES).await?;
         let directory = mount.path().join(name);
-        let files = (0..FILES).map(|number| File::open(directory.join(number.to_string())));
+        let files = (0..FILES).map(|index| File::open(directory.join(index.to_string())));
         let files = files.collect::<std::io::Result<Vec<_>>>()?;
         if is_local {
             fs::remove_dir_all(&directory)?;
         } else {
             client.delete(Path::parse(b"/there")?, true).await?;
         }
-        for (number, mut file) in (0..FILES).zip(files) {
+        for (index, mut file) in (0..FILES).zip(files) {
             let mut content = Vec::new();
-            file.read_to_end(&mut content).with_context(|| format!("{name}/{number}"))?;
-            ensure!(content.len() as u64 == number % 7 && file.metadata()?.len() == number % 7, "{name}/{number}");
+            file.read_to_end(&mut content).with_context(|| format!("{name}/{index}"))?;
+            ensure!(content.len() as u64 == index % 7 && file.metadata()?.len() == index % 7, "{name}/{index}");
         }
     }
     mount.finish().await?;

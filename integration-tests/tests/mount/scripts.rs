@@ -63,10 +63,10 @@ async fn run_all(options: &str) -> Result<()> {
 }
 
 fn compare(actual: &str, expected: &str) -> Result<()> {
-    for (line, (actual, locally)) in actual.lines().zip(expected.lines()).enumerate() {
+    for (line, (actual, expected_line)) in actual.lines().zip(expected.lines()).enumerate() {
         ensure!(
-            actual == locally,
-            "line {}: {actual:?} on the mount, {locally:?} locally; expected output:\n{expected}",
+            actual == expected_line,
+            "line {}: {actual:?} on the mount, {expected_line:?} locally; expected output:\n{expected}",
             line + 1
         );
     }

@@ -12,17 +12,17 @@ const BOB: u32 = 1002;
 const DAEMON: u32 = 500;
 
 /// Runs a script in the mount, and returns all that it prints.
-fn run_as(uid: u32, mounted: &TestMount, script: &str) -> Result<String> {
+fn run_as(uid: u32, mount: &TestMount, script: &str) -> Result<String> {
     let mut shell = Command::new("sh");
-    shell.args(["-ec", &format!("exec 2>&1; {script}")]).current_dir(mounted.path()).env("LC_ALL", "C");
+    shell.args(["-ec", &format!("exec 2>&1; {script}")]).current_dir(mount.path()).env("LC_ALL", "C");
     Ok(String::from_utf8(shell.uid(uid).gid(uid).output()?.stdout)?)
 }
 
-fn assert_cannot_change(uid: u32, mounted: &TestMount, file: &str) -> Result<()> {
+fn assert_cannot_change(uid: u32, mount: &TestMount, file: &str) -> Result<()> {
     for change in ["echo x >>F", "echo x 1<>F", "exec 3<F; true >F", "exec 3<F; perl -e 'truncate(q(F), 0) or die $!'"]
     {
-        let printed = run_as(uid, mounted, &change.replace('F', file))?;
-        ensure!(printed.contains("Permission denied"), "{change} as {uid}: {printed:?}");
+        let output = run_as(uid, mount, &change.replace('F', file))?;
+        ensure!(output.contains("Permission denied"), "{change} as {uid}: {output:?}");
     }
     Ok(())
 }
@@ -43,28 +43,28 @@ async fn shared_mount_keeps_user_ids_and_squashes_root() -> Result<()> {
     let file = cluster.root().join("host.toml").display().to_string();
     let commands = manual::commands("security.md", "Hosts with many users", &[("host.toml", &file)])?;
     cluster.shell(&commands[0])?;
-    let mounted = TestMount::start(&cluster, &["--config", &file, "-o", "allow_other"])?;
+    let mount = TestMount::start(&cluster, &["--config", &file, "-o", "allow_other"])?;
 
     let work = "echo open >public; umask 077; mkdir -p ann/deep; cd ann/deep
         seq 300000 >long; cp long copy; echo end >>copy; flock copy tail -n 2 copy
         fallocate -l 3M copy; truncate -s 2 copy; df . >/dev/null
         exec 3<long; rm long; wc -l <&3; stat -c '%u %a %s' copy";
-    assert_eq!(run_as(ANN, &mounted, work)?, "300000\nend\n300000\n1001 600 2\n");
+    assert_eq!(run_as(ANN, &mount, work)?, "300000\nend\n300000\n1001 600 2\n");
     for uid in [BOB, DAEMON, 0] {
-        ensure!(run_as(uid, &mounted, "cat ann/deep/copy")?.contains("Permission denied"), "as {uid}");
-        assert_cannot_change(uid, &mounted, "public")?;
-        assert_eq!(run_as(uid, &mounted, "cat public")?, "open\n");
-        let owner = run_as(uid, &mounted, &format!("echo x >of-{uid}; stat -c %u of-{uid}"))?;
+        ensure!(run_as(uid, &mount, "cat ann/deep/copy")?.contains("Permission denied"), "as {uid}");
+        assert_cannot_change(uid, &mount, "public")?;
+        assert_eq!(run_as(uid, &mount, "cat public")?, "open\n");
+        let owner = run_as(uid, &mount, &format!("echo x >of-{uid}; stat -c %u of-{uid}"))?;
         assert_eq!(owner, if uid == BOB { "1002\n" } else { "65534\n" });
     }
-    mounted.finish().await?;
+    mount.finish().await?;
     assert_eq!(cluster.shell("ashlar fs cat /ann/deep/copy /public /of-0")?, "1\nopen\nx\n");
     let audit = std::fs::read_to_string(cluster.root().join("nn1/audit.log"))?;
     ensure!(audit.contains("\"key\":") && !audit.contains("\"Watch\""), "private directories are watched: {audit}");
 
     // `root_squash` has the same effect on a mount with a superuser's key.
-    let mounted = TestMount::start(&cluster, &["-o", "root_squash"])?;
-    assert_cannot_change(0, &mounted, "public")?;
-    mounted.finish().await?;
+    let mount = TestMount::start(&cluster, &["-o", "root_squash"])?;
+    assert_cannot_change(0, &mount, "public")?;
+    mount.finish().await?;
     cluster.finish(&[]).await
 }

@@ -80,8 +80,8 @@ fn long_append_is_atomic(first: &Path, second: &Path) -> Result<()> {
     }
     let content = fs::read(first.join("long"))?;
     ensure!(content.len() == 8 * LONG);
-    for (index, piece) in content.chunks(LONG).enumerate() {
-        ensure!(piece.iter().all(|byte| *byte == piece[0]), "piece {index} is torn");
+    for (index, chunk) in content.chunks(LONG).enumerate() {
+        ensure!(chunk.iter().all(|byte| *byte == chunk[0]), "chunk {index} is torn");
     }
     Ok(())
 }
@@ -106,17 +106,17 @@ fn closed_file_is_visible(first: &Path, second: &Path) -> Result<()> {
 
 fn unlinked_file_stays_usable(first: &Path, second: &Path) -> Result<()> {
     fs::write(first.join("gone"), b"still here")?;
-    let mut open = File::options().read(true).write(true).open(first.join("gone"))?;
+    let mut file = File::options().read(true).write(true).open(first.join("gone"))?;
     fs::remove_file(second.join("gone"))?;
     ensure!(!first.join("gone").exists(), "the removed name is still visible");
     let mut text = String::new();
-    open.read_to_string(&mut text)?;
-    ensure!(text == "still here" && open.metadata()?.nlink() == 0);
-    open.write_all(b", and longer")?;
-    open.sync_all()?;
-    open.seek(SeekFrom::Start(0))?;
+    file.read_to_string(&mut text)?;
+    ensure!(text == "still here" && file.metadata()?.nlink() == 0);
+    file.write_all(b", and longer")?;
+    file.sync_all()?;
+    file.seek(SeekFrom::Start(0))?;
     text.clear();
-    open.read_to_string(&mut text)?;
+    file.read_to_string(&mut text)?;
     ensure!(text == "still here, and longer", "{text}");
     Ok(())
 }
@@ -126,14 +126,14 @@ fn locks_hold_across_mounts(first: &Path, second: &Path) -> Result<()> {
     let holder = open(first)?;
     let waiter = open(second)?;
     flock(&holder, FlockOperation::LockExclusive)?;
-    let refused = flock(&waiter, FlockOperation::NonBlockingLockExclusive);
-    ensure!(refused == Err(rustix::io::Errno::WOULDBLOCK), "{refused:?}");
-    let waiting = std::thread::spawn(move || flock(&waiter, FlockOperation::LockExclusive).map(|()| waiter));
+    let result = flock(&waiter, FlockOperation::NonBlockingLockExclusive);
+    ensure!(result == Err(rustix::io::Errno::WOULDBLOCK), "{result:?}");
+    let waiter_thread = std::thread::spawn(move || flock(&waiter, FlockOperation::LockExclusive).map(|()| waiter));
     // Closing the file releases the lock.
     drop(holder);
-    let waiter = waiting.join().expect("the waiting thread panicked")?;
-    let again = open(first)?;
-    ensure!(flock(&again, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK));
+    let waiter = waiter_thread.join().expect("the waiting thread panicked")?;
+    let contender = open(first)?;
+    ensure!(flock(&contender, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK));
     drop(waiter);
     Ok(())
 }
@@ -150,8 +150,8 @@ async fn new_daemon_replaces_killed_one() -> Result<()> {
     file.write_all(&[7; 100_000])?;
     file.sync_all()?;
     mount.kill()?;
-    let read = fs::read(&path);
-    ensure!(read.is_err(), "a read succeeded on a disconnected mount");
+    let result = fs::read(&path);
+    ensure!(result.is_err(), "a read succeeded on a disconnected mount");
     mount.restart(&cluster, &[])?;
     ensure!(fs::read(&path)? == [7; 100_000], "synced data was lost");
     until("the file can be written again", async || Ok(fs::write(&path, b"again").is_ok())).await?;
@@ -169,17 +169,17 @@ async fn file_that_another_mount_replaces_is_always_readable() -> Result<()> {
         TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let writer = TestMount::start(&cluster, &[])?;
     let reader = TestMount::start(&cluster, &[])?;
-    let new = writer.path().join("new");
-    let state = writer.path().join("state");
-    let replace = move || fs::write(&new, [b'x'; 100]).and_then(|()| fs::rename(&new, &state));
+    let temp_path = writer.path().join("new");
+    let target_path = writer.path().join("state");
+    let replace = move || fs::write(&temp_path, [b'x'; 100]).and_then(|()| fs::rename(&temp_path, &target_path));
     replace()?;
-    let replacing = std::thread::spawn(move || (0..1500).try_for_each(|_| replace()));
-    while !replacing.is_finished() {
+    let writer_thread = std::thread::spawn(move || (0..1500).try_for_each(|_| replace()));
+    while !writer_thread.is_finished() {
         let mut content = Vec::new();
         File::open(reader.path().join("state")).context("open")?.read_to_end(&mut content).context("read")?;
         ensure!(content == [b'x'; 100], "{content:?}");
     }
-    replacing.join().expect("the writer thread panicked")?;
+    writer_thread.join().expect("the writer thread panicked")?;
     writer.finish().await?;
     reader.finish().await?;
     cluster.finish(&[]).await

@@ -17,7 +17,7 @@ use crate::worker::{path, read_whole};
 use crate::world::ThrasherState;
 
 /// Waits until the cluster has healed (I7), and compares everything with the ledger (I1).
-pub(crate) async fn check_healed(cluster: &TestCluster, world: &ThrasherState, is_coded: bool) -> Result<()> {
+pub(crate) async fn check_healed(cluster: &TestCluster, run_state: &ThrasherState, is_coded: bool) -> Result<()> {
     cluster.until_healthy().await?;
     // The scrub finds damage that no read has hit. The next step waits for its repair.
     cluster.ashlar(&["admin", "scrub"])?;
@@ -31,21 +31,21 @@ pub(crate) async fn check_healed(cluster: &TestCluster, world: &ThrasherState, i
     until_ok("the space is bounded", async || check_space(cluster, 3)).await?;
 
     let client = cluster.client().await?;
-    let mut found = BTreeMap::new();
-    for name in names(&client).await? {
+    let mut files = BTreeMap::new();
+    for name in list_root(&client).await? {
         let bytes = read_whole(&client, &name).await.with_context(|| format!("reading {name} at the end"))?;
-        found.insert(name, bytes.context("a listed file does not exist")?);
+        files.insert(name, bytes.context("a listed file does not exist")?);
     }
-    let mismatches = world.ledger().check_all(&found);
+    let mismatches = run_state.ledger().check_all(&files);
     ensure!(mismatches.is_empty(), "{}", mismatches.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
 
     client.put(&path("/fresh"), Pattern(1).bytes(0, 1 << 20), CreateOptions::default()).await?;
-    let fresh = read_whole(&client, "/fresh").await?;
-    ensure!(fresh.as_deref() == Some(&Pattern(1).bytes(0, 1 << 20)[..]), "a fresh file has the wrong content");
+    let new_content = read_whole(&client, "/fresh").await?;
+    ensure!(new_content.as_deref() == Some(&Pattern(1).bytes(0, 1 << 20)[..]), "a fresh file has the wrong content");
     Ok(client.close().await?)
 }
 
-async fn names(client: &Client) -> Result<Vec<String>> {
+async fn list_root(client: &Client) -> Result<Vec<String>> {
     let mut listing = client.list(&Path::parse(b"/")?).await?;
     let mut names = Vec::new();
     while let Some(entries) = listing.next_page().await? {
@@ -75,56 +75,60 @@ async fn until_consistent(cluster: &TestCluster, client: &Client) -> Result<()> 
 async fn differences(cluster: &TestCluster, client: &Client) -> Result<Vec<String>> {
     let DiskListing { complete, unfinished } = disks::scan(&cluster.root())?;
     let mut problems: Vec<String> = unfinished.iter().map(|path| format!("unfinished: {}", path.display())).collect();
-    for name in names(client).await? {
+    for name in list_root(client).await? {
         match client.stat(&path(&name)).await {
             Ok(attributes) if attributes.writing => problems.push(format!("{name} is still being written")),
             Ok(_) => {}
             Err(error) => problems.push(error.to_string()),
         }
     }
-    let (mut expected, stripes) = match expected(cluster)? {
-        Ok(listed) => listed,
+    let (mut expected, stripes) = match listed_replicas(cluster)? {
+        Ok(listing) => listing,
         Err(problem) => {
             problems.push(problem);
             return Ok(problems);
         }
     };
-    let present: BTreeSet<DiskReplica> = complete.into_keys().collect();
-    problems.extend(add_parity(&stripes, &present, &mut expected));
+    let disk_replicas: BTreeSet<DiskReplica> = complete.into_keys().collect();
+    problems.extend(add_parity(&stripes, &disk_replicas, &mut expected));
     let name = |replica: &DiskReplica| {
         let DiskReplica { block, generation, datanode } = replica;
         format!("{block} of generation {generation} on {}", disks::name(*datanode))
     };
-    problems.extend(expected.difference(&present).map(|replica| format!("not on the disk: {}", name(replica))));
-    problems.extend(present.difference(&expected).map(|replica| format!("not in the namespace: {}", name(replica))));
+    problems.extend(expected.difference(&disk_replicas).map(|replica| format!("not on the disk: {}", name(replica))));
+    problems
+        .extend(disk_replicas.difference(&expected).map(|replica| format!("not in the namespace: {}", name(replica))));
     Ok(problems)
 }
 
 /// Adds one replica of each parity block to `expected`, and describes the stripes that lack a host for each column.
-fn add_parity(stripes: &Stripes, present: &BTreeSet<DiskReplica>, expected: &mut BTreeSet<DiskReplica>) -> Vec<String> {
-    let mut incomplete = Vec::new();
+fn add_parity(
+    stripes: &Stripes,
+    disk_replicas: &BTreeSet<DiskReplica>,
+    expected: &mut BTreeSet<DiskReplica>,
+) -> Vec<String> {
+    let mut problems = Vec::new();
     for (id, stripe) in stripes {
-        let on_disk = |block: String| present.iter().find(|replica| replica.block == block).cloned();
+        let on_disk = |block: String| disk_replicas.iter().find(|replica| replica.block == block).cloned();
         let parity: Vec<DiskReplica> = parity_names(*id, stripe).filter_map(on_disk).collect();
         let members = expected.iter().filter(|replica| stripe.members.contains_key(&replica.block));
         let hosts: BTreeSet<usize> = members.chain(&parity).map(|replica| replica.datanode).collect();
         if parity.len() != stripe.parity || hosts.len() != stripe.data + stripe.parity {
-            incomplete
-                .push(format!("stripe {id} has {} parity blocks and is on the datanodes {hosts:?}", parity.len()));
+            problems.push(format!("stripe {id} has {} parity blocks and is on the datanodes {hosts:?}", parity.len()));
         }
         expected.extend(parity);
     }
-    incomplete
+    problems
 }
 
 /// Returns the replicas and stripes that the namespace lists, or a problem if a block has too few or too many replicas.
-fn expected(cluster: &TestCluster) -> Result<Result<(BTreeSet<DiskReplica>, Stripes), String>> {
+fn listed_replicas(cluster: &TestCluster) -> Result<Result<(BTreeSet<DiskReplica>, Stripes), String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let mut datanodes = BTreeMap::new();
     for datanode in report["datanodes"].as_array().context("expected an array")? {
-        let host = datanode["host"].as_str().context("a host")?;
-        let number = (0..DATANODES).find(|number| disks::name(*number) == host).context("unknown datanode")?;
-        datanodes.insert(datanode["node"].as_u64().context("expected a number")?, number);
+        let host = datanode["host"].as_str().context("the datanode has no host name")?;
+        let index = (0..DATANODES).find(|index| disks::name(*index) == host).context("unknown datanode")?;
+        datanodes.insert(datanode["node"].as_u64().context("expected a number")?, index);
     }
     let fsck = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json"]);
     if !fsck.status.success() {
@@ -140,7 +144,7 @@ fn expected(cluster: &TestCluster) -> Result<Result<(BTreeSet<DiskReplica>, Stri
         }
         for node in replicas {
             let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("unknown datanode")?;
-            let generation = block["generation"].as_u64().context("a generation")?;
+            let generation = block["generation"].as_u64().context("the block has no generation")?;
             expected.insert(DiskReplica { block: name_on_disk(block)?, generation, datanode });
         }
     }

@@ -36,17 +36,17 @@ impl Corruption {
     }
 
     /// Runs the steps. Those that become due during a check share it.
-    pub(crate) fn run(mut self, world: &ThrasherState, steps: Vec<(Duration, FaultStep)>) -> Result<()> {
+    pub(crate) fn run(mut self, run_state: &ThrasherState, steps: Vec<(Duration, FaultStep)>) -> Result<()> {
         let mut steps = steps.into_iter().peekable();
         let mut backoff = Duration::ZERO;
-        while let Some((next, _)) = steps.peek().filter(|_| !world.is_over()) {
-            std::thread::sleep(next.saturating_sub(world.elapsed()).max(backoff));
+        while let Some((next, _)) = steps.peek().filter(|_| !run_state.is_over()) {
+            std::thread::sleep(next.saturating_sub(run_state.elapsed()).max(backoff));
             let started = Instant::now();
             let mut replicas = self.check()?;
             backoff = started.elapsed() * BACKOFF_FACTOR;
-            while let Some((at, step)) = steps.next_if(|(at, _)| *at <= world.elapsed()) {
+            while let Some((at, step)) = steps.next_if(|(at, _)| *at <= run_state.elapsed()) {
                 if self.step(step, &mut replicas).with_context(|| format!("{step:?} at {at:?}"))? {
-                    world.record_fault(step.name());
+                    run_state.record_fault(step.name());
                 }
             }
         }

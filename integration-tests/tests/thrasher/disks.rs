@@ -40,8 +40,9 @@ pub(crate) fn scan(cluster_root: &Path) -> Result<DiskListing> {
         for container in container_files {
             replicas.extend(containers::records(&container)?);
         }
-        let named = |path: PathBuf| Some((DiskReplica::from_file_name(path.file_name()?.to_str()?, datanode)?, path));
-        listing.complete.extend(replicas.into_iter().filter_map(named));
+        let to_entry =
+            |path: PathBuf| Some((DiskReplica::from_file_name(path.file_name()?.to_str()?, datanode)?, path));
+        listing.complete.extend(replicas.into_iter().filter_map(to_entry));
         walk(&root.join("writing"), &mut |path| listing.unfinished.push(path))?;
     }
     Ok(listing)

@@ -25,26 +25,26 @@ type Digests = BTreeMap<String, u64>;
 pub(crate) struct SnapshotHistory {
     client: Client,
     mirror: Mirror,
-    world: Arc<ThrasherState>,
+    run_state: Arc<ThrasherState>,
     kept: VecDeque<(Snapshot, Digests)>,
     taken: u64,
 }
 
 impl SnapshotHistory {
-    pub(crate) async fn new(client: Client, standby: &Client, world: Arc<ThrasherState>) -> Result<Self> {
+    pub(crate) async fn new(client: Client, standby: &Client, run_state: Arc<ThrasherState>) -> Result<Self> {
         client.allow_snapshots(Path::root(), 1024).await?;
         let mirror = Mirror::new((&client, &Path::root()), (standby, &path("/copy"))).await?;
-        Ok(Self { client, mirror, world, kept: VecDeque::new(), taken: 0 })
+        Ok(Self { client, mirror, run_state, kept: VecDeque::new(), taken: 0 })
     }
 
     pub(crate) async fn run(mut self) -> Self {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while !self.world.is_over() {
+        while !self.run_state.is_over() {
             let result = self.take_and_compare().await;
-            self.world.count("snapshot", &result);
+            self.run_state.count("snapshot", &result);
             let result = self.mirror_and_verify().await;
-            self.world.count("mirror", &result);
+            self.run_state.count("mirror", &result);
             ticks.tick().await;
         }
         self
@@ -73,7 +73,7 @@ impl SnapshotHistory {
             let reported = self.changed_paths(previous, &snapshot).await?;
             let changed = before.keys().chain(digests.keys()).filter(|name| before.get(*name) != digests.get(*name));
             for name in changed.filter(|name| !reported.contains(*name)) {
-                self.world.record_violation(format!(
+                self.run_state.record_violation(format!(
                     "the difference from snapshot {} to {} omits {name}",
                     previous.name, snapshot.name
                 ));
@@ -85,7 +85,7 @@ impl SnapshotHistory {
             let (snapshot, digests) =
                 self.kept.remove(usize::from(self.taken.is_multiple_of(2))).expect("more than KEPT snapshots exist");
             if self.digests(&snapshot).await? != digests {
-                self.world.record_violation(format!("the snapshot {} has changed", snapshot.name));
+                self.run_state.record_violation(format!("the snapshot {} has changed", snapshot.name));
             }
             self.client.delete_snapshot(Path::root(), &snapshot.name).await?;
         }
@@ -97,7 +97,7 @@ impl SnapshotHistory {
         let round = self.mirror.round(MirrorOptions::default(), &progress).await?;
         self.mirror
             .verify(&round, &progress, |mismatch| {
-                self.world.record_violation(format!("the mirror differs: {mismatch:?}"))
+                self.run_state.record_violation(format!("the mirror differs: {mismatch:?}"))
             })
             .await
     }

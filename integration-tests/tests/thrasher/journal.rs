@@ -20,28 +20,28 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct JournalWorker {
     client: Client,
-    world: Arc<ThrasherState>,
+    run_state: Arc<ThrasherState>,
     rng: ThrasherRng,
     content: Vec<u8>,
 }
 
 impl JournalWorker {
-    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
+    pub(crate) async fn new(client: Client, run_state: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
         let content = Pattern(0).bytes(0, LENGTH as usize);
         client.put(&path(NAME), content.clone(), CreateOptions::default()).await?;
-        Ok(Self { client, world, rng, content: content.to_vec() })
+        Ok(Self { client, run_state, rng, content: content.to_vec() })
     }
 
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
     pub(crate) async fn run(mut self) -> Result<Self> {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while !self.world.is_over() {
+        while !self.run_state.is_over() {
             let opened = async { self.client.open_journal(self.client.stat(&path(NAME)).await?.inode).await }.await;
-            self.world.count("journal", &opened);
+            self.run_state.count("journal", &opened);
             match opened {
                 Ok(journal) => self.write_and_recover(&journal).await?,
-                Err(error) => println!("{:.1}s: journal: {error}", self.world.elapsed().as_secs_f64()),
+                Err(error) => println!("{:.1}s: journal: {error}", self.run_state.elapsed().as_secs_f64()),
             }
             ticks.tick().await;
         }
@@ -72,7 +72,7 @@ impl JournalWorker {
         journal.hand_over().await?;
         let recovered = read_whole(&self.client, NAME).await?.context("the journaled file is missing")?;
         if recovered != self.content && recovered != in_doubt {
-            self.world.record_violation("the recovery of a journal lost an acknowledged record");
+            self.run_state.record_violation("the recovery of a journal lost an acknowledged record");
         }
         self.content = recovered.to_vec();
         Ok(())

@@ -71,27 +71,32 @@ async fn acknowledged_data_survives_random_faults() -> Result<()> {
     tracing_subscriber::fmt().with_env_filter("client::files::writer=warn").with_ansi(false).with_test_writer().init();
 
     let mut cluster = TestCluster::start(options()).await?;
-    let world = Arc::new(ThrasherState::default());
-    let outcome = thrash(&mut cluster, &world, seed, duration).await;
-    println!("{world}");
+    let run_state = Arc::new(ThrasherState::default());
+    let outcome = thrash(&mut cluster, &run_state, seed, duration).await;
+    println!("{run_state}");
     // The cluster is dropped while this panics, which keeps its directory.
     assert!(outcome.is_ok(), "seed {seed}: {:?}; the cluster's files are in {}", outcome, cluster.root().display());
     cluster.finish(&[]).await
 }
 
-async fn thrash(cluster: &mut TestCluster, world: &Arc<ThrasherState>, seed: u64, duration: Duration) -> Result<()> {
+async fn thrash(
+    cluster: &mut TestCluster,
+    run_state: &Arc<ThrasherState>,
+    seed: u64,
+    duration: Duration,
+) -> Result<()> {
     let is_coded = set_default_stage(cluster, STAGE)?;
     let rng = ThrasherRng::new(seed);
     let namenodes: Vec<String> =
         ["nn1", "nn2", "nn3"].into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
     let mut workers = Vec::new();
-    for number in 0..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS + READERS {
-        let has_short_timeout = (NORMAL_WORKERS..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS).contains(&number);
+    for id in 0..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS + READERS {
+        let has_short_timeout = (NORMAL_WORKERS..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS).contains(&id);
         let op_timeout = if has_short_timeout { SHORT_TIMEOUT } else { Config::default().op_timeout };
         let config = Config { namenodes: namenodes.clone(), op_timeout, ..Config::default() };
         let client = Client::connect(config.clone()).await?;
-        let worker = FileWorker::new(number, !has_short_timeout, client, config, Arc::clone(world), rng.child(number));
-        workers.push(if number < NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS {
+        let worker = FileWorker::new(id, !has_short_timeout, client, config, Arc::clone(run_state), rng.child(id));
+        workers.push(if id < NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS {
             tokio::spawn(worker.work())
         } else {
             tokio::spawn(worker.read())
@@ -102,19 +107,20 @@ async fn thrash(cluster: &mut TestCluster, world: &Arc<ThrasherState>, seed: u64
     let standby = TestCluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
     let journal = Client::connect(superuser.clone()).await?;
-    let journal = JournalWorker::new(journal, Arc::clone(world), rng.child(u64::MAX - 1)).await?;
+    let journal = JournalWorker::new(journal, Arc::clone(run_state), rng.child(u64::MAX - 1)).await?;
     let versions = Client::connect(superuser.clone()).await?;
-    let versions = VersionWriter::new(versions, Arc::clone(world), rng.child(u64::MAX - 2)).await?;
+    let versions = VersionWriter::new(versions, Arc::clone(run_state), rng.child(u64::MAX - 2)).await?;
     let gateways = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
-    let relayed = RelayedWriter::new(gateways, Arc::clone(world), rng.child(u64::MAX - 3)).await?;
+    let relay_writer = RelayedWriter::new(gateways, Arc::clone(run_state), rng.child(u64::MAX - 3)).await?;
     let history =
-        SnapshotHistory::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(world)).await?;
+        SnapshotHistory::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(run_state))
+            .await?;
     let history = tokio::spawn(history.run());
     let journal = tokio::spawn(journal.run());
     let versions = tokio::spawn(versions.run());
-    let relayed = tokio::spawn(relayed.run());
-    let fault_result = trouble::inject_faults(cluster, world, plan(seed, duration), rng.child(u64::MAX)).await;
-    world.end();
+    let relay_writer = tokio::spawn(relay_writer.run());
+    let fault_result = trouble::inject_faults(cluster, run_state, plan(seed, duration), rng.child(u64::MAX)).await;
+    run_state.end();
     for worker in workers {
         tokio::time::timeout(JOIN_TIMEOUT, worker).await.context("a worker hangs")???;
     }
@@ -122,15 +128,15 @@ async fn thrash(cluster: &mut TestCluster, world: &Arc<ThrasherState>, seed: u64
     let history = tokio::time::timeout(JOIN_TIMEOUT, history).await.context("a snapshot or a mirror round hangs")??;
     let journal = tokio::time::timeout(JOIN_TIMEOUT, journal).await.context("the recovery of a journal hangs")???;
     let versions = tokio::time::timeout(JOIN_TIMEOUT, versions).await.context("a request for a version hangs")??;
-    let relayed = tokio::time::timeout(JOIN_TIMEOUT, relayed).await.context("a relayed stream hangs")??;
+    let relay_writer = tokio::time::timeout(JOIN_TIMEOUT, relay_writer).await.context("a relayed stream hangs")??;
     cluster.until_healthy().await?;
-    relayed.finish().await?;
+    relay_writer.finish().await?;
     journal.finish().await?;
     versions.finish().await?;
     history.finish().await?;
     standby.finish(&[]).await?;
-    let violations = world.violations();
+    let violations = run_state.violations();
     ensure!(violations.is_empty(), "{}", violations.join("\n"));
-    checks::check_healed(cluster, world, is_coded).await?;
-    world.ensure_progress(duration)
+    checks::check_healed(cluster, run_state, is_coded).await?;
+    run_state.ensure_progress(duration)
 }

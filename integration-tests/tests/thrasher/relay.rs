@@ -20,23 +20,27 @@ const INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct RelayedWriter {
     gateways: [Relay; 2],
-    world: Arc<ThrasherState>,
+    run_state: Arc<ThrasherState>,
     rng: ThrasherRng,
     calls: u32,
     verified: u64,
 }
 
 impl RelayedWriter {
-    pub(crate) async fn new([one, other]: [Client; 2], world: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
-        Ok(Self { gateways: [one.relay().await?, other.relay().await?], world, rng, calls: 0, verified: 0 })
+    pub(crate) async fn new(
+        [one, other]: [Client; 2],
+        run_state: Arc<ThrasherState>,
+        rng: ThrasherRng,
+    ) -> Result<Self> {
+        Ok(Self { gateways: [one.relay().await?, other.relay().await?], run_state, rng, calls: 0, verified: 0 })
     }
 
     pub(crate) async fn run(mut self) -> Self {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while !self.world.is_over() {
+        while !self.run_state.is_over() {
             let written = self.write_file().await;
-            self.world.count("relayed file", &written);
+            self.run_state.count("relayed file", &written);
             ticks.tick().await;
         }
         self
@@ -65,7 +69,7 @@ impl RelayedWriter {
             inodes.push(writer.create(&path(NAME), &options).await?.inode);
         }
         if inodes[0] != inodes[1] {
-            self.world.record_violation("a repeated call created a second file");
+            self.run_state.record_violation("a repeated call created a second file");
         }
         Ok(inodes[0])
     }
@@ -78,12 +82,12 @@ impl RelayedWriter {
         for turn in 0..self.rng.between(1, MAX_STREAMS) {
             let mut stream = self.gateways[turn as usize % 2].writer(WRITER).stream(inode).await?;
             if stream.position() < flushed {
-                self.world.record_violation("a relayed stream lost flushed bytes");
+                self.run_state.record_violation("a relayed stream lost flushed bytes");
             }
             if let Some(fenced) = abandoned.take()
                 && fenced.close().await.is_ok()
             {
-                self.world.record_violation("a fenced stream was closed");
+                self.run_state.record_violation("a fenced stream was closed");
             }
             // The second flush is not committed. It is synced, because all datanodes may lose power.
             for _ in 0..2 {
@@ -94,7 +98,7 @@ impl RelayedWriter {
             flushed = stream.position();
             let reader = &self.gateways[(turn as usize + 1) % 2];
             if reader.flushed_length(&reader.client().stat(inode).await?).await? < flushed {
-                self.world.record_violation("a reader does not see the flushed length of a relayed stream");
+                self.run_state.record_violation("a reader does not see the flushed length of a relayed stream");
             }
             if self.rng.roll(2) == 0 {
                 stream.close().await?;
@@ -107,7 +111,7 @@ impl RelayedWriter {
         }
         self.gateways[0].writer(WRITER).close(inode).await?;
         if read_whole(self.gateways[1].client(), NAME).await?.as_deref() != Some(&content[..flushed as usize]) {
-            self.world.record_violation("a relayed file has other bytes than its streams have flushed");
+            self.run_state.record_violation("a relayed file has other bytes than its streams have flushed");
         }
         self.verified += 1;
         Ok(())

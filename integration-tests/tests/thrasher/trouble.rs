@@ -25,20 +25,20 @@ struct OutageInjector<'a> {
 /// Executes the steps at their planned times. A step is delayed if earlier ones overrun.
 pub(crate) async fn inject_faults(
     cluster: &mut TestCluster,
-    world: &Arc<ThrasherState>,
+    run_state: &Arc<ThrasherState>,
     steps: Vec<(Duration, FaultStep)>,
     rng: ThrasherRng,
 ) -> Result<()> {
     let (damages, outages): (Vec<_>, Vec<_>) = steps.into_iter().partition(|(_, step)| step.damage_seed().is_some());
     let corruption = Corruption::new(cluster, rng);
-    let shared = Arc::clone(world);
+    let shared = Arc::clone(run_state);
     let corruption = tokio::task::spawn_blocking(move || corruption.run(&shared, damages));
     let mut injector = OutageInjector { cluster, leader: None };
     for (time, step) in outages {
         // The plan is a schedule, so this waits for a time and not for a condition.
-        tokio::time::sleep(time.saturating_sub(world.elapsed())).await;
-        if injector.step(step).await.with_context(|| format!("{step:?} at {time:?}"))? {
-            world.record_fault(step.name());
+        tokio::time::sleep(time.saturating_sub(run_state.elapsed())).await;
+        if injector.execute(step).await.with_context(|| format!("{step:?} at {time:?}"))? {
+            run_state.record_fault(step.name());
         }
     }
     corruption.await?
@@ -46,7 +46,7 @@ pub(crate) async fn inject_faults(
 
 impl OutageInjector<'_> {
     /// Executes one step. Returns `false` if it had no effect.
-    async fn step(&mut self, step: FaultStep) -> Result<bool> {
+    async fn execute(&mut self, step: FaultStep) -> Result<bool> {
         match step {
             FaultStep::Kill(node) => self.cluster.kill(&disks::name(node))?,
             FaultStep::Start(node) => self.cluster.spawn(&disks::name(node))?,

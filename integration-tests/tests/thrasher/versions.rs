@@ -25,26 +25,26 @@ const INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) struct VersionWriter {
     client: Client,
-    world: Arc<ThrasherState>,
+    run_state: Arc<ThrasherState>,
     rng: ThrasherRng,
     /// The acknowledged versions that have a legal hold, oldest first.
     held: VecDeque<(VersionId, Vec<u8>)>,
 }
 
 impl VersionWriter {
-    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
+    pub(crate) async fn new(client: Client, run_state: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
         client.objects().create_bucket(BUCKET, &path(DIRECTORY), 0o755).await?;
         client.objects().set_versioning(BUCKET, Versioning::Enabled).await?;
         client.objects().set_versioning(BUCKET, Versioning::Locking { default: None }).await?;
-        Ok(Self { client, world, rng, held: VecDeque::new() })
+        Ok(Self { client, run_state, rng, held: VecDeque::new() })
     }
 
     pub(crate) async fn run(mut self) -> Self {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        while !self.world.is_over() {
+        while !self.run_state.is_over() {
             let result = self.replace_and_check().await;
-            self.world.count("version", &result);
+            self.run_state.count("version", &result);
             ticks.tick().await;
         }
         self
@@ -85,14 +85,14 @@ impl VersionWriter {
 
     async fn check_held(&self) -> Result<(), Error> {
         if !self.held.is_empty() && self.client.delete(&path(DIRECTORY), true).await.is_ok() {
-            self.world.record_violation("root has removed a directory with held versions");
+            self.run_state.record_violation("root has removed a directory with held versions");
         }
         for (version, content) in &self.held {
             if self.client.objects().delete_version((BUCKET, KEY), *version, None, true).await.is_ok() {
-                self.world.record_violation(format!("root has deleted the held version {version}"));
+                self.run_state.record_violation(format!("root has deleted the held version {version}"));
             }
             if self.read(*version).await?.as_ref() != Some(content) {
-                self.world.record_violation(format!("the held version {version} is missing or has changed"));
+                self.run_state.record_violation(format!("the held version {version} is missing or has changed"));
             }
         }
         Ok(())

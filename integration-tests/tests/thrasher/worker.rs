@@ -22,7 +22,7 @@ pub(crate) struct FileWorker {
     must_succeed: bool,
     pub(crate) client: Client,
     pub(crate) config: Config,
-    pub(crate) world: Arc<ThrasherState>,
+    pub(crate) run_state: Arc<ThrasherState>,
     pub(crate) rng: ThrasherRng,
     /// The worker's files whose state is known.
     files: Vec<String>,
@@ -53,20 +53,20 @@ impl FileWorker {
         must_succeed: bool,
         client: Client,
         config: Config,
-        world: Arc<ThrasherState>,
+        run_state: Arc<ThrasherState>,
         rng: ThrasherRng,
     ) -> Self {
-        Self { number, must_succeed, client, config, world, rng, files: Vec::new(), name_counter: 0 }
+        Self { number, must_succeed, client, config, run_state, rng, files: Vec::new(), name_counter: 0 }
     }
 
     /// Executes random tasks until the run ends.
     pub(crate) async fn work(mut self) -> Result<()> {
-        while !self.world.is_over() {
+        while !self.run_state.is_over() {
             let task = self.next_task();
             let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.execute(task)).await else {
                 bail!("worker {}: {task:?} timed out", self.number);
             };
-            self.world.count(task.name(), &result);
+            self.run_state.count(task.name(), &result);
             if let Err(error) = result {
                 self.record_failure(task, &error);
             }
@@ -77,19 +77,19 @@ impl FileWorker {
     /// Draws a task, and prefers the kinds that lag. By chance alone, a short run can have too few of a rare kind.
     fn next_task(&mut self) -> WorkerTask {
         let lengths: Vec<u64> = self.files.iter().map(|name| self.content(name).length()).collect();
-        let lagging = self.world.lagging_tasks();
-        let first = choose(&mut self.rng, &lengths);
-        if lagging.is_empty() {
-            return first;
+        let lagging_kinds = self.run_state.lagging_tasks();
+        let first_draw = choose(&mut self.rng, &lengths);
+        if lagging_kinds.is_empty() {
+            return first_draw;
         }
         let mut draws = (0..MAX_DRAWS).map(|_| choose(&mut self.rng, &lengths));
-        draws.find(|task| lagging.contains(&task.name())).unwrap_or(first)
+        draws.find(|task| lagging_kinds.contains(&task.name())).unwrap_or(first_draw)
     }
 
     /// Reads and verifies random files until the run ends.
     pub(crate) async fn read(mut self) -> Result<()> {
-        while !self.world.is_over() {
-            let paths = self.world.ledger().paths();
+        while !self.run_state.is_over() {
+            let paths = self.run_state.ledger().paths();
             let Some(name) = self.rng.pick(&paths).cloned() else {
                 tokio::task::yield_now().await;
                 continue;
@@ -97,17 +97,17 @@ impl FileWorker {
             let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.read_and_check(&name)).await else {
                 bail!("reader {}: reading {name} timed out", self.number);
             };
-            self.world.count("read by others", &result);
+            self.run_state.count("read by others", &result);
         }
         Ok(self.client.close().await?)
     }
 
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
     fn record_failure(&self, task: WorkerTask, error: &Error) {
-        println!("{:.1}s: worker {}: {task:?}: {error}", self.world.elapsed().as_secs_f64(), self.number);
+        println!("{:.1}s: worker {}: {task:?}: {error}", self.run_state.elapsed().as_secs_f64(), self.number);
         // A read may fail, because all replicas of a block can be temporarily unavailable.
         if self.must_succeed && !matches!(task, WorkerTask::Read { .. }) {
-            self.world.record_violation(format_args!("worker {} got an error: {task:?}: {error}", self.number));
+            self.run_state.record_violation(format_args!("worker {} got an error: {task:?}: {error}", self.number));
         }
     }
 
@@ -143,7 +143,7 @@ impl FileWorker {
             WorkerTask::WriteAt { file, offset, length } => {
                 let name = self.files.swap_remove(file);
                 let mut content = self.content(&name);
-                let seed = self.world.ledger().seed();
+                let seed = self.run_state.ledger().seed();
                 content.write_at(offset, seed, length);
                 let data = Bytes::from(content.bytes(offset, length as usize));
                 let ticket = self.begin(vec![(name.clone(), PathState::complete(content))]);
@@ -178,7 +178,7 @@ impl FileWorker {
 
     async fn put(&mut self, name: String, length: u64, overwrite: bool) -> Result<(), Error> {
         let mut content = ExpectedContent::default();
-        content.append(self.world.ledger().seed(), length);
+        content.append(self.run_state.ledger().seed(), length);
         let data = Bytes::from(content.bytes(0, length as usize));
         let ticket = self.begin(vec![(name.clone(), PathState::complete(content))]);
         let options = CreateOptions { overwrite, ..self.create_options() };
@@ -191,8 +191,8 @@ impl FileWorker {
         let from = self.files.swap_remove(file);
         self.files.retain(|name| Some(name) != over.as_ref());
         let to = over.unwrap_or_else(|| self.new_name());
-        let moved = PathState::complete(self.content(&from));
-        let ticket = self.begin(vec![(from.clone(), PathState::Absent), (to.clone(), moved)]);
+        let target_state = PathState::complete(self.content(&from));
+        let ticket = self.begin(vec![(from.clone(), PathState::Absent), (to.clone(), target_state)]);
         let result = self.client.rename(&path(&from), &path(&to), true).await;
         self.record_outcome(ticket, result)?;
         self.files.push(to);
@@ -201,21 +201,21 @@ impl FileWorker {
 
     /// Reads a file, and checks the result against the ledger.
     async fn read_and_check(&mut self, name: &str) -> Result<(), Error> {
-        let since = self.world.ledger().clock();
+        let since = self.run_state.ledger().clock();
         let content = read_whole(&self.client, name).await?;
-        let result = self.world.ledger().check_read(name, since, content.as_deref());
+        let result = self.run_state.ledger().check_read(name, since, content.as_deref());
         if let Err(mismatch) = result {
-            self.world.record_violation(format_args!("reader {}: {mismatch}", self.number));
+            self.run_state.record_violation(format_args!("reader {}: {mismatch}", self.number));
         }
         Ok(())
     }
 
     fn begin(&self, after: Vec<(String, PathState)>) -> LedgerTicket {
-        self.world.ledger().begin(after)
+        self.run_state.ledger().begin(after)
     }
 
     fn record_outcome<T>(&self, ticket: LedgerTicket, result: Result<T, Error>) -> Result<(), Error> {
-        let mut ledger = self.world.ledger();
+        let mut ledger = self.run_state.ledger();
         match result {
             Ok(_) => ledger.done(ticket),
             Err(_) => ledger.unknown(ticket),
@@ -225,7 +225,7 @@ impl FileWorker {
 
     /// Returns the expected content of one of the worker's closed files.
     pub(crate) fn content(&self, name: &str) -> ExpectedContent {
-        match self.world.ledger().state(name) {
+        match self.run_state.ledger().state(name) {
             PathState::File { content, .. } => content,
             PathState::Absent => unreachable!("{name} is in the list of files"),
         }

@@ -17,7 +17,7 @@ const MIN_TASKS_PER_MINUTE: u64 = 4;
 #[derive(Debug)]
 pub(crate) struct ThrasherState {
     started: Instant,
-    over: AtomicBool,
+    is_over: AtomicBool,
     ledger: Mutex<Ledger>,
     stats: Mutex<ThrasherStats>,
 }
@@ -25,17 +25,17 @@ pub(crate) struct ThrasherState {
 #[derive(Debug, Default)]
 struct ThrasherStats {
     /// The numbers of successful and of failed tasks, by kind.
-    done: BTreeMap<&'static str, (u64, u64)>,
+    task_counts: BTreeMap<&'static str, (u64, u64)>,
     faults: BTreeMap<&'static str, u64>,
     violations: Vec<String>,
 }
 
 impl Default for ThrasherState {
     fn default() -> Self {
-        let over = AtomicBool::new(false);
+        let is_over = AtomicBool::new(false);
         let ledger = Mutex::default();
         let stats = Mutex::default();
-        Self { started: Instant::now(), over, ledger, stats }
+        Self { started: Instant::now(), is_over, ledger, stats }
     }
 }
 
@@ -49,11 +49,11 @@ impl ThrasherState {
     }
 
     pub(crate) fn is_over(&self) -> bool {
-        self.over.load(Ordering::Relaxed)
+        self.is_over.load(Ordering::Relaxed)
     }
 
     pub(crate) fn end(&self) {
-        self.over.store(true, Ordering::Relaxed);
+        self.is_over.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
@@ -63,8 +63,8 @@ impl ThrasherState {
     /// Counts the result of a task.
     pub(crate) fn count<T>(&self, task: &'static str, result: &Result<T, Error>) {
         let mut stats = self.stats();
-        let (done, failed) = stats.done.entry(task).or_default();
-        *if result.is_ok() { done } else { failed } += 1;
+        let (successes, failures) = stats.task_counts.entry(task).or_default();
+        *if result.is_ok() { successes } else { failures } += 1;
     }
 
     pub(crate) fn record_fault(&self, name: &'static str) {
@@ -87,8 +87,8 @@ impl ThrasherState {
     fn tasks_below_minimum(&self, duration: Duration) -> Vec<&'static str> {
         let minimum = MIN_TASKS_PER_MINUTE * duration.as_secs() / 60;
         let stats = self.stats();
-        let done = |name: &str| stats.done.get(name).map_or(0, |(done, _)| *done);
-        WorkerTask::NAMES.into_iter().filter(|name| done(name) < minimum).collect()
+        let successes = |name: &str| stats.task_counts.get(name).map_or(0, |(successes, _)| *successes);
+        WorkerTask::NAMES.into_iter().filter(|name| successes(name) < minimum).collect()
     }
 
     /// Returns the kinds of task that are less than half ahead of their minimum rate.
@@ -107,10 +107,10 @@ impl fmt::Display for ThrasherState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stats = self.stats();
         write!(f, "{:.0}s, done:", self.elapsed().as_secs_f64())?;
-        for (name, (done, failed)) in &stats.done {
-            write!(f, " {name} {done}")?;
-            if *failed > 0 {
-                write!(f, " ({failed} failed)")?;
+        for (name, (successes, failures)) in &stats.task_counts {
+            write!(f, " {name} {successes}")?;
+            if *failures > 0 {
+                write!(f, " ({failures} failed)")?;
             }
             write!(f, ",")?;
         }

@@ -34,20 +34,20 @@ impl HelpEntry {
     /// Parses the lines of one option or argument: its names and values, at least two blanks, its description.
     fn parse(lines: &[&str]) -> Self {
         let (first, rest) = lines.split_first().expect("an entry has a line");
-        let form = first.trim().split("  ").next().unwrap_or_default();
-        let names = form.split([' ', ',', '[', '=']).filter(|word| word.starts_with('-'));
+        let synopsis = first.trim().split("  ").next().unwrap_or_default();
+        let names = synopsis.split([' ', ',', '[', '=']).filter(|word| word.starts_with('-'));
         let text = rest.iter().fold((*first).to_owned(), |text, line| text + " " + line.trim());
-        let note = |kind: &str| Some(text.split_once(kind)?.1.split(']').next()?.trim());
-        let listed = rest.iter().filter_map(|line| Some(line.trim().strip_prefix("- ")?.split_once(':')?.0));
-        let values = note("[possible values:").unwrap_or_default().split(',').map(str::trim);
+        let annotation = |kind: &str| Some(text.split_once(kind)?.1.split(']').next()?.trim());
+        let listed_values = rest.iter().filter_map(|line| Some(line.trim().strip_prefix("- ")?.split_once(':')?.0));
+        let values = annotation("[possible values:").unwrap_or_default().split(',').map(str::trim);
         Self {
             names: names.map(str::to_owned).collect(),
-            takes_value: form.starts_with('-') && form.contains('<'),
-            is_required: form.starts_with('<'),
-            is_repeatable: form.ends_with("..."),
-            values: values.chain(listed).filter(|value| !value.is_empty()).map(str::to_owned).collect(),
-            variable: note("[env:").map(|text| text.split('=').next().unwrap_or_default().to_owned()),
-            default: note("[default:").filter(|text| !text.contains(' ')).map(str::to_owned),
+            takes_value: synopsis.starts_with('-') && synopsis.contains('<'),
+            is_required: synopsis.starts_with('<'),
+            is_repeatable: synopsis.ends_with("..."),
+            values: values.chain(listed_values).filter(|value| !value.is_empty()).map(str::to_owned).collect(),
+            variable: annotation("[env:").map(|text| text.split('=').next().unwrap_or_default().to_owned()),
+            default: annotation("[default:").filter(|text| !text.contains(' ')).map(str::to_owned),
         }
     }
 
@@ -88,16 +88,16 @@ impl CommandInterface {
         let mut is_argument = false;
         for line in help.lines() {
             let indent = line.len() - line.trim_start().len();
-            let begins = matches!(indent, 2 | 6) && line.trim_start().starts_with(['-', '<', '[']);
+            let starts_entry = matches!(indent, 2 | 6) && line.trim_start().starts_with(['-', '<', '[']);
             // A description has blank lines, and is indented further.
-            if begins || indent == 0 && !line.is_empty() {
+            if starts_entry || indent == 0 && !line.is_empty() {
                 interface.add(&entry, is_argument);
                 entry.clear();
             }
-            if begins {
+            if starts_entry {
                 is_argument = !line.trim_start().starts_with('-');
             }
-            if begins || !entry.is_empty() {
+            if starts_entry || !entry.is_empty() {
                 entry.push(line);
             }
         }
@@ -120,9 +120,9 @@ struct CommandUnderTest<'a> {
 }
 
 impl CommandUnderTest<'_> {
-    fn help(&self, before: &[&str]) -> Result<Output> {
+    fn help(&self, arguments: &[&str]) -> Result<Output> {
         // Use the terminal width with which the release's help was recorded.
-        Ok(Command::new(self.program).args(self.words).args(before).arg("--help").env("COLUMNS", "110").output()?)
+        Ok(Command::new(self.program).args(self.words).args(arguments).arg("--help").env("COLUMNS", "110").output()?)
     }
 
     /// Returns whether the parser rejects `words` with `reason`. This detects aliases, which the help does not list.
@@ -137,40 +137,41 @@ impl CommandUnderTest<'_> {
             return Ok(vec!["the command".to_owned()]);
         }
         let current = CommandInterface::parse(&String::from_utf8(output.stdout)?);
-        let mut removed = Vec::new();
+        let mut regressions = Vec::new();
         for expected in &released.options {
             for name in &expected.names {
                 if !current.options.iter().any(|option| option.names.contains(name))
                     && self.refuses(&[name.as_str()], "unexpected argument")?
                 {
-                    removed.push(name.clone());
+                    regressions.push(name.clone());
                 }
             }
-            let mut matching = current.options.iter().filter(|option| !option.names.is_disjoint(&expected.names));
-            let Some(option) = matching.next() else { continue };
-            if matching.next().is_some() {
-                removed.push(format!("that {:?} are one option", expected.names));
+            let mut candidates = current.options.iter().filter(|option| !option.names.is_disjoint(&expected.names));
+            let Some(option) = candidates.next() else { continue };
+            if candidates.next().is_some() {
+                regressions.push(format!("that {:?} are one option", expected.names));
             }
-            removed.extend(expected.changes(option));
+            regressions.extend(expected.changes(option));
             for value in expected.values.difference(&option.values) {
                 if self.refuses(&[option.name(), value.as_str()], "invalid value")? {
-                    removed.push(format!("the value {value} of {}", expected.name()));
+                    regressions.push(format!("the value {value} of {}", expected.name()));
                 }
             }
         }
         for (index, expected) in released.arguments.iter().enumerate() {
             let Some(argument) = current.arguments.get(index) else {
-                removed.push(format!("argument {}", index + 1));
+                regressions.push(format!("argument {}", index + 1));
                 continue;
             };
-            removed.extend(expected.changes(argument));
-            removed.extend(expected.values.difference(&argument.values).map(|value| format!("the value {value}")));
+            regressions.extend(expected.changes(argument));
+            regressions.extend(expected.values.difference(&argument.values).map(|value| format!("the value {value}")));
         }
-        let added = current.arguments.iter().skip(released.arguments.len()).filter(|argument| argument.is_required);
-        removed.extend(added.map(|_| format!("that {} arguments are enough", released.arguments.len())));
-        removed
+        let new_arguments =
+            current.arguments.iter().skip(released.arguments.len()).filter(|argument| argument.is_required);
+        regressions.extend(new_arguments.map(|_| format!("that {} arguments are enough", released.arguments.len())));
+        regressions
             .extend(current.required.difference(&released.required).map(|name| format!("that {name} can be left out")));
-        Ok(removed)
+        Ok(regressions)
     }
 }
 
@@ -180,16 +181,16 @@ fn command_lines_of_all_releases_are_accepted() -> Result<()> {
 }
 
 fn compare_help(release: Release) -> Result<()> {
-    let released = std::fs::read_to_string(release.file("help.txt"))?;
+    let help_text = std::fs::read_to_string(release.file("help.txt"))?;
     let mut commands = 0;
     let mut differences = Vec::new();
-    for page in released.split("#### ").skip(1) {
+    for page in help_text.split("#### ").skip(1) {
         let (command, help) = page.split_once('\n').context("malformed help page")?;
         let words: Vec<&str> = command.split(' ').skip(1).collect();
-        for removed in
+        for feature in
             (CommandUnderTest { program: binary(), words: &words }).removed_features(&CommandInterface::parse(help))?
         {
-            differences.push(format!("{command}: {removed} is gone"));
+            differences.push(format!("{command}: {feature} is gone"));
         }
         commands += 1;
     }

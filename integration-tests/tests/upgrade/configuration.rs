@@ -23,7 +23,7 @@ const CHOICES: [(&str, &str, &[&str]); 6] = [
 ];
 
 /// Returns the settings of a role in a release. Their paths lead into its unpacked archive at `root`.
-fn released(release: Release, role: &str, root: &Path) -> Result<Settings> {
+fn released_settings(release: Release, role: &str, root: &Path) -> Result<Settings> {
     let text = std::fs::read_to_string(release.file("configuration").join(role).with_extension("toml"))?;
     let setting = |line: &str| {
         let (key, value) = line.split_once(" = ").context("expected key = value")?;
@@ -41,14 +41,14 @@ fn write(settings: &Settings, role: &str, root: &Path) -> Result<PathBuf> {
 }
 
 /// Returns the effective settings of a file, with an optional `--set` override.
-fn read(file: &Path, replaced: Option<&str>) -> Result<Settings> {
+fn read(file: &Path, override_setting: Option<&str>) -> Result<Settings> {
     let mut command = Command::new(binary());
     command
         .args(["admin", "check-config", "--no-files", "--json"])
         .arg(file)
         .env_remove("ASHLAR_CONFIG")
         .env_remove("ASHLAR_CLUSTER");
-    let output = command.args(replaced.map(|setting| format!("--set={setting}"))).output()?;
+    let output = command.args(override_setting.map(|setting| format!("--set={setting}"))).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let settings: Vec<Value> = serde_json::from_slice(&output.stdout)?;
     let setting = |setting: Value| Some((setting["key"].as_str()?.to_owned(), setting["value"].clone()));
@@ -64,7 +64,7 @@ fn compare_settings(release: Release) -> Result<()> {
     let archive = Archive::new(release, 108).unpack(binary())?;
     let root = archive.root();
     for role in ["namenode", "datanode", "s3"].into_iter().chain((release.level >= 3).then_some("hdfs")) {
-        let settings = released(release, role, &root)?;
+        let settings = released_settings(release, role, &root)?;
         let actual = read(&write(&settings, role, &root)?, None)?;
         for (key, value) in &settings {
             // A renamed setting is accepted under its old key, but listed only under the new one.
@@ -83,7 +83,7 @@ fn choices_of_all_releases_are_accepted() -> Result<()> {
     let archive = Archive::new(Release::V0_2, 109).unpack(binary())?;
     let root = archive.root();
     for (role, key, values) in CHOICES {
-        let file = write(&released(Release::V0_2, role, &root)?, role, &root)?;
+        let file = write(&released_settings(Release::V0_2, role, &root)?, role, &root)?;
         for value in values {
             let actual = read(&file, Some(&format!("{key}={value}")))?;
             ensure!(actual.get(key).is_none_or(|actual| actual == value), "{key}: {value} is read as {}", actual[key]);

@@ -112,17 +112,17 @@ impl<'a> ClusterObserver<'a> {
         objects.iter().map(|object| object.as_object().cloned().context("expected an object")).collect()
     }
 
-    /// Runs a command, and returns its nonempty output lines after the first `head` lines.
-    fn body(&self, arguments: &[&OsStr], head: usize) -> Result<Vec<String>> {
+    /// Runs a command, and returns its nonempty output lines after the first `skip_count` lines.
+    fn output_lines(&self, arguments: &[&OsStr], skip_count: usize) -> Result<Vec<String>> {
         let text = self.run(arguments)?;
         let lines = String::from_utf8_lossy(&text).lines().map(str::to_owned).collect::<Vec<_>>();
-        Ok(lines.into_iter().skip(head).filter(|line| !line.is_empty()).collect())
+        Ok(lines.into_iter().skip(skip_count).filter(|line| !line.is_empty()).collect())
     }
 
     /// Returns the paths and attributes of all files in a tree.
-    pub(crate) fn names(&self, top: &str) -> Result<Manifest> {
+    pub(crate) fn names(&self, root: &str) -> Result<Manifest> {
         let mut manifest = Manifest::new();
-        for mut entry in [self.list(&["fs", "stat", top])?, self.list(&["fs", "ls", "-R", top])?].concat() {
+        for mut entry in [self.list(&["fs", "stat", root])?, self.list(&["fs", "ls", "-R", root])?].concat() {
             let path = entry.remove("path").context("an entry has no path")?;
             insert(&mut manifest, "path", &path, entry);
         }
@@ -130,8 +130,8 @@ impl<'a> ClusterObserver<'a> {
     }
 
     /// Returns the entries of [`Self::names`], with content hashes, extended attributes and ACLs.
-    pub(crate) fn files(&self, top: &str) -> Result<Manifest> {
-        let mut manifest = self.names(top)?;
+    pub(crate) fn files(&self, root: &str) -> Result<Manifest> {
+        let mut manifest = self.names(root)?;
         for ((_, name), entry) in &mut manifest {
             let path = match entry["path_hex"].as_str() {
                 Some(bytes) => OsString::from_vec(hex::decode(bytes)?),
@@ -145,8 +145,8 @@ impl<'a> ClusterObserver<'a> {
                 entry["sha256"] = content.map_or_else(|_| "unreadable".into(), |bytes| hash(&bytes).into());
             }
             if entry["kind"] != "symlink" {
-                entry["xattrs"] = self.body(&arguments(&["fs", "getfattr", "-d"]), 1)?.into();
-                entry["access"] = self.body(&arguments(&["fs", "getfacl"]), 3)?.into();
+                entry["xattrs"] = self.output_lines(&arguments(&["fs", "getfattr", "-d"]), 1)?.into();
+                entry["access"] = self.output_lines(&arguments(&["fs", "getfacl"]), 3)?.into();
             }
         }
         Ok(manifest)
@@ -189,7 +189,7 @@ impl<'a> ClusterObserver<'a> {
             &"supergroup".into(),
             Map::from_iter([("says".to_owned(), group.trim().into())]),
         );
-        insert(&mut manifest, "fsck", &"/".into(), self.damage()?);
+        insert(&mut manifest, "fsck", &"/".into(), self.fsck_summary()?);
         Ok(manifest)
     }
 
@@ -214,14 +214,15 @@ impl<'a> ClusterObserver<'a> {
     /// be damaged.
     pub(crate) fn verify_replicas(&self, expected: &[&str]) -> Result<()> {
         let report = String::from_utf8(self.run(&["admin", "fsck", "--verify"])?)?;
-        let damaged = report.lines().filter(|line| line.starts_with('/')).filter_map(|line| line.split(':').next());
-        ensure!(damaged.eq(expected.iter().copied()), "{report}");
+        let damaged_paths =
+            report.lines().filter(|line| line.starts_with('/')).filter_map(|line| line.split(':').next());
+        ensure!(damaged_paths.eq(expected.iter().copied()), "{report}");
         Ok(())
     }
 
     /// Returns the damaged files and the kinds of damage from `admin fsck`. The rest of its text is not a stable
     /// interface.
-    fn damage(&self) -> Result<Map<String, Value>> {
+    fn fsck_summary(&self) -> Result<Map<String, Value>> {
         let text = String::from_utf8(self.run(&["admin", "fsck"])?)?;
         let files: BTreeSet<&str> =
             text.lines().filter(|line| line.starts_with('/')).filter_map(|line| line.split(": ").next()).collect();

@@ -20,7 +20,7 @@ const DIRECTORY: &str = "/load";
 const SIZES: [usize; 4] = [1000, 40_000, 700, 1_500_000];
 const BLOCK: &str = "1MiB";
 /// The interval between the operations of a worker. The load should detect failures, not cause them.
-const PACE: Duration = Duration::from_millis(200);
+const OPERATION_INTERVAL: Duration = Duration::from_millis(200);
 /// The number of operations that every worker must complete before the next node is replaced.
 const PROGRESS: u64 = 2;
 
@@ -84,11 +84,11 @@ fn run(program: &Path, config: &Path, arguments: &[&str], input: &[u8]) -> Resul
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().context("stdin is not piped")?;
     // A failing command closes its stdin early. Report its error message before the broken pipe.
-    let written = stdin.write_all(input);
+    let write_result = stdin.write_all(input);
     drop(stdin);
     let output = child.wait_with_output()?;
     ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-    written?;
+    write_result?;
     Ok(output.stdout)
 }
 
@@ -103,12 +103,12 @@ struct StoredFile {
 #[derive(Debug, Default)]
 struct LoadState {
     stop: AtomicBool,
-    stored: Mutex<Vec<StoredFile>>,
+    stored_files: Mutex<Vec<StoredFile>>,
 }
 
 impl LoadState {
-    fn stored(&self) -> Vec<StoredFile> {
-        self.stored.lock().clone()
+    fn stored_files(&self) -> Vec<StoredFile> {
+        self.stored_files.lock().clone()
     }
 }
 
@@ -116,17 +116,17 @@ struct LoadWorker {
     name: &'static str,
     interface: FileInterface,
     shared: Arc<LoadState>,
-    completed: Arc<AtomicU64>,
+    completed_ops: Arc<AtomicU64>,
 }
 
 impl LoadWorker {
     async fn work(self) -> Result<()> {
-        let mut pace = tokio::time::interval(PACE);
+        let mut ticker = tokio::time::interval(OPERATION_INTERVAL);
         while !self.shared.stop.load(Ordering::Relaxed) {
-            pace.tick().await;
-            let number = self.completed.load(Ordering::Relaxed);
-            self.step(number).await.with_context(|| format!("{}, operation {number}", self.name))?;
-            self.completed.fetch_add(1, Ordering::Relaxed);
+            ticker.tick().await;
+            let sequence = self.completed_ops.load(Ordering::Relaxed);
+            self.write_and_verify(sequence).await.with_context(|| format!("{}, operation {sequence}", self.name))?;
+            self.completed_ops.fetch_add(1, Ordering::Relaxed);
         }
         match self.interface {
             FileInterface::Library(client) => client.close().await?,
@@ -136,23 +136,23 @@ impl LoadWorker {
         Ok(())
     }
 
-    /// Writes a file, and reads one of any worker.
-    async fn step(&self, number: u64) -> Result<()> {
-        let name = format!("{DIRECTORY}/{}-{number}", self.name);
-        let pattern = Pattern(number);
-        let length = SIZES[number as usize % SIZES.len()];
+    /// Writes a new file, then reads back a file of any worker. Fails if either operation fails or the content differs.
+    async fn write_and_verify(&self, sequence: u64) -> Result<()> {
+        let name = format!("{DIRECTORY}/{}-{sequence}", self.name);
+        let pattern = Pattern(sequence);
+        let length = SIZES[sequence as usize % SIZES.len()];
         self.interface.write(&name, &pattern.bytes(0, length)).await.with_context(|| format!("writing {name}"))?;
-        let other = {
-            let mut stored = self.shared.stored.lock();
-            stored.push(StoredFile { name, pattern, length });
+        let sample = {
+            let mut stored_files = self.shared.stored_files.lock();
+            stored_files.push(StoredFile { name, pattern, length });
             // Vary the file, to read both recent and older ones.
-            stored[(number as usize).wrapping_mul(7919) % stored.len()].clone()
+            stored_files[(sequence as usize).wrapping_mul(7919) % stored_files.len()].clone()
         };
-        check(&self.interface, &other).await
+        check_file(&self.interface, &sample).await
     }
 }
 
-async fn check(interface: &FileInterface, StoredFile { name, pattern, length }: &StoredFile) -> Result<()> {
+async fn check_file(interface: &FileInterface, StoredFile { name, pattern, length }: &StoredFile) -> Result<()> {
     let content = interface.read(name).await.with_context(|| format!("reading {name}"))?;
     ensure!(
         content == pattern.bytes(0, *length),
@@ -165,12 +165,15 @@ async fn check(interface: &FileInterface, StoredFile { name, pattern, length }: 
 /// Workers of several kinds and versions.
 pub(crate) struct UpgradeLoad {
     shared: Arc<LoadState>,
-    completed: Vec<(&'static str, Arc<AtomicU64>)>,
+    completed_ops: Vec<(&'static str, Arc<AtomicU64>)>,
     workers: JoinSet<Result<()>>,
 }
 
 impl UpgradeLoad {
-    /// Starts the library of this version, and the command line and a mount of both.
+    /// Creates [`DIRECTORY`] and spawns one background worker for each client: the library linked into this test, the
+    /// command lines of the binaries `old` and `new` and, if FUSE is available, a mount of each binary. The workers
+    /// write and verify files until [`Self::finish`]. Fails if the directory, the library client or a mount cannot be
+    /// set up.
     pub(crate) async fn start(cluster: &TestCluster, old: &Path, new: &Path) -> Result<Self> {
         cluster.ashlar(&["fs", "mkdir", DIRECTORY])?;
         let command_line = |program: &Path| {
@@ -186,36 +189,39 @@ impl UpgradeLoad {
             interfaces.push(("old-mount", FileInterface::Mount(TestMount::start_with(cluster, old, &[])?)));
             interfaces.push(("new-mount", FileInterface::Mount(TestMount::start_with(cluster, new, &[])?)));
         }
-        let mut load = Self { shared: Arc::default(), completed: Vec::new(), workers: JoinSet::new() };
+        let mut load = Self { shared: Arc::default(), completed_ops: Vec::new(), workers: JoinSet::new() };
         for (name, interface) in interfaces {
             let shared = Arc::clone(&load.shared);
-            let completed = Arc::<AtomicU64>::default();
-            load.completed.push((name, Arc::clone(&completed)));
+            let completed_ops = Arc::<AtomicU64>::default();
+            load.completed_ops.push((name, Arc::clone(&completed_ops)));
             let runtime = tokio::runtime::Handle::current();
             // Most operations of a worker block their thread.
             load.workers
-                .spawn_blocking(move || runtime.block_on(LoadWorker { name, interface, shared, completed }.work()));
+                .spawn_blocking(move || runtime.block_on(LoadWorker { name, interface, shared, completed_ops }.work()));
         }
         Ok(load)
     }
 
     /// Waits until every worker has completed [`PROGRESS`] more operations. Fails if a worker does.
     pub(crate) async fn progress(&mut self) -> Result<()> {
-        let goals: Vec<u64> =
-            self.completed.iter().map(|(_, completed)| completed.load(Ordering::Relaxed) + PROGRESS).collect();
+        let goals: Vec<u64> = self
+            .completed_ops
+            .iter()
+            .map(|(_, completed_ops)| completed_ops.load(Ordering::Relaxed) + PROGRESS)
+            .collect();
         until("every client has made progress", async || {
             if let Some(result) = self.workers.try_join_next() {
                 result??;
                 anyhow::bail!("a worker exited early");
             }
             Ok(self
-                .completed
+                .completed_ops
                 .iter()
                 .zip(&goals)
-                .all(|((_, completed), goal)| completed.load(Ordering::Relaxed) >= *goal))
+                .all(|((_, completed_ops), goal)| completed_ops.load(Ordering::Relaxed) >= *goal))
         })
         .await
-        .with_context(|| format!("done: {:?}", self.completed))
+        .with_context(|| format!("done: {:?}", self.completed_ops))
     }
 
     /// Stops the workers, and verifies all acknowledged files.
@@ -225,12 +231,16 @@ impl UpgradeLoad {
             result??;
         }
         let library = FileInterface::Library(cluster.client().await?);
-        let stored = self.shared.stored();
-        for file in &stored {
-            check(&library, file).await?;
+        let stored_files = self.shared.stored_files();
+        for file in &stored_files {
+            check_file(&library, file).await?;
         }
-        let listed = cluster.ashlar(&["fs", "ls", DIRECTORY])?.lines().count();
-        ensure!(listed == stored.len(), "{listed} files exist, and {} were acknowledged", stored.len());
+        let file_count = cluster.ashlar(&["fs", "ls", DIRECTORY])?.lines().count();
+        ensure!(
+            file_count == stored_files.len(),
+            "{file_count} files exist, and {} were acknowledged",
+            stored_files.len()
+        );
         let FileInterface::Library(client) = library else { unreachable!("constructed as Library above") };
         Ok(client.close().await?)
     }

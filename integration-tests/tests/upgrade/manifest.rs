@@ -85,19 +85,19 @@ fn without_transient(value: &Value) -> Value {
 /// Returns the nested keys of a JSON value, without the values. An array yields the union of its elements' keys,
 /// because each may omit some.
 pub(crate) fn keys(value: &Value) -> Value {
-    let mut found = Map::new();
+    let mut key_tree = Map::new();
     match value {
-        Value::Object(object) => found.extend(object.iter().map(|(key, value)| (key.clone(), keys(value)))),
-        Value::Array(array) => array.iter().for_each(|element| merge(&mut found, keys(element))),
+        Value::Object(object) => key_tree.extend(object.iter().map(|(key, value)| (key.clone(), keys(value)))),
+        Value::Array(array) => array.iter().for_each(|element| merge(&mut key_tree, keys(element))),
         _ => {}
     }
-    Value::Object(found)
+    Value::Object(key_tree)
 }
 
-fn merge(into: &mut Map<String, Value>, more: Value) {
-    let Value::Object(more) = more else { return };
-    for (key, value) in more {
-        if let Value::Object(existing) = into.entry(key).or_insert_with(|| Value::Object(Map::new())) {
+fn merge(target: &mut Map<String, Value>, source: Value) {
+    let Value::Object(source) = source else { return };
+    for (key, value) in source {
+        if let Value::Object(existing) = target.entry(key).or_insert_with(|| Value::Object(Map::new())) {
             merge(existing, value);
         }
     }
@@ -159,12 +159,12 @@ fn differences(expected: &Value, actual: &Value, location: &str, report: &mut Ve
 fn only_removed_and_changed_keys_are_differences() {
     let manifest_of = |value| Manifest::from([(("file".to_owned(), "/a".to_owned()), value)]);
     let baseline = serde_json::json!({"length": 1, "free": {}, "parts": [{"number": 1}]});
-    let compared = |found| compare(manifest_of(baseline.clone()), &manifest_of(found));
-    let same = serde_json::json!({"length": 1, "free": 77, "parts": [{"number": 1, "new": 2}], "new": 3});
-    assert_eq!(compared(same), Vec::<String>::new());
-    let other = serde_json::json!({"length": 2, "parts": []});
+    let diff = |actual| compare(manifest_of(baseline.clone()), &manifest_of(actual));
+    let compatible = serde_json::json!({"length": 1, "free": 77, "parts": [{"number": 1, "new": 2}], "new": 3});
+    assert_eq!(diff(compatible), Vec::<String>::new());
+    let incompatible = serde_json::json!({"length": 2, "parts": []});
     let expected =
         ["file /a: free is missing", "file /a: length was 1 and is 2", "file /a: parts was [{\"number\":1}] and is []"];
-    assert_eq!(compared(other), expected);
+    assert_eq!(diff(incompatible), expected);
     assert_eq!(compare(manifest_of(baseline), &Manifest::new()), ["file /a: is gone"]);
 }

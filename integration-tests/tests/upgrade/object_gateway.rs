@@ -61,18 +61,19 @@ impl S3Client {
             let bucket = bucket.as_str();
             let mut settings = Map::new();
             for setting in SETTINGS {
-                settings.insert(setting.to_owned(), self.setting(&format!("/{bucket}"), &[(setting, "")]).await?);
+                settings
+                    .insert(setting.to_owned(), self.get_subresource(&format!("/{bucket}"), &[(setting, "")]).await?);
             }
             insert(&mut manifest, "bucket", &bucket.into(), settings);
             for upload in as_list(&observer.json(&["object", "multipart", "ls", bucket])?) {
-                let key = upload["key"].as_str().context("a key")?;
-                let id = upload["id"].as_str().context("an id")?;
+                let key = upload["key"].as_str().context("an upload has no key")?;
+                let id = upload["id"].as_str().context("an upload has no id")?;
                 let name = format!("{bucket}/{key}");
                 let mut upload = upload.as_object().context("expected an object")?.clone();
                 upload.insert("parts".to_owned(), observer.json(&["object", "multipart", "parts", &name, id])?);
                 insert(&mut manifest, "upload", &name.into(), upload);
             }
-            let objects = document(&self.get(&format!("/{bucket}"), &[("list-type", "2")]).await?.text())?;
+            let objects = parse_xml(&self.get(&format!("/{bucket}"), &[("list-type", "2")]).await?.text())?;
             for object in as_list(&objects["Contents"]) {
                 let path = format!("/{bucket}/{}", object["Key"].as_str().context("an object has no key")?);
                 let object = self.object(&path, &[]).await?;
@@ -89,10 +90,10 @@ impl S3Client {
             let path = format!("/{bucket}");
             let mut rules = Map::new();
             for setting in ["lifecycle", "object-lock"] {
-                rules.insert(setting.to_owned(), self.setting(&path, &[(setting, "")]).await?);
+                rules.insert(setting.to_owned(), self.get_subresource(&path, &[(setting, "")]).await?);
             }
             insert(&mut manifest, "bucket rules", &bucket.into(), rules);
-            let listing = document(&self.get(&path, &[("versions", "")]).await?.text())?;
+            let listing = parse_xml(&self.get(&path, &[("versions", "")]).await?.text())?;
             for (kind, element) in [("version", "Version"), ("delete marker", "DeleteMarker")] {
                 for version in as_list(&listing[element]) {
                     let path = format!("{path}/{}", version["Key"].as_str().context("a version has no key")?);
@@ -109,7 +110,7 @@ impl S3Client {
     }
 
     async fn buckets(&self) -> Result<Vec<String>> {
-        let listing = document(&self.get("/", &[]).await?.text())?;
+        let listing = parse_xml(&self.get("/", &[]).await?.text())?;
         let name = |bucket: &Value| Some(bucket["Name"].as_str()?.to_owned());
         as_list(&listing["Buckets"]["Bucket"])
             .iter()
@@ -128,24 +129,24 @@ impl S3Client {
             .map(|(name, value)| (name.to_owned(), value.into()))
             .collect();
         let content = hash(&self.get(path, query).await?.body);
-        let tagging = self.setting(path, &[&[("tagging", "")], query].concat()).await?;
+        let tagging = self.get_subresource(path, &[&[("tagging", "")], query].concat()).await?;
         let object = json!({"status": head.status, "headers": headers, "sha256": content, "tagging": tagging});
         object.as_object().cloned().context("expected an object")
     }
 
     /// Returns the status and parsed document of a subresource, or its error code if the request fails.
-    async fn setting(&self, path: &str, query: &[(&str, &str)]) -> Result<Value> {
+    async fn get_subresource(&self, path: &str, query: &[(&str, &str)]) -> Result<Value> {
         let response = self.get(path, query).await?;
         let text = response.text();
-        let body = if text.starts_with('{') { serde_json::from_str(&text)? } else { document(&text)? };
+        let body = if text.starts_with('{') { serde_json::from_str(&text)? } else { parse_xml(&text)? };
         let body = if response.status == 200 { body } else { body["Code"].clone() };
         Ok(json!({"status": response.status, "says": body}))
     }
 
     /// Stores an object, and reads it back.
     pub(crate) async fn put(&self, path: &str, content: &[u8]) -> Result<()> {
-        let stored = self.send("PUT", path, &[], content).await?;
-        ensure!(stored.status == 200, "PUT {path}: {} {}", stored.status, stored.text());
+        let response = self.send("PUT", path, &[], content).await?;
+        ensure!(response.status == 200, "PUT {path}: {} {}", response.status, response.text());
         ensure!(self.get(path, &[]).await?.body == content, "{path} has the wrong content");
         Ok(())
     }
@@ -163,7 +164,7 @@ impl S3Client {
         body: &[u8],
     ) -> Result<HttpTestResponse> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is not a date") };
+        let Ok(amz_date) = AmzDate::parse(&date) else { bail!("{date} is not a date") };
         let host = self.gateway.to_string();
         let checksum = hash(body);
         let headers = [
@@ -174,8 +175,8 @@ impl S3Client {
         ];
         let payload = Payload::SingleChunk(&checksum);
         let request = create_canonical_request(method, path, query, headers, payload);
-        let text = create_string_to_sign(&request, &parsed, "us-east-1", "s3");
-        let signature = calculate_signature(&text, self.secret_key, &parsed, "us-east-1", "s3");
+        let text = create_string_to_sign(&request, &amz_date, "us-east-1", "s3");
+        let signature = calculate_signature(&text, self.secret_key, &amz_date, "us-east-1", "s3");
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={}/{}/us-east-1/s3/aws4_request, \
              SignedHeaders=host;x-amz-checksum-mode;x-amz-content-sha256;x-amz-date, Signature={signature}",
@@ -197,11 +198,11 @@ impl S3Client {
 
 /// Converts XML to JSON. An element with children becomes an object, one with text a string, and repeated elements an
 /// array.
-fn document(xml: &str) -> Result<Value> {
+fn parse_xml(xml: &str) -> Result<Value> {
     let mut reader = Reader::from_str(xml);
     loop {
         match reader.read_event()? {
-            Event::Start(_) => return element(&mut reader),
+            Event::Start(_) => return parse_element(&mut reader),
             Event::Empty(_) => return Ok("".into()),
             Event::Eof => bail!("no document: {xml:?}"),
             _ => {}
@@ -209,12 +210,12 @@ fn document(xml: &str) -> Result<Value> {
     }
 }
 
-fn element(reader: &mut Reader<&[u8]>) -> Result<Value> {
+fn parse_element(reader: &mut Reader<&[u8]>) -> Result<Value> {
     let mut children = Map::new();
     let mut text = String::new();
     loop {
         let (name, child) = match reader.read_event()? {
-            Event::Start(start) => (start.local_name().into_inner().to_owned(), element(reader)?),
+            Event::Start(start) => (start.local_name().into_inner().to_owned(), parse_element(reader)?),
             Event::Empty(start) => (start.local_name().into_inner().to_owned(), "".into()),
             Event::Text(part) => {
                 text += &part.xml10_content();
@@ -254,7 +255,7 @@ fn as_list(value: &Value) -> Vec<Value> {
 #[test]
 fn xml_is_converted_to_json() -> Result<()> {
     let xml = r#"<?xml version="1.0"?><a xmlns="x"><b>1 &amp; &#50;</b><c><d/><d>e</d></c></a>"#;
-    ensure!(document(xml)? == json!({"b": "1 & 2", "c": {"d": ["", "e"]}}), "{}", document(xml)?);
-    ensure!(document("<a><b>").is_err() && document("").is_err());
+    ensure!(parse_xml(xml)? == json!({"b": "1 & 2", "c": {"d": ["", "e"]}}), "{}", parse_xml(xml)?);
+    ensure!(parse_xml("<a><b>").is_err() && parse_xml("").is_err());
     Ok(())
 }

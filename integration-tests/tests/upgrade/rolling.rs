@@ -37,11 +37,11 @@ struct Upgrade<'a> {
 
 impl Upgrade<'_> {
     /// Restarts every node with the program as documented, beginning with nn1 as the leader.
-    async fn run(&mut self, faults: bool) -> Result<()> {
+    async fn run(&mut self, inject_faults: bool) -> Result<()> {
         self.cluster.lead("nn1").await?;
         for command in commands("Namenodes")? {
             self.run_step(&command).await?;
-            if !faults {
+            if !inject_faults {
                 continue;
             }
             // Each version must be able to install a Raft snapshot of the other.
@@ -57,15 +57,15 @@ impl Upgrade<'_> {
         }
         // A leader that is back at 0.2.0 or later succeeds, because the cluster has its highest level.
         if self.program == binary() || self.release == Release::V0_1 {
-            let refused = shell(self.cluster, binary(), "ashlar admin upgrade finalize")?;
-            ensure!(!refused.status.success(), "finalized while nodes run the old program");
+            let output = shell(self.cluster, binary(), "ashlar admin upgrade finalize")?;
+            ensure!(!output.status.success(), "finalized while nodes run the old program");
         }
         let datanodes = commands("Datanodes")?;
         for name in ["dn1", "dn2", "dn3"] {
             for command in &datanodes {
                 self.run_step(&command.replace("dn1", name)).await?;
             }
-            if faults && name == "dn1" {
+            if inject_faults && name == "dn1" {
                 self.crash("dn2").await?;
             }
         }
@@ -113,20 +113,20 @@ impl Upgrade<'_> {
     /// snapshot.
     async fn install_snapshot(&mut self, name: &str) -> Result<()> {
         let web = self.cluster.web_address(name)?;
-        let others: Vec<_> =
-            self.addresses.iter().filter_map(|(other, address)| (*other != name).then_some(address)).collect();
+        let peers: Vec<_> =
+            self.addresses.iter().filter_map(|(peer, address)| (*peer != name).then_some(address)).collect();
         self.cluster.stop(name).await?;
-        let mut end = 0;
-        for other in &others {
-            end = end.max(*log_range(other).await?.end());
+        let mut last_index = 0;
+        for peer in &peers {
+            last_index = last_index.max(*log_range(peer).await?.end());
         }
-        for other in &others {
+        for peer in &peers {
             // A leader that has served a snapshot keeps its log until that snapshot expires.
-            until(&format!("{other} has cut its log beyond {end}"), async || {
+            until(&format!("{peer} has cut its log beyond {last_index}"), async || {
                 self.fill_log().await?;
                 // The command fails because one member is down.
                 self.cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
-                Ok(*log_range(other).await?.start() > end + 1)
+                Ok(*log_range(peer).await?.start() > last_index + 1)
             })
             .await?;
         }
@@ -134,8 +134,9 @@ impl Upgrade<'_> {
         self.cluster.spawn(name)?;
         let is_installed = async || Ok(metric(web, "installed_snapshots_total").await? > 0);
         until(&format!("{name} has installed a snapshot"), is_installed).await?;
-        let missed = *log_range(others[0]).await?.end();
-        until(&format!("{name} has caught up"), async || Ok(metric(web, "applied_index").await? >= missed)).await?;
+        let target_index = *log_range(peers[0]).await?.end();
+        until(&format!("{name} has caught up"), async || Ok(metric(web, "applied_index").await? >= target_index))
+            .await?;
         self.cluster.until_healthy().await
     }
 }
@@ -200,8 +201,10 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     }
     let addresses = NAMENODES.iter().map(|name| Ok((*name, cluster.address(name)?))).collect::<Result<Vec<_>>>()?;
     let mut load = UpgradeLoad::start(&cluster, old, new).await?;
-    for (program, faults) in [(new, true), (old, true), (new, false)] {
-        Upgrade { cluster: &mut cluster, addresses: &addresses, load: &mut load, program, release }.run(faults).await?;
+    for (program, inject_faults) in [(new, true), (old, true), (new, false)] {
+        Upgrade { cluster: &mut cluster, addresses: &addresses, load: &mut load, program, release }
+            .run(inject_faults)
+            .await?;
     }
     for command in commands("Finish")? {
         run_ok(&cluster, new, &command)?;

@@ -15,7 +15,7 @@ const FAMILIES: [&str; 2] = ["default", "raft"];
 type Rows = BTreeMap<(&'static str, Box<[u8]>), Box<[u8]>>;
 
 /// Reads all rows of a stopped namenode.
-fn read(directory: &Path) -> Result<Rows> {
+fn read_rows(directory: &Path) -> Result<Rows> {
     let database = DB::open_cf_for_read_only(&Options::default(), directory.join("state"), FAMILIES, false)?;
     let mut rows = BTreeMap::new();
     for family in FAMILIES {
@@ -39,25 +39,25 @@ pub(crate) async fn check_equal_on_all_namenodes(cluster: &mut TestCluster, name
     .await?;
     cluster.kill_all()?;
     let mut states =
-        namenodes.iter().map(|name| Ok((name, read(&cluster.root().join(name))?))).collect::<Result<Vec<_>>>()?;
+        namenodes.iter().map(|name| Ok((name, read_rows(&cluster.root().join(name))?))).collect::<Result<Vec<_>>>()?;
     let (first, expected) = states.pop().context("no namenodes")?;
     ensure!(expected.len() > 100, "{first} has only {} rows", expected.len());
     for (name, rows) in states {
-        let missing = expected.iter().filter(|(key, value)| rows.get(*key) != Some(value)).map(|(key, _)| key);
-        let extra = rows.keys().filter(|key| !expected.contains_key(*key));
-        let differences: Vec<String> = missing
-            .chain(extra)
+        let differing_keys = expected.iter().filter(|(key, value)| rows.get(*key) != Some(value)).map(|(key, _)| key);
+        let extra_keys = rows.keys().filter(|key| !expected.contains_key(*key));
+        let differences: Vec<String> = differing_keys
+            .chain(extra_keys)
             .take(20)
             .map(|key| {
-                let show = |row: Option<&Box<[u8]>>| {
+                let format_row = |row: Option<&Box<[u8]>>| {
                     row.map_or_else(|| "absent".to_owned(), |row| row.escape_ascii().to_string())
                 };
                 format!(
                     "{} {}:\n  {first}: {}\n  {name}: {}",
                     key.0,
                     key.1.escape_ascii(),
-                    show(expected.get(key)),
-                    show(rows.get(key))
+                    format_row(expected.get(key)),
+                    format_row(rows.get(key))
                 )
             })
             .collect();

@@ -67,26 +67,29 @@ pub(crate) async fn routes(servers: Servers, access_key: &str, secret_key: &str)
     let Servers { namenode, datanode, gateway } = servers;
     let form = [("content-type", "application/x-www-form-urlencoded")];
     let body = format!("access_key={access_key}&secret_key={secret_key}&next=/files/");
-    let signed_in = post(namenode, "/sign-in", &form, body.as_bytes()).await?;
-    let cookie = signed_in.header("set-cookie").with_context(|| format!("signing in: {signed_in:?}"))?;
+    let sign_in = post(namenode, "/sign-in", &form, body.as_bytes()).await?;
+    let cookie = sign_in.header("set-cookie").with_context(|| format!("signing in: {sign_in:?}"))?;
     let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
-    let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("{access_key}:{secret_key}")));
+    let basic_auth = format!("Basic {}", BASE64_STANDARD.encode(format!("{access_key}:{secret_key}")));
 
     let mut manifest = Manifest::new();
     for (role, server, paths) in [("datanode", datanode, &PROBES[..]), ("gateway", gateway, &GATEWAY)] {
         for path in paths {
-            add(&mut manifest, &format!("{role} GET {path}"), &get(server, path, &[]).await?)?;
+            record_route(&mut manifest, &format!("{role} GET {path}"), &get(server, path, &[]).await?)?;
         }
     }
     for path in PROBES.into_iter().chain(SITE) {
         // Programs send their key with each request, browsers have a cookie.
-        let credentials =
-            if path.starts_with("/api/") { ("authorization", basic.as_str()) } else { ("cookie", cookie.as_str()) };
-        add(&mut manifest, &format!("namenode GET {path}"), &get(namenode, path, &[credentials]).await?)?;
+        let credentials = if path.starts_with("/api/") {
+            ("authorization", basic_auth.as_str())
+        } else {
+            ("cookie", cookie.as_str())
+        };
+        record_route(&mut manifest, &format!("namenode GET {path}"), &get(namenode, path, &[credentials]).await?)?;
     }
     for path in FORMS {
         let response = post(namenode, path, &[form[0], ("cookie", &cookie)], b"").await?;
-        add(&mut manifest, &format!("namenode POST {path}"), &response)?;
+        record_route(&mut manifest, &format!("namenode POST {path}"), &response)?;
     }
     Ok(manifest)
 }
@@ -95,31 +98,31 @@ pub(crate) async fn routes(servers: Servers, access_key: &str, secret_key: &str)
 pub(crate) async fn hdfs_routes(gateway: SocketAddr) -> Result<Manifest> {
     let mut manifest = Manifest::new();
     for path in GATEWAY {
-        add(&mut manifest, &format!("hdfs GET {path}"), &get(gateway, path, &[]).await?)?;
+        record_route(&mut manifest, &format!("hdfs GET {path}"), &get(gateway, path, &[]).await?)?;
     }
     for operation in WEBHDFS {
         let path = format!("/webhdfs/v1{operation}");
         let response = get(gateway, &format!("{path}&user.name=root"), &[]).await?;
-        add(&mut manifest, &format!("hdfs GET {path}"), &response)?;
+        record_route(&mut manifest, &format!("hdfs GET {path}"), &response)?;
     }
     Ok(manifest)
 }
 
-fn add(manifest: &mut Manifest, route: &str, response: &HttpTestResponse) -> Result<()> {
+fn record_route(manifest: &mut Manifest, route: &str, response: &HttpTestResponse) -> Result<()> {
     let content_type = response.header("content-type").unwrap_or_default();
     let mut entry =
         Map::from_iter([("status".to_owned(), response.status.into()), ("type".to_owned(), content_type.into())]);
     if content_type.starts_with("application/json") {
         entry.insert("keys".to_owned(), keys(&serde_json::from_slice(&response.body)?));
     } else if content_type.starts_with("application/openmetrics-text") {
-        entry.insert("keys".to_owned(), metrics(&response.text()));
+        entry.insert("keys".to_owned(), metric_names(&response.text()));
     }
     insert(manifest, "route", &route.into(), entry);
     Ok(())
 }
 
 /// Returns the names of the metrics without labels. Labeled ones appear only after their first event.
-fn metrics(text: &str) -> Value {
+fn metric_names(text: &str) -> Value {
     let names = text.lines().filter_map(|line| line.split_once(' ').map(|(name, _)| name));
     let names = names.filter(|name| !name.contains(['{', '#']));
     Value::Object(names.map(|name| (name.to_owned(), json!({}))).collect())

@@ -34,7 +34,7 @@ pub(crate) struct ComparedAttributes {
     /// The length, or `None` for a directory, whose size depends on the file system.
     length: Option<u64>,
     /// The mtime in seconds, or `None` unless a step set it.
-    modified: Option<i64>,
+    mtime: Option<i64>,
 }
 
 /// A Unix time that is above all times that steps set, and below the current time.
@@ -43,12 +43,12 @@ const MAX_EXPLICIT_TIME: i64 = 1_500_000_000;
 #[derive(Debug)]
 pub(crate) struct PosixSandbox {
     root: PathBuf,
-    open: HashMap<Slot, File>,
+    open_files: HashMap<Slot, File>,
 }
 
 impl PosixSandbox {
     pub(crate) fn new(root: &Path) -> Self {
-        Self { root: root.to_owned(), open: HashMap::new() }
+        Self { root: root.to_owned(), open_files: HashMap::new() }
     }
 
     /// Returns the path of a name. It is in the root or in one of two nested directories, which may not exist.
@@ -76,12 +76,14 @@ impl PosixSandbox {
                 let file = options.open(self.path(*name))?;
                 // Do not keep a FIFO open: the mount forgets it when its last name is removed (docs/posix.md).
                 match file.metadata()?.file_type().is_fifo() {
-                    true => self.open.remove(slot),
-                    false => self.open.insert(*slot, file),
+                    true => self.open_files.remove(slot),
+                    false => self.open_files.insert(*slot, file),
                 };
                 Ok(StepOutput::Done)
             }
-            PosixStep::Close(slot) => Ok(self.open.remove(slot).map_or(StepOutput::NotOpen, |_| StepOutput::Done)),
+            PosixStep::Close(slot) => {
+                Ok(self.open_files.remove(slot).map_or(StepOutput::NotOpen, |_| StepOutput::Done))
+            }
             PosixStep::Write { slot, offset, length, seed } => {
                 self.with_file(*slot, |file| file.write_at(&content(*seed, *length), *offset).map(StepOutput::Number))
             }
@@ -91,8 +93,8 @@ impl PosixSandbox {
             }),
             PosixStep::Read { slot, offset, length } => self.with_file(*slot, |file| {
                 let mut buffer = vec![0; *length];
-                let read = file.read_at(&mut buffer, *offset)?;
-                Ok(summarize(&buffer[..read]))
+                let count = file.read_at(&mut buffer, *offset)?;
+                Ok(summarize(&buffer[..count]))
             }),
             PosixStep::ReadWhole(name) => {
                 let path = self.path(*name);
@@ -124,7 +126,7 @@ impl PosixSandbox {
                 Ok(rustix::fs::fallocate(file, FallocateFlags::empty(), *offset, *length).map(|()| StepOutput::Done)?)
             }),
             PosixStep::Copy { from, offset, to, to_offset, length } => {
-                let (Some(from), Some(to)) = (self.open.get(from), self.open.get(to)) else {
+                let (Some(from), Some(to)) = (self.open_files.get(from), self.open_files.get(to)) else {
                     return Ok(StepOutput::NotOpen);
                 };
                 let mut offset = *offset;
@@ -132,12 +134,12 @@ impl PosixSandbox {
                 let mut remaining = *length;
                 // A call may copy fewer bytes than requested, so only the total is compared.
                 while remaining > 0 {
-                    let copied =
+                    let count =
                         rustix::fs::copy_file_range(from, Some(&mut offset), to, Some(&mut to_offset), remaining)?;
-                    if copied == 0 {
+                    if count == 0 {
                         break;
                     }
-                    remaining -= copied;
+                    remaining -= count;
                 }
                 Ok(StepOutput::Number(length - remaining))
             }
@@ -166,7 +168,7 @@ impl PosixSandbox {
             }
             PosixStep::GetAttribute { name, key } => {
                 let mut buffer = vec![0; 4096];
-                let length = rustix::fs::getxattr(self.path(*name), attribute(*key), &mut buffer)?;
+                let length = rustix::fs::getxattr(self.path(*name), xattr_name(*key), &mut buffer)?;
                 return Ok(summarize(&buffer[..length]));
             }
             PosixStep::ListAttributes(name) => {
@@ -189,7 +191,7 @@ impl PosixSandbox {
             PosixStep::Exchange { from, to } => self.rename(*from, *to, RenameFlags::EXCHANGE),
             PosixStep::Link { from, to } => fs::hard_link(self.path(*from), self.path(*to)),
             PosixStep::Symlink { target, name } => {
-                let target = self.path(*target).file_name().expect("a name").to_owned();
+                let target = self.path(*target).file_name().expect("the path has a file name").to_owned();
                 std::os::unix::fs::symlink(target, self.path(*name))
             }
             PosixStep::ChangeMode { name, mode } => {
@@ -202,9 +204,11 @@ impl PosixSandbox {
             }
             PosixStep::SetAttribute { name, key, length } => {
                 let value = content(*key, *length);
-                Ok(rustix::fs::setxattr(self.path(*name), attribute(*key), &value, XattrFlags::empty())?)
+                Ok(rustix::fs::setxattr(self.path(*name), xattr_name(*key), &value, XattrFlags::empty())?)
             }
-            PosixStep::RemoveAttribute { name, key } => Ok(rustix::fs::removexattr(self.path(*name), attribute(*key))?),
+            PosixStep::RemoveAttribute { name, key } => {
+                Ok(rustix::fs::removexattr(self.path(*name), xattr_name(*key))?)
+            }
             PosixStep::MakeFifo(name) => {
                 Ok(rustix::fs::mknodat(CWD, self.path(*name), FileType::Fifo, Mode::from_bits_truncate(0o620), 0)?)
             }
@@ -218,7 +222,7 @@ impl PosixSandbox {
     }
 
     fn with_file(&self, slot: Slot, run: impl FnOnce(&File) -> io::Result<StepOutput>) -> io::Result<StepOutput> {
-        self.open.get(&slot).map_or(Ok(StepOutput::NotOpen), run)
+        self.open_files.get(&slot).map_or(Ok(StepOutput::NotOpen), run)
     }
 
     /// Returns the paths, attributes and content of all files below the root, sorted by path.
@@ -227,7 +231,7 @@ impl PosixSandbox {
         let mut pending = vec![self.root.clone()];
         while let Some(directory) = pending.pop() {
             for entry in fs::read_dir(&directory).expect("the directory is readable") {
-                let path = entry.expect("an entry").path();
+                let path = entry.expect("the directory entry is readable").path();
                 let metadata = fs::symlink_metadata(&path).expect("the listed entry exists");
                 let output = if metadata.is_dir() {
                     pending.push(path.clone());
@@ -235,7 +239,7 @@ impl PosixSandbox {
                 } else if metadata.is_file() {
                     summarize(&fs::read(&path).expect("the file is readable"))
                 } else if metadata.is_symlink() {
-                    StepOutput::Path(fs::read_link(&path).expect("a symlink"))
+                    StepOutput::Path(fs::read_link(&path).expect("the symlink is readable"))
                 } else {
                     StepOutput::Done
                 };
@@ -243,7 +247,7 @@ impl PosixSandbox {
                 entries.push((relative, attributes(&metadata), output));
             }
         }
-        entries.sort_by(|one, other| one.0.cmp(&other.0));
+        entries.sort_by(|a, b| a.0.cmp(&b.0));
         entries
     }
 }
@@ -258,7 +262,7 @@ fn summarize(bytes: &[u8]) -> StepOutput {
     StepOutput::Bytes(bytes.len(), sum)
 }
 
-fn attribute(key: u8) -> String {
+fn xattr_name(key: u8) -> String {
     format!("user.key{key}")
 }
 
@@ -270,13 +274,13 @@ fn attributes(metadata: &fs::Metadata) -> ComparedAttributes {
         links: metadata.nlink(),
         owner: (metadata.uid(), metadata.gid()),
         length: (!metadata.is_dir()).then_some(metadata.len()),
-        modified: (seconds < MAX_EXPLICIT_TIME).then_some(seconds),
+        mtime: (seconds < MAX_EXPLICIT_TIME).then_some(seconds),
     }
 }
 
 fn errno_name(error: &io::Error) -> String {
     match error.raw_os_error() {
-        Some(number) => format!("{:?}", rustix::io::Errno::from_raw_os_error(number)),
+        Some(errno) => format!("{:?}", rustix::io::Errno::from_raw_os_error(errno)),
         None => error.to_string(),
     }
 }
