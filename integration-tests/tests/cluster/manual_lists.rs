@@ -174,6 +174,7 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
         "crowded stripes",
         "lost data",
         "lost data in a snapshot",
+        "volumes of pods hang",
     ];
     expected.extend(special_cases.map(str::to_owned));
     let page = read("docs/operations/runbook.md")?.to_lowercase();
