@@ -44,7 +44,7 @@ struct AppliedState1 {
     voters: Vec<u64>,
 }
 
-/// Returns the format version for `level`, which keeps programs that predate levels from reading a later state.
+/// Returns the format version for `level`. Above the first level, it is one that binaries without levels reject.
 fn version(level: ClusterLevel) -> u8 {
     if level == ClusterLevel::FIRST { FIRST_LEVEL } else { LEVELLED }
 }

@@ -1,4 +1,4 @@
-//! The metrics of a datanode. Gauges that are not updated on every change are refreshed by [`Probe::observe`].
+//! The metrics of a datanode. Gauges that are not updated on every change are refreshed by [`crate::Probe::observe`].
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;

@@ -1,5 +1,5 @@
 //! The metrics of a namenode. They are created at startup and passed to each component. Gauges that no component
-//! updates are refreshed by [`Probe::observe`].
+//! updates are refreshed by [`crate::Probe::observe`].
 
 mod journals;
 mod leader;

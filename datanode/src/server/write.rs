@@ -457,7 +457,7 @@ impl<'a> PipelineHop<'a> {
         Ok(None)
     }
 
-    /// Returns the downstream connection to the pool for another pipeline.
+    /// Waits for pending sends, and returns the downstream connection to the pool. Drops it after a send error.
     async fn release_downstream(&mut self) {
         if let Some(Downstream { peer, reader, packets, sender, send_error: None, .. }) = self.downstream.take() {
             drop(packets);

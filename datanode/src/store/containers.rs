@@ -109,7 +109,7 @@ impl Containers {
         }
     }
 
-    /// Copies a record to an in-memory file with [`ReplicaLayout::RECORD`]. Returns the file and the length of the replica, or
+    /// Copies a record to an in-memory file with `ReplicaLayout::RECORD`. Returns the file and the length of the replica, or
     /// `None` if there is no record.
     pub(super) fn copy(&self, block: BlockId, generation: GenStamp) -> Result<Option<(File, u64)>, StoreError> {
         let Some(entry) = self.entry(block, generation) else { return Ok(None) };

@@ -11,7 +11,7 @@ use types::Path;
 
 use crate::id::ResourceId;
 use crate::parameters::{self, VolumeParameters};
-use crate::pending::{PendingOperation, PendingOperations};
+use crate::pending::{OperationGuard, PendingOperations};
 use crate::proto::content_source::Origin;
 use crate::proto::controller_server::Controller;
 use crate::proto::{
@@ -136,11 +136,11 @@ impl ControllerService {
         tokio::spawn(logged).await.map_err(|error| Status::internal(error.to_string()))?.map(Response::new)
     }
 
-    fn lock_volume(&self, id: &ResourceId) -> Result<PendingOperation, Status> {
+    fn lock_volume(&self, id: &ResourceId) -> Result<OperationGuard, Status> {
         self.pending.begin(format!("volume {id}"))
     }
 
-    fn lock_snapshot(&self, id: &ResourceId) -> Result<PendingOperation, Status> {
+    fn lock_snapshot(&self, id: &ResourceId) -> Result<OperationGuard, Status> {
         self.pending.begin(format!("snapshot {id}"))
     }
 
@@ -149,7 +149,7 @@ impl ControllerService {
     }
 
     /// Locks the source of a new volume, and returns the volume that holds it, with its capacity.
-    async fn lock_source(&self, source: &VolumeSource) -> Result<(PendingOperation, ResourceId, u64), Status> {
+    async fn lock_source(&self, source: &VolumeSource) -> Result<(OperationGuard, ResourceId, u64), Status> {
         match source {
             VolumeSource::Volume(id) => {
                 Ok((self.lock_volume(id)?, id.clone(), self.existing_volume(id).await?.capacity))

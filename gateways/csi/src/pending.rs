@@ -12,22 +12,22 @@ pub(crate) struct PendingOperations(Arc<Mutex<HashSet<String>>>);
 
 /// An operation in progress. It ends when this is dropped.
 #[derive(Debug)]
-pub(crate) struct PendingOperation {
+pub(crate) struct OperationGuard {
     all: PendingOperations,
     subject: String,
 }
 
 impl PendingOperations {
     /// Fails with `ABORTED`, which callers retry, if the subject is busy.
-    pub(crate) fn begin(&self, subject: String) -> Result<PendingOperation, Status> {
+    pub(crate) fn begin(&self, subject: String) -> Result<OperationGuard, Status> {
         if !self.0.lock().insert(subject.clone()) {
             return Err(Status::aborted(format!("another operation on {subject} is in progress")));
         }
-        Ok(PendingOperation { all: self.clone(), subject })
+        Ok(OperationGuard { all: self.clone(), subject })
     }
 }
 
-impl Drop for PendingOperation {
+impl Drop for OperationGuard {
     fn drop(&mut self) {
         self.all.0.lock().remove(&self.subject);
     }

@@ -2,7 +2,7 @@
 
 use namespace::class::ClassTable;
 use namespace::command::{AllowSnapshots, Command, CreateSnapshot, DeleteSnapshot, RenameSnapshot, ScheduleSnapshots};
-use namespace::query::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, SnapshotDirectory};
+use namespace::query::{ChangedEntry, DifferencePage, DirectorySnapshots, EntryChange, RenamedEntry};
 use namespace::snapshot::{SnapshotOrigin, SnapshotSchedule, Standby, TreeSnapshot};
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, Timestamp};
@@ -75,7 +75,7 @@ pub(super) fn snapshot(snapshot: TreeSnapshot) -> v1::TreeSnapshot {
     }
 }
 
-pub(crate) fn directory(found: SnapshotDirectory, classes: &ClassTable) -> v1::SnapshotDirectory {
+pub(crate) fn directory(found: DirectorySnapshots, classes: &ClassTable) -> v1::SnapshotDirectory {
     let schedule = |SnapshotSchedule { every_nanos: every, keep, by_superuser, next }| v1::SnapshotSchedule {
         every,
         keep,

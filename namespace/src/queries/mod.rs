@@ -41,7 +41,7 @@ pub use sessions::{
     recovering_journals, session_summary, sessions, writer,
 };
 pub use snapshots::{
-    InodeNames, SnapshotDirectory, SnapshotSpace, due_snapshots, names_in_snapshot, path_in_snapshot,
+    DirectorySnapshots, InodeNames, SnapshotSpace, due_snapshots, names_in_snapshot, path_in_snapshot,
     snapshot_directories, snapshot_directory, snapshot_space, snapshot_totals,
 };
 pub use trash::{TrashItem, coded_trash_correction, trash, trash_is_due, trash_usage};

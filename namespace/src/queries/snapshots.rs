@@ -23,7 +23,7 @@ const NAME_PAGE: usize = if cfg!(test) { 2 } else { 1000 };
 
 /// A directory that allows snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SnapshotDirectory {
+pub struct DirectorySnapshots {
     pub attributes: Attributes,
     /// The current path of the directory.
     pub path: Vec<u8>,
@@ -38,7 +38,7 @@ pub fn snapshot_directory(
     caller: AccessContext<'_>,
     place: &PathRef,
     name: Option<&str>,
-) -> Result<Option<SnapshotDirectory>, QueryError> {
+) -> Result<Option<DirectorySnapshots>, QueryError> {
     let row = snapshots::find_directory(view, caller, place)?;
     caller.check(&row, Right::Search, || path::show(place))?;
     let Some(settings) = view.row(&key::snapshot_settings(row.inode))? else { return Ok(None) };
@@ -48,7 +48,7 @@ pub fn snapshot_directory(
     };
     let attributes = files::attributes(view, &row)?;
     let path = resolve::path_to(view, row.inode)?.unwrap_or_default();
-    Ok(Some(SnapshotDirectory {
+    Ok(Some(DirectorySnapshots {
         attributes,
         path,
         settings,
@@ -62,7 +62,7 @@ pub fn snapshot_directories(
     view: &impl View,
     caller: AccessContext<'_>,
     after: InodeId,
-) -> Result<(Vec<SnapshotDirectory>, Option<InodeId>), ViewError> {
+) -> Result<(Vec<DirectorySnapshots>, Option<InodeId>), ViewError> {
     let page = view.page(&key::all_snapshot_settings().after(key::snapshot_settings(after)), DIRECTORY_PAGE)?;
     let mut found = Vec::new();
     let mut last = None;

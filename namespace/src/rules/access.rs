@@ -105,7 +105,7 @@ impl<'a> AccessContext<'a> {
     }
 
     /// Fails unless the caller can search `directory` and all its ancestors (invariant 2). The directory must be
-    /// attached to the root.
+    /// attached to the root. If the principal has a `path_check`, only `directory` is checked.
     pub(crate) fn check_ancestors(self, view: &impl View, directory: InodeId) -> Outcome<()> {
         let Some(principal) = self.unprivileged_principal() else { return Ok(()) };
         let property = || AncestryProperty::SearchableBy(principal.clone());

@@ -166,8 +166,7 @@ pub(crate) fn etag(row: &InodeRow) -> Result<String, ViewError> {
     Ok(format!("{}-{}", row.inode.get(), file.changes))
 }
 
-/// Returns whether the content is unchanged since its writer supplied an etag (invariant 4). Always `true` for
-/// non-files.
+/// Returns whether a file has a stored etag that is still current (invariant 4). Always `true` for non-files.
 pub(crate) fn has_original_content(row: &InodeRow) -> Result<bool, ViewError> {
     let InodeBody::File(file) = &row.body else { return Ok(true) };
     Ok(stored_etag(row)?.is_some_and(|etag_row| etag_row.changes == file.changes))

@@ -18,7 +18,7 @@ pub struct LockTable {
 }
 
 impl LockTable {
-    /// Reads the table from a state.
+    /// Reads an inode's locks of one family.
     pub fn load(view: &impl View, inode: InodeId, family: LockFamily) -> Result<Self, ViewError> {
         let mut rows = Vec::new();
         // Each family has its own limit. Members of older versions read only as many rows as one of them may have.

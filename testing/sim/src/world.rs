@@ -217,7 +217,7 @@ impl Simulation {
             ProcessStep::LogWritten => self.log_written(member),
             ProcessStep::LogSynced => self.log_synced(member),
             ProcessStep::LogTruncated => self.log_truncated(member),
-            ProcessStep::Applied => self.applied(member),
+            ProcessStep::Applied => self.apply_batch(member),
             ProcessStep::FlushBegins => self.flush_begins(member),
             ProcessStep::FlushEnds { batches, generation } => self.flush_ends(member, batches, generation),
             ProcessStep::Checkpoint => self.checkpoint(member),

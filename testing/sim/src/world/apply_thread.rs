@@ -27,7 +27,7 @@ impl Simulation {
     }
 
     /// Applies a random number of the queued entries as one batch.
-    pub(super) fn applied(&mut self, member: u64) {
+    pub(super) fn apply_batch(&mut self, member: u64) {
         let queue_length = self.member(member).running().apply_queue.len() as u64;
         let count = self.rng.between(1, queue_length + 1) as usize;
         let node = &mut self.members[member as usize - 1];
