@@ -97,6 +97,14 @@ def test_postgres_keeps_its_transactions_through_an_upgrade_and_killed_processes
     database.pod.delete()
 
 
+# Before the replacement of the key, whose `rollout restart` makes the pods differ from the chart's template.
+def test_disks_grow_while_the_pods_run(node):
+    before = [pod["metadata"]["uid"] for pod in pods_of("datanode")]
+    follow(node, "Grow the disks")
+    kubectl("rollout", "status", "statefulset/ashlar-datanode")
+    assert [pod["metadata"]["uid"] for pod in pods_of("datanode")] == before
+
+
 def test_cluster_key_is_replaced(node):
     def public_keys():
         return set(re.findall(r"has (\w+)", ashlar("admin", "cluster-key", "status")))
@@ -134,13 +142,6 @@ def test_datanode_is_added_and_removed(node):
         node.until("the datanode is in service", lambda: services() == ["in-service"] * 4)
         follow(node, "Add and remove datanodes", 1, 2)
     assert_file_is_intact()
-
-
-def test_disks_grow_while_the_pods_run(node):
-    before = [pod["metadata"]["uid"] for pod in pods_of("datanode")]
-    follow(node, "Grow the disks")
-    kubectl("rollout", "status", "statefulset/ashlar-datanode")
-    assert [pod["metadata"]["uid"] for pod in pods_of("datanode")] == before
 
 
 def test_new_installation_continues_the_cluster_or_starts_afresh(node):
