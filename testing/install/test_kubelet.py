@@ -83,7 +83,10 @@ def test_wrong_setting_fails_the_upgrade_before_any_pod_changes():
         upgrade("--set=namenode.settings.trash_expiry=soon")
     assert "trash_expiry=7d" in kubectl("get", "statefulset/ashlar-namenode", "--output=json")
     assert "trash_expiry" in kubectl("logs", "job/ashlar-check-settings", "--all-containers")
-    kubectl("delete", "job/ashlar-check-settings")
+    jobs = ("get", "jobs", "--selector=app.kubernetes.io/instance=ashlar", "--output=name")
+    assert len(kubectl(*jobs).split()) == 3
+    upgrade("--set=namenode.settings.trash_expiry=7d", "--wait-for-jobs")
+    assert "check-settings" not in kubectl(*jobs)
 
 
 def test_uninstallation_ends_all_pods(node, writer):
