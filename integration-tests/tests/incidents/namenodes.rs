@@ -87,10 +87,14 @@ async fn leader_killed(cluster: &mut TestCluster) -> Result<()> {
 }
 
 async fn majority_killed(cluster: &mut TestCluster) -> Result<()> {
+    cluster.lead("nn3").await?;
     cluster.kill("nn1")?;
     cluster.kill("nn2")?;
-    let finding = until_finding(cluster, "no-majority").await?;
-    ensure!(finding.remedy.starts_with("start the others"), "{}", finding.remedy);
+    // Until the surviving leader steps down, doctor also suspects the client's connections to the others.
+    until("doctor advises starting the others", async || {
+        Ok(until_finding(cluster, "no-majority").await?.remedy.starts_with("start the others"))
+    })
+    .await?;
     let status = cluster.ashlar_raw(&["admin", "raft", "status"]);
     let status = String::from_utf8_lossy(&status.stdout);
     ensure!(status.starts_with("no namenode leads") && !status.contains("learner"), "{status}");
