@@ -96,12 +96,12 @@ impl fuser::Filesystem for MountedFilesystem {
         if name == "." || name == ".." {
             return self.lookup_by_number(request, parent, name == "..", reply);
         }
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = name.as_bytes().to_vec();
         let key = self.dentry_key(parent, &name);
         let is_retry = self.stale_retries.is_retrying(request.pid());
-        self.lookup(request, reply, key, async move { tree.lookup(&user, parent, &name, is_retry).await });
+        let operation = user.run(move |tree, user| async move { tree.lookup(&user, parent, &name, is_retry).await });
+        self.lookup(request, reply, key, operation);
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
@@ -111,11 +111,11 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn getattr(&self, request: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
-        self.respond_attributes(("getattr", request), reply, async move {
+        let user = self.user(request);
+        let operation = user.run(move |tree, user| async move {
             tree.attributes(&user, inode).await.map_err(FuseError::stale_if_missing)
         });
+        self.respond_attributes(("getattr", request), reply, operation);
     }
 
     fn setattr(
@@ -137,13 +137,17 @@ impl fuser::Filesystem for MountedFilesystem {
         clear_suid: bool,
         reply: ReplyAttr,
     ) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
-        let (uid, gid) = tree.ids.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
+        let user = match (uid, gid, size) {
+            (None, None, None) => self.user_for_mode(request, mode.unwrap_or(0)),
+            // The groups decide whether these changes clear setgid.
+            _ => self.current_user(request),
+        };
+        let (uid, gid) = self.tree.ids.personal.map_or((uid, gid), |ids| ids.to_cluster((uid, gid)));
         let change = SetattrRequest { mode, uid, gid, size, atime, mtime, clear_suid };
-        self.respond_attributes(("setattr", request), reply, async move {
+        let operation = user.run(move |tree, user| async move {
             tree.set_attributes(&user, inode, change).await.map_err(FuseError::stale_if_missing)
         });
+        self.respond_attributes(("setattr", request), reply, operation);
     }
 
     fn mkdir(
@@ -156,40 +160,40 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyEntry,
     ) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user_for_mode(request, mode);
         let name = name.as_bytes().to_vec();
         let key = self.dentry_key(parent, &name);
-        self.respond_entry(("mkdir", request), reply, key, async move {
+        let operation = user.run(move |tree, user| async move {
             tree.make_directory(&user, parent, &name, CreationMode { mode, umask }).await
         });
+        self.respond_entry(("mkdir", request), reply, key, operation);
     }
 
     fn unlink(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = name.as_bytes().to_vec();
         let coherence = self.coherence.clone();
         let key = self.dentry_key(parent, &name);
-        self.respond_empty(("unlink", request), reply, async move {
+        let operation = user.run(move |tree, user| async move {
             tree.remove(&user, parent, &name, false).await?;
             coherence.record_removal(&key);
             tree.files.holds.record_removal();
             Ok(())
         });
+        self.respond_empty(("unlink", request), reply, operation);
     }
 
     fn rmdir(&self, request: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = name.as_bytes().to_vec();
         let coherence = self.coherence.clone();
         let key = self.dentry_key(parent, &name);
-        self.respond_empty(("rmdir", request), reply, async move {
+        let operation = user.run(move |tree, user| async move {
             tree.remove(&user, parent, &name, true).await?;
             coherence.record_removal(&key);
             Ok(())
         });
+        self.respond_empty(("rmdir", request), reply, operation);
     }
 
     fn rename(
@@ -203,14 +207,13 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = name.as_bytes().to_vec();
         let newname = newname.as_bytes().to_vec();
         let coherence = self.coherence.clone();
         let keys = [self.dentry_key(parent, &name), self.dentry_key(newparent, &newname)];
         keys.iter().for_each(|key| coherence.record_creation(key));
-        self.respond_empty(("rename", request), reply, async move {
+        let operation = user.run(move |tree, user| async move {
             let result = tree.rename(&user, (parent, &name), (newparent, &newname), flags).await;
             // The rename may have happened even if it returned an error.
             coherence.record_move(&keys);
@@ -221,6 +224,7 @@ impl fuser::Filesystem for MountedFilesystem {
             }
             result
         });
+        self.respond_empty(("rename", request), reply, operation);
     }
 
     fn opendir(&self, request: &Request, inode: INodeNo, _: OpenFlags, reply: ReplyOpen) {
@@ -313,20 +317,19 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn symlink(&self, request: &Request, parent: INodeNo, name: &OsStr, target: &Path, _: Owner, reply: ReplyEntry) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = name.as_bytes().to_vec();
         let target = target.as_os_str().as_bytes().to_vec();
         let key = self.dentry_key(parent, &name);
-        self.respond_entry(("symlink", request), reply, key, async move {
-            tree.symlink(&user, parent, &name, target).await
-        });
+        let operation = user.run(move |tree, user| async move { tree.symlink(&user, parent, &name, target).await });
+        self.respond_entry(("symlink", request), reply, key, operation);
     }
 
     fn readlink(&self, request: &Request, inode: INodeNo, reply: ReplyData) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
-        let target = async move { tree.read_link(&user, inode).await.map_err(FuseError::stale_if_missing) };
+        let user = self.user(request);
+        let target = user.run(move |tree, user| async move {
+            tree.read_link(&user, inode).await.map_err(FuseError::stale_if_missing)
+        });
         self.respond(("readlink", request), reply, target, |reply, target| reply.data(&target));
     }
 
@@ -352,38 +355,32 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn link(&self, request: &Request, inode: INodeNo, newparent: INodeNo, newname: &OsStr, reply: ReplyEntry) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = newname.as_bytes().to_vec();
         let key = self.dentry_key(newparent, &name);
-        self.respond_entry(
-            ("link", request),
-            reply,
-            key,
-            async move { tree.link(&user, inode, newparent, &name).await },
-        );
+        let operation = user.run(move |tree, user| async move { tree.link(&user, inode, newparent, &name).await });
+        self.respond_entry(("link", request), reply, key, operation);
     }
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, clear_suid: bool, reply: ReplyOpen) {
-        let tree = self.tree.clone();
         let files = self.files.clone();
-        let user = self.tree.caller(request);
+        // An actor keeps its groups for as long as the file is open.
+        let user = if self.tree.users.needs_actors() { self.current_user(request) } else { self.user(request) };
         let flags = HandleFlags(flags.0);
-        let inode = tree.ids.to_inode(inode);
+        let inode = self.tree.ids.to_inode(inode);
         let coherence = self.coherence.clone();
-        let is_squashed = tree.is_squashed(&user);
         let ticket = coherence.ticket();
-        let clear_suid = clear_suid || is_squashed;
-        let operation = async move {
+        let operation = user.run(move |tree, user| async move {
             tree.check_squashed(&user, inode, flags.access_mask()).await.map_err(FuseError::stale_if_missing)?;
             let actor = tree.users.actor(&user);
             if let Some(handle) = files.reopen_cached(inode, flags, &actor) {
                 return Ok(HandleGuard::new(files, handle));
             }
+            let clear_suid = clear_suid || tree.is_squashed(&user);
             let result = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
             let handle = result.map_err(FuseError::stale_if_missing)?;
             Ok(HandleGuard::new(files, handle))
-        };
+        });
         let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
         self.respond((name, request), reply, operation, move |reply, guard| {
             let handle = guard.into_handle();
@@ -405,16 +402,15 @@ impl fuser::Filesystem for MountedFilesystem {
         _: Owner,
         reply: ReplyCreate,
     ) {
-        let tree = self.tree.clone();
         let files = self.files.clone();
-        let user = self.tree.caller(request);
+        let user = self.user_for_mode(request, mode);
         let flags = HandleFlags(flags);
         let name = name.as_bytes().to_vec();
         let ids = self.tree.ids;
         let coherence = self.coherence.clone();
         let key = self.dentry_key(parent, &name);
         let ticket = coherence.watch_and_ticket(key.directory);
-        let operation = async move {
+        let operation = user.run(move |tree, user| async move {
             let place = tree.child_place(parent, &name)?;
             let options = CreationMode { mode, umask }.file(&user);
             let (attributes, handle) = files
@@ -427,7 +423,7 @@ impl fuser::Filesystem for MountedFilesystem {
                 )
                 .await?;
             Ok((attributes, HandleGuard::new(files, handle)))
-        };
+        });
         self.respond(
             ("create", request),
             reply,
@@ -648,17 +644,19 @@ impl fuser::Filesystem for MountedFilesystem {
         if let Some(errno) = self.tree.missing_xattr(inode, name.as_bytes()) {
             return reply.error(errno);
         }
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
+        let user = self.user(request);
         let name = name.as_bytes().to_vec();
-        let value = async move { tree.xattr(&user, inode, &name).await.map_err(FuseError::stale_if_missing) };
+        let value = user.run(move |tree, user| async move {
+            tree.xattr(&user, inode, &name).await.map_err(FuseError::stale_if_missing)
+        });
         self.respond_sized(("getxattr", request), reply, size, value);
     }
 
     fn listxattr(&self, request: &Request, inode: INodeNo, size: u32, reply: ReplyXattr) {
-        let tree = self.tree.clone();
-        let user = self.tree.caller(request);
-        let list = async move { tree.xattr_names(&user, inode).await.map_err(FuseError::stale_if_missing) };
+        let user = self.user(request);
+        let list = user.run(move |tree, user| async move {
+            tree.xattr_names(&user, inode).await.map_err(FuseError::stale_if_missing)
+        });
         self.respond_sized(("listxattr", request), reply, size, list);
     }
 

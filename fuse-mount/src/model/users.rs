@@ -56,7 +56,8 @@ impl UserMap {
         if self.is_squashed(user.uid) { User { uid: NOBODY, gid: NOBODY, groups: Vec::new() } } else { user.clone() }
     }
 
-    fn needs_actors(&self) -> bool {
+    /// Returns whether open files are accessed with the rights of their users, and not with those of the mount.
+    pub(crate) fn needs_actors(&self) -> bool {
         self.mount_user.uid != 0 && !self.delegated_uids.is_empty()
     }
 

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 
 use client::{
     AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
@@ -16,7 +17,7 @@ use crate::coherence::{Coherence, DentryKey};
 use crate::handles::files::{FileTable, first_handle};
 use crate::handles::registration::{HoldAccess, Registration};
 use crate::model::attributes::KernelIds;
-use crate::model::caller;
+use crate::model::caller::{self, CallerCache, CallingThread};
 use crate::model::errno::FuseError;
 use crate::model::users::UserMap;
 use crate::tree::directory::{DirectoryReader, ListingSlice};
@@ -66,6 +67,7 @@ pub(crate) struct MountedTree {
     space_cache: SpaceCache,
     root: LastKnown<Attributes>,
     pub(crate) users: UserMap,
+    pub(crate) callers: CallerCache,
     pub(crate) ids: KernelIds,
     directories: Mutex<HashMap<u64, Arc<DirectoryHandle>>>,
     pub(crate) removed: RemovedDirectories,
@@ -88,6 +90,7 @@ impl MountedTree {
     ) -> Self {
         Self {
             users,
+            callers: CallerCache::default(),
             client,
             space_cache: SpaceCache::new(files.outage.clone(), root.inode),
             root: LastKnown::new(files.outage.clone(), root),
@@ -118,9 +121,12 @@ impl MountedTree {
         if has_space { Ok(()) } else { Err(Errno::ENOSPC.into()) }
     }
 
-    /// Returns the user of a request; on a personal mount, always the mount's own.
+    /// Returns the user of a request with its current groups; on a personal mount, always the mount's own.
     pub(crate) fn caller(&self, request: &Request) -> User {
-        self.users.personal_user().cloned().unwrap_or_else(|| caller::user_of(request))
+        self.users
+            .personal_user()
+            .cloned()
+            .unwrap_or_else(|| self.callers.read(CallingThread::of(request), Instant::now()))
     }
 
     /// Returns a client that acts on behalf of `user`.

@@ -1,0 +1,67 @@
+//! Runs an operation as the calling user, whose supplementary groups may be cached.
+//!
+//! The kernel has already checked the real groups, so a group that the thread has dropped grants no access. A group that
+//! it has gained can cause a denial, after which the operation is repeated.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use client::User;
+use fuser::{Errno, Request};
+
+use crate::kernel::mounted::MountedFilesystem;
+use crate::model::caller::CallingThread;
+use crate::model::errno::FuseError;
+use crate::tree::names::MountedTree;
+
+/// The user of a request.
+pub(crate) struct RequestUser {
+    tree: Arc<MountedTree>,
+    user: User,
+    /// The calling thread, if the groups of `user` are from the cache.
+    cached_thread: Option<CallingThread>,
+}
+
+impl MountedFilesystem {
+    /// Returns the user of a request in which groups decide only whether access is granted.
+    pub(crate) fn user(&self, request: &Request) -> RequestUser {
+        let thread = CallingThread::of(request);
+        match self.tree.callers.get(thread, Instant::now()) {
+            Some(user) => RequestUser { tree: self.tree.clone(), user, cached_thread: Some(thread) },
+            None => self.current_user(request),
+        }
+    }
+
+    /// Returns the user of a request without using the cache.
+    pub(crate) fn current_user(&self, request: &Request) -> RequestUser {
+        RequestUser { tree: self.tree.clone(), user: self.tree.caller(request), cached_thread: None }
+    }
+
+    /// Returns the user of a request that sets a mode. Membership in the file's group decides whether setgid is kept.
+    pub(crate) fn user_for_mode(&self, request: &Request, mode: u32) -> RequestUser {
+        if mode & libc::S_ISGID == 0 { self.user(request) } else { self.current_user(request) }
+    }
+}
+
+impl RequestUser {
+    /// Runs an operation. If it is denied and the cached groups were outdated, it runs once more with the current ones.
+    pub(crate) async fn run<T, F: Future<Output = Result<T, FuseError>>>(
+        mut self,
+        operation: impl FnOnce(Arc<MountedTree>, User) -> F + Clone,
+    ) -> Result<T, FuseError> {
+        loop {
+            let attempt = operation.clone();
+            match attempt(self.tree.clone(), self.user.clone()).await {
+                Err(error) if [Errno::EACCES, Errno::EPERM].contains(&error.errno()) && self.refresh_groups() => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Replaces cached groups with the current ones. Returns whether they differ.
+    fn refresh_groups(&mut self) -> bool {
+        let Some(thread) = self.cached_thread.take() else { return false };
+        let current = self.tree.callers.read(thread, Instant::now());
+        std::mem::replace(&mut self.user, current) != self.user
+    }
+}
