@@ -244,4 +244,9 @@ impl Client {
     pub fn defaults(&self) -> &Defaults {
         self.0.metadata.defaults()
     }
+
+    /// Returns the configured limit on the memory for read-ahead.
+    pub fn read_memory(&self) -> types::ByteSize {
+        self.0.config.read_memory
+    }
 }

@@ -81,9 +81,10 @@ impl FileReader {
         ReaderFileState::object(client, subject, attributes, opened).map(Self::new)
     }
 
-    fn new(file: ReaderFileState) -> Self {
+    fn new(file: impl Into<Arc<ReaderFileState>>) -> Self {
+        let file = file.into();
         let end = file.length();
-        Self { file: Arc::new(file), position: 0, end, buffered: Bytes::new(), ahead: None }
+        Self { file, position: 0, end, buffered: Bytes::new(), ahead: None }
     }
 
     /// Ends sequential reads, and their read-ahead, at the offset `end` or at the end of the file.
@@ -101,6 +102,23 @@ impl FileReader {
     /// Returns whether the reader has the whole content in memory, so that reading needs no request.
     pub fn is_inline(&self) -> bool {
         self.file.inline().is_some()
+    }
+
+    /// Returns another reader at offset 0, which shares the block map and the content in memory. It sends no request.
+    #[must_use]
+    pub fn duplicate(&self) -> Self {
+        Self::new(self.file.clone())
+    }
+
+    /// Reads the whole file into memory, and returns a reader at offset 0 that needs no further request.
+    ///
+    /// # Errors
+    ///
+    /// Returns the same errors as [`Self::read`].
+    pub async fn load(&self) -> Result<Self, Error> {
+        let mut content = vec![0; self.file.length() as usize];
+        self.read_at(0, &mut content).await?;
+        Ok(Self::new(self.file.with_content(content.into())))
     }
 
     /// Returns a reader for the file after a successful [`Client::commit`], without sending a request.

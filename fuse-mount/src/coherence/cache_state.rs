@@ -11,6 +11,7 @@ use types::{InodeId, WATCHED_NAMES};
 use write_back::CacheTicket;
 
 use super::absent::NegativeDentries;
+use super::change_log::LocalChangeLog;
 use super::dentry_key::DentryKey;
 use super::own::OwnDirectories;
 use super::prefetched::PrefetchedEntries;
@@ -42,6 +43,9 @@ pub(super) struct CacheState {
     pub(super) last_full_invalidation: u64,
     /// The clock when this mount last changed any extended attribute. A mount is not notified of its own changes.
     pub(super) last_xattr_change: u64,
+    /// The clock when this mount last removed or renamed any entry.
+    pub(super) last_move: u64,
+    pub(super) change_log: LocalChangeLog,
     pub(super) directories: HashMap<InodeId, WatchedDirectory>,
     /// The kernel's lookup count of each inode that it holds. Only the kernel bounds its size.
     pub(super) lookups: HashMap<InodeId, u64>,
@@ -88,6 +92,8 @@ pub(super) struct WatchedDirectory {
     pub(super) last_change: u64,
     /// The clock when this mount last removed or renamed an entry.
     pub(super) last_move: u64,
+    /// The clock when this mount last ended an attempt to create an entry.
+    pub(super) last_creation: u64,
     pub(super) last_used: Instant,
     pub(super) refused_at: Option<Instant>,
     /// The entries that were granted the long lifetime.
@@ -104,6 +110,7 @@ impl WatchedDirectory {
             since: None,
             last_change: 0,
             last_move: 0,
+            last_creation: 0,
             last_used,
             refused_at: None,
             names: HashMap::new(),
@@ -139,6 +146,8 @@ pub(super) struct TrackedInode {
     pub(super) cached_attributes: Option<CachedAttributes>,
     /// Whether the kernel's pages were read under the watch, and are therefore valid.
     pub(super) pages: bool,
+    /// The next entry of the same kind in the last listing of its directory.
+    pub(super) next_sibling: Option<InodeId>,
     is_directory: bool,
     /// The clock when this mount last began or ended a change of its attributes.
     last_local_change: u64,
@@ -232,6 +241,7 @@ impl CacheState {
                 last_change: ticket.0,
                 cached_attributes: None,
                 pages: false,
+                next_sibling: None,
                 is_directory,
                 last_local_change: self.last_local_change,
             };
@@ -276,10 +286,16 @@ impl CacheState {
         self.is_fresh(inode, ticket) && self.nodes.get(&inode).is_some_and(|node| node.last_local_change <= ticket.0)
     }
 
+    /// Advances the clock for a change of an inode by this mount, and returns the new reading.
+    pub(super) fn log_change(&mut self, inode: InodeId) -> u64 {
+        self.clock += 1;
+        self.change_log.record(inode, self.clock);
+        self.clock
+    }
+
     /// Records the start or end of a change of attributes by this mount.
     pub(super) fn mark_changing(&mut self, inode: InodeId) {
-        self.clock += 1;
-        let clock = self.clock;
+        let clock = self.log_change(inode);
         match self.nodes.get_mut(&inode) {
             Some(node) => node.last_local_change = clock,
             None => self.last_local_change = clock,

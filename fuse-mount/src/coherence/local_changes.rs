@@ -23,8 +23,23 @@ impl Coherence {
         self.lock().own_directories.record_creation(key);
     }
 
+    /// Records the end of an attempt to create a name in a directory. Must be called before the reply to the kernel.
+    pub(crate) fn end_creation(&self, directory: InodeId) {
+        let mut state = self.lock();
+        let clock = state.log_change(directory);
+        if let Some(watch) = state.directories.get_mut(&directory) {
+            watch.last_creation = clock;
+        }
+    }
+
+    /// Records that a file was opened, closed or stored here, which may have changed its length or times.
+    pub(crate) fn record_use(&self, inode: InodeId) {
+        self.lock().log_change(inode);
+    }
+
     /// Invalidates the negative dentry of a name whose creation failed. The name may exist if only the reply was lost.
     pub(crate) fn creation_failed(&self, key: DentryKey) {
+        self.end_creation(key.directory);
         if self.lock().negative_dentries.remove_name(&key) {
             let names = self.names.clone();
             // Asynchronous, because the invalidation waits for the reply to the current request. The queue closes at
@@ -44,8 +59,8 @@ impl Coherence {
         let mut state = self.lock();
         let mut moved_inodes = Vec::new();
         for key in keys {
-            state.clock += 1;
-            let clock = state.clock;
+            let clock = state.log_change(key.directory);
+            state.last_move = clock;
             if let Some(directory) = state.directories.get_mut(&key.directory) {
                 directory.last_change = clock;
                 directory.last_move = clock;

@@ -17,6 +17,7 @@
 
 mod absent;
 mod cache_state;
+mod change_log;
 mod dentry_key;
 mod local_changes;
 mod locator;
@@ -26,6 +27,7 @@ mod prefetch;
 mod prefetched;
 mod recent;
 mod replies;
+mod scans;
 mod watches;
 
 use std::sync::{Arc, OnceLock, Weak};
@@ -382,6 +384,7 @@ impl AttributeCache for Coherence {
     }
 
     fn invalidate_attributes(&self, inode: InodeId) {
+        self.record_use(inode);
         self.invalidate_kernel_attributes([inode]);
     }
 }

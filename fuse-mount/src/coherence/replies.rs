@@ -43,12 +43,18 @@ impl Coherence {
         reply(is_long_lived.then_some(lifetime));
     }
 
-    /// Calls `reply` to send entries of one directory that were all requested at `ticket`.
-    pub(crate) fn reply_entries(&self, ticket: CacheTicket, directory: InodeId, reply: impl FnOnce(PendingReply<'_>)) {
+    /// Calls `reply` to send entries of one directory that were all requested at `ticket`, and were then kept for
+    /// `age`.
+    pub(crate) fn reply_entries(
+        &self,
+        (ticket, age): (CacheTicket, Duration),
+        directory: InodeId,
+        reply: impl FnOnce(PendingReply<'_>),
+    ) {
         let mut state = self.lock();
         let now = Instant::now();
         self.evict_names(&mut state);
-        reply(PendingReply { coherence: self, state, ticket, directory, now });
+        reply(PendingReply { coherence: self, state, ticket, age, directory, now });
     }
 
     /// Calls `reply` with the lifetime of attributes that were requested at `ticket`.
@@ -104,20 +110,26 @@ pub(crate) struct PendingReply<'a> {
     coherence: &'a Coherence,
     state: MutexGuard<'a, CacheState>,
     ticket: CacheTicket,
+    age: Duration,
     directory: InodeId,
     now: Instant,
 }
 
 impl PendingReply<'_> {
-    /// Records an entry of the reply, and returns its lifetime.
-    pub(crate) fn entry(&mut self, name: &[u8], attributes: &Attributes) -> Duration {
+    /// Records an entry of the reply, and returns its lifetime. `next_sibling` is the next entry of the same kind.
+    pub(crate) fn entry(&mut self, name: &[u8], attributes: &Attributes, next_sibling: Option<InodeId>) -> Duration {
         let key = DentryKey { directory: self.directory, name: name.to_vec() };
-        let lifetimes = self.coherence.lifetimes(self.state.grant(self.ticket, &key, attributes, self.now));
+        let (is_tracked, is_long_lived) = self.state.grant(self.ticket, &key, attributes, self.now);
+        if let Some(node) = self.state.nodes.get_mut(&attributes.inode).filter(|_| is_tracked) {
+            node.next_sibling = next_sibling;
+        }
         // A program that has removed a file must not find it again.
         if self.state.has_moved(self.directory, self.ticket) {
             Duration::ZERO
+        } else if is_long_lived {
+            self.coherence.long_ttl
         } else {
-            lifetimes.name.min(lifetimes.attributes)
+            self.coherence.short_ttl.saturating_sub(self.age)
         }
     }
 

@@ -31,6 +31,26 @@ impl Coherence {
     /// cached.
     pub(crate) async fn listing_ticket(self: &Arc<Self>, directory: InodeId) -> CacheTicket {
         self.watch_and_ticket(directory);
+        self.ticket_after_watch(directory).await
+    }
+
+    /// Watches a directory that no program has used yet, and returns a ticket if that succeeds. It counts as idle, so
+    /// another mount can get its delegation at once.
+    pub(crate) async fn watch_ahead(self: &Arc<Self>, directory: InodeId) -> Option<CacheTicket> {
+        {
+            let mut state = self.lock();
+            if !state.directories.contains_key(&directory) {
+                self.ensure_watch(&mut state, directory);
+                let watch_state = state.directories.get_mut(&directory)?;
+                watch_state.last_used = watch_state.last_used.checked_sub(MIN_IDLE_TIME)?;
+            }
+        }
+        let ticket = self.ticket_after_watch(directory).await;
+        self.lock().is_current(directory, ticket).then_some(ticket)
+    }
+
+    /// Waits until the watch request of a directory has succeeded or failed, and returns a ticket.
+    async fn ticket_after_watch(&self, directory: InodeId) -> CacheTicket {
         loop {
             // Subscribe before checking, so that no wakeup is missed.
             let watch_decided = self.watch_decided.notified();

@@ -18,6 +18,7 @@ use crate::handles::admission::WriteAdmission;
 use crate::handles::closed_files::ClosedFiles;
 use crate::handles::holds::{FileHold, HoldRegistry};
 use crate::handles::locks::LockManager;
+use crate::handles::open_ahead::OpenAhead;
 use crate::handles::writers::{LedgerEntry, WriterLedger};
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
@@ -104,6 +105,7 @@ pub(crate) struct FileTable {
     /// The number of mappable handles of each file that has any.
     mappable: Mutex<HashMap<InodeId, usize>>,
     pub(crate) closed: ClosedFiles,
+    pub(super) open_ahead: OpenAhead,
     next_handle: AtomicU64,
     pub(crate) holds: Arc<HoldRegistry>,
     pub(crate) accesses: Arc<AccessTimeBuffer>,
@@ -126,6 +128,7 @@ impl FileTable {
         Self {
             holds: HoldRegistry::new(client.with_op_timeout(FOREVER), coherence.clone()),
             closed: ClosedFiles::default(),
+            open_ahead: OpenAhead::new(client.clone(), coherence.clone()),
             accesses: AccessTimeBuffer::new(client.clone(), options.access_times == AccessTimes::Strict),
             admission: WriteAdmission::new(client.clone(), coherence.clone(), outage.clone(), write_back.clone()),
             locks: LockManager::new(client.clone(), coherence.clone()),
@@ -222,6 +225,11 @@ impl FileTable {
             entry.handles += 1;
             file
         };
+        // The file is in the table by now, so no new prefetch of it can start.
+        if flags.writes() || flags.truncate() {
+            self.open_ahead.discard(inode);
+        }
+        self.coherence.record_use(inode);
         self.closed.forget(inode);
         file.update_attributes(attributes);
         if flags.reads() {
@@ -289,6 +297,7 @@ impl FileTable {
         let open_file = self.open.lock().remove(&handle.0);
         let Some(open_file) = open_file else { return };
         let inode = open_file.file.inode;
+        self.coherence.record_use(inode);
         let stored_attributes = open_file.file.stored_attributes();
         if open_file.mappable
             && let Entry::Occupied(mut handles) = self.mappable().entry(inode)

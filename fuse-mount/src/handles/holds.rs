@@ -37,6 +37,19 @@ const LINGER: Duration = Duration::from_secs(10);
 const MAX_LINGERING: usize = 1 << 14;
 /// The interval at which lingering files are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which a prefetched file must stay open before it is registered.
+const PREFETCHED_DELAY: Duration = Duration::from_secs(1);
+
+/// The location of the content that a new descriptor reads.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReaderContent {
+    /// On datanodes.
+    Remote,
+    /// In memory until the file is closed.
+    Inline,
+    /// In memory, where the next open finds it without a registration.
+    Prefetched,
+}
 
 /// A reference to an open file, released on drop.
 #[derive(Debug)]
@@ -134,9 +147,9 @@ impl HoldRegistry {
 
     /// Holds a file for reading, and starts its registration.
     ///
-    /// With `is_cached`, its whole content is in memory. During a scan the registration is then postponed: the descriptor stays readable
+    /// During a scan, the registration is postponed if the whole content is in memory: the descriptor stays readable
     /// even if another machine removes the file first.
-    pub(crate) fn open_reader(self: &Arc<Self>, inode: InodeId, actor: &Actor, is_cached: bool) -> FileHold {
+    pub(crate) fn open_reader(self: &Arc<Self>, inode: InodeId, actor: &Actor, content: ReaderContent) -> FileHold {
         // A handle does not keep a snapshot from being deleted.
         if client::is_in_snapshot(inode) {
             return self.hold(inode, HoldAccess::Read);
@@ -150,12 +163,17 @@ impl HoldRegistry {
         let is_first = held.count - held.writers == 1;
         match held.registration {
             None if is_first => {
-                let due = is_cached.then(|| state.scan.count_open(Instant::now())).flatten();
+                let due = match content {
+                    ReaderContent::Remote => None,
+                    ReaderContent::Inline => state.scan.count_open(Instant::now()),
+                    ReaderContent::Prefetched => Some(Instant::now() + PREFETCHED_DELAY),
+                };
                 drop(state);
-                self.start_registration(inode, due.map(|due| (due, actor.clone())));
+                let opener = (content == ReaderContent::Inline && due.is_some()).then(|| actor.clone());
+                self.start_registration(inode, due, opener);
             }
             // The registration of the first handle may be postponed, and this one is not covered by the cached content.
-            None if !is_cached => self.expedite.notify_waiters(),
+            None if content == ReaderContent::Remote => self.expedite.notify_waiters(),
             None | Some(_) => {}
         }
         self.hold(inode, HoldAccess::Read)
@@ -258,7 +276,7 @@ impl HoldRegistry {
             lost.push(*inode);
         }
         drop(state);
-        lost.into_iter().for_each(|inode| self.start_registration(inode, None));
+        lost.into_iter().for_each(|inode| self.start_registration(inode, None, None));
     }
 
     /// Waits until every file that was opened here before is registered.
@@ -335,20 +353,24 @@ impl HoldRegistry {
 
     /// Registers an open file. Unless it is postponed, the request is sent before this returns, so that it precedes any removal that the
     /// program causes on another machine.
-    fn start_registration(self: &Arc<Self>, inode: InodeId, postponed: Option<(Instant, Actor)>) {
-        let number = {
-            let mut state = self.lock();
-            let number = state.next;
-            state.next += 1;
-            state.registering.insert(number);
-            number
-        };
+    /// `opener` is passed to [`Self::register`].
+    fn start_registration(self: &Arc<Self>, inode: InodeId, due: Option<Instant>, opener: Option<Actor>) {
         let holds = self.clone();
         spawn_eagerly(async move {
-            if let Some((due, _)) = &postponed {
-                let _ = tokio::time::timeout_at((*due).into(), holds.expedite.notified()).await;
+            // Subscribe before taking a number, so that a caller who waits for that number ends the delay.
+            let expedited = holds.expedite.notified();
+            let number = {
+                let mut state = holds.lock();
+                let number = state.next;
+                state.next += 1;
+                state.registering.insert(number);
+                number
+            };
+            if let Some(due) = due {
+                let _ = tokio::time::timeout_at(due.into(), expedited).await;
             }
-            holds.register(inode, postponed.map(|(_, actor)| actor)).await;
+            // Boxed, because thousands of postponed tasks may wait at a time.
+            Box::pin(holds.register(inode, opener)).await;
             let mut state = holds.lock();
             state.registering.remove(&number);
             holds.registered.send_replace(state.registering.first().copied().unwrap_or(state.next));

@@ -3,7 +3,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 
 use bytes::Bytes;
-use client::{Attributes, Client, ContentOptions, FileReader, HandleOptions, NewHandleFile};
+use client::{Attributes, Client, ContentOptions, FileReader, HandleOptions, NewHandleFile, User};
 use fuser::{Errno, FileHandle, LockOwner};
 use futures::future::join;
 use types::{Code, InodeId, MAX_FILE, Name};
@@ -11,6 +11,7 @@ use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
 use crate::coherence::CacheTicket;
 use crate::handles::files::FileTable;
+use crate::handles::holds::ReaderContent;
 use crate::handles::locks::LockCall;
 use crate::handles::registration::{HoldAccess, Registration};
 use crate::model::errno::FuseError;
@@ -50,6 +51,28 @@ impl FileTable {
         Some(self.open(attributes, (None, Some(ticket)), flags, inode, (actor.clone(), hold)))
     }
 
+    /// Opens a file for reading if it was fetched ahead of the user's scan and has not changed since.
+    pub(crate) async fn open_prefetched(
+        &self,
+        (user, actor): (&User, &Actor),
+        inode: InodeId,
+        flags: HandleFlags,
+    ) -> Option<FileHandle> {
+        if flags.writes() || flags.truncate() || flags.direct() {
+            return None;
+        }
+        let is_in_use = |sibling| self.buffered_file(sibling).is_some();
+        let (reader, ticket) = self.open_ahead.open((user, actor), inode, is_in_use).await?;
+        let mut attributes = reader.attributes().clone();
+        // The file may have been read since it was fetched.
+        if let Some((cached, _)) = self.cached_attributes(inode) {
+            attributes.atime = attributes.atime.max(cached.atime);
+        }
+        let content = if reader.is_inline() { ReaderContent::Prefetched } else { ReaderContent::Remote };
+        let hold = self.holds.open_reader(inode, actor, content);
+        Some(self.open(attributes, (Some(reader), Some(ticket)), flags, inode, (actor.clone(), hold)))
+    }
+
     /// Opens an existing file. With `clear_suid`, a truncation clears setuid and setgid.
     pub(crate) async fn open_file(
         &self,
@@ -74,6 +97,10 @@ impl FileTable {
         };
         // The two requests share a round trip. The registration is sent first, so that it covers a truncation.
         let (writer, open_result) = join(writer, self.prepare_open(&client, &actor, inode, (flags, clear_suid))).await;
+        if flags.truncate() {
+            // The truncation may have happened even if the open fails.
+            self.open_ahead.discard(inode);
+        }
         let (attributes, reader) = open_result?;
         if attributes.is_directory() {
             return Err(Errno::EISDIR.into());
@@ -88,7 +115,8 @@ impl FileTable {
             return Err(error.into());
         }
         let hold = writer.unwrap_or_else(|| {
-            self.holds.open_reader(inode, &actor, reader.as_ref().is_some_and(FileReader::is_inline))
+            let is_inline = reader.as_ref().is_some_and(FileReader::is_inline);
+            self.holds.open_reader(inode, &actor, if is_inline { ReaderContent::Inline } else { ReaderContent::Remote })
         });
         let ticket = reader.is_some().then_some(ticket);
         Ok(self.open(attributes, (reader, ticket), flags, inode, (actor, hold)))
@@ -173,7 +201,9 @@ impl FileTable {
         let place = (directory, name);
         let (attributes, handle) =
             self.create_file((client, actor), place.clone(), new_file, (flags, false), self.coherence.ticket()).await?;
-        client.delete(place, false).await?;
+        let removal = client.delete(place, false).await;
+        self.coherence.end_creation(directory);
+        removal?;
         Ok((Attributes { links: 0, ..attributes }, handle))
     }
 

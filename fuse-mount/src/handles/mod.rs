@@ -7,6 +7,7 @@ pub(crate) mod files;
 pub(crate) mod holds;
 pub(crate) mod io;
 pub(crate) mod locks;
+mod open_ahead;
 pub(crate) mod registration;
 mod scan;
 pub(crate) mod writers;

@@ -284,11 +284,12 @@ impl fuser::Filesystem for MountedFilesystem {
             let entries: Vec<_> = slice.entries().collect();
             let current_attributes: Vec<_> =
                 entries.iter().map(|(_, entry)| files.overlay(entry.attributes.clone())).collect();
-            coherence.reply_entries(slice.ticket, slice.directory, |mut pending_reply| {
-                for ((next_offset, entry), attributes) in entries.iter().zip(&current_attributes) {
+            coherence.reply_entries((slice.ticket, slice.age), slice.directory, |mut pending_reply| {
+                for (index, ((next_offset, entry), attributes)) in entries.iter().zip(&current_attributes).enumerate() {
                     let attr = ids.attributes(attributes);
                     let name = entry.name.as_bytes();
-                    let ttl = pending_reply.entry(name, attributes);
+                    let sibling = current_attributes[index + 1..].iter().find(|later| later.kind == attributes.kind);
+                    let ttl = pending_reply.entry(name, attributes, sibling.map(|sibling| sibling.inode));
                     if reply.add(attr.ino, *next_offset, OsStr::from_bytes(name), &ttl, &attr, GENERATION) {
                         pending_reply.revert_entry(attributes.inode);
                         break;
@@ -374,6 +375,9 @@ impl fuser::Filesystem for MountedFilesystem {
             tree.check_squashed(&user, inode, flags.access_mask()).await.map_err(FuseError::stale_if_missing)?;
             let actor = tree.users.actor(&user);
             if let Some(handle) = files.reopen_cached(inode, flags, &actor) {
+                return Ok(HandleGuard::new(files, handle));
+            }
+            if let Some(handle) = files.open_prefetched((&user, &actor), inode, flags).await {
                 return Ok(HandleGuard::new(files, handle));
             }
             let clear_suid = clear_suid || tree.is_squashed(&user);

@@ -116,7 +116,9 @@ pub(crate) struct CreationGuard {
 impl CreationGuard {
     /// Disarms the guard, because the reply to the kernel replaces the negative dentry.
     pub(crate) fn disarm(mut self) {
-        self.key = None;
+        if let Some(key) = self.key.take() {
+            self.coherence.end_creation(key.directory);
+        }
     }
 }
 

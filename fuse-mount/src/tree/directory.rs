@@ -5,7 +5,7 @@
 //! for one page, and one name for each thousand entries.
 
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::{Client, Entry};
 use tokio::sync::Mutex;
@@ -14,6 +14,7 @@ use write_back::AttributeCache as _;
 
 use crate::coherence::{CacheTicket, Coherence, CompleteListing};
 use crate::model::errno::FuseError;
+use crate::tree::list_ahead::PrefetchedDirectory;
 
 /// The number of entries that precede the real ones: `.` and `..`.
 const DOT_ENTRIES: u64 = 2;
@@ -40,6 +41,8 @@ struct ListingCursor {
 struct ListedPage {
     /// The ticket of the request for this page.
     ticket: CacheTicket,
+    /// The time for which a prefetched page was kept before its use.
+    age: Duration,
     first_index: u64,
     entries: Vec<Entry>,
     more: bool,
@@ -48,25 +51,41 @@ struct ListedPage {
     cached_at: OnceLock<Option<Instant>>,
 }
 
+impl From<&PrefetchedDirectory> for ListedPage {
+    fn from(directory: &PrefetchedDirectory) -> Self {
+        Self {
+            ticket: directory.ticket,
+            age: directory.fetched_at.elapsed(),
+            first_index: 0,
+            entries: directory.entries.clone(),
+            more: directory.more,
+            cached_at: OnceLock::new(),
+        }
+    }
+}
+
 impl DirectoryReader {
     pub(crate) fn new(inode: InodeId) -> Self {
         Self { inode, cursor: Mutex::default() }
     }
 
     /// Returns the entries from offset `from` to the end of their page, or none at the end of the directory. `from`
-    /// counts `.` and `..`. `with_attributes` is set if the reply includes attributes.
-    pub(crate) async fn read(
+    /// counts `.` and `..`. `with_attributes` is set if the reply includes attributes. `first_page` saves a request if
+    /// the listing starts.
+    pub(super) async fn read(
         &self,
         client: &Client,
         coherence: &Arc<Coherence>,
         from: u64,
         with_attributes: bool,
+        first_page: Option<&PrefetchedDirectory>,
     ) -> Result<ListingSlice, FuseError> {
         let position = from.saturating_sub(DOT_ENTRIES);
         let mut cursor = self.cursor.lock().await;
         if position == 0 {
             // After rewinddir(3), the listing must show the current content.
-            *cursor = ListingCursor::default();
+            let page = first_page.map(|page| Arc::new(ListedPage::from(page)));
+            *cursor = ListingCursor { page, ..ListingCursor::default() };
         }
         let page = cursor.page_at(client, coherence, self.inode, position).await?;
         if position == 0 {
@@ -81,7 +100,15 @@ impl DirectoryReader {
         let complete = |(ticket, since)| CompleteListing { ticket, since, entries: position };
         let complete = cursor.since.filter(|_| page.is_none()).map(complete);
         let ticket = page.as_ref().map_or_else(|| coherence.ticket(), |page| page.ticket);
-        Ok(ListingSlice { directory: self.inode, ticket, from, page, complete })
+        let age = page.as_ref().map_or(Duration::ZERO, |page| page.age);
+        Ok(ListingSlice { directory: self.inode, ticket, age, from, page, complete })
+    }
+
+    /// Returns the first subdirectory in the current page, if that is the first page.
+    pub(super) async fn first_subdirectory(&self) -> Option<InodeId> {
+        let cursor = self.cursor.lock().await;
+        let entries = &cursor.page.as_ref().filter(|page| page.first_index == 0)?.entries;
+        entries.iter().find(|entry| entry.attributes.is_directory()).map(|entry| entry.attributes.inode)
     }
 }
 
@@ -91,6 +118,8 @@ pub(crate) struct ListingSlice {
     pub(crate) directory: InodeId,
     /// The ticket of the request for these entries.
     pub(crate) ticket: CacheTicket,
+    /// The time for which prefetched entries were kept.
+    pub(crate) age: Duration,
     from: u64,
     page: Option<Arc<ListedPage>>,
     /// Set at the end of the directory, if the kernel has the attributes of all entries.
@@ -167,7 +196,14 @@ impl ListingCursor {
         if self.page_starts.last().is_none_or(|(last, _)| *last < first_index) {
             self.page_starts.push((first_index, after));
         }
-        self.page = Some(Arc::new(ListedPage { ticket, first_index, entries, more, cached_at: OnceLock::new() }));
+        self.page = Some(Arc::new(ListedPage {
+            ticket,
+            age: Duration::ZERO,
+            first_index,
+            entries,
+            more,
+            cached_at: OnceLock::new(),
+        }));
         Ok(())
     }
 }

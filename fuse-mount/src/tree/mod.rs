@@ -2,6 +2,7 @@
 
 pub(crate) mod directory;
 pub(crate) mod last_known;
+mod list_ahead;
 pub(crate) mod names;
 pub(crate) mod removed_directories;
 pub(crate) mod stale_retries;

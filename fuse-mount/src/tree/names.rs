@@ -22,6 +22,7 @@ use crate::model::errno::FuseError;
 use crate::model::users::UserMap;
 use crate::tree::directory::{DirectoryReader, ListingSlice};
 use crate::tree::last_known::LastKnown;
+use crate::tree::list_ahead::ListAhead;
 use crate::tree::removed_directories::RemovedDirectories;
 use crate::tree::stale_retries::RETRY_WINDOW;
 use crate::tree::statfs::{BLOCK, FreeSpace, SpaceCache};
@@ -70,6 +71,7 @@ pub(crate) struct MountedTree {
     pub(crate) callers: CallerCache,
     pub(crate) ids: KernelIds,
     directories: Mutex<HashMap<u64, Arc<DirectoryHandle>>>,
+    list_ahead: ListAhead,
     pub(crate) removed: RemovedDirectories,
     next_handle: AtomicU64,
 }
@@ -77,6 +79,7 @@ pub(crate) struct MountedTree {
 #[derive(Debug)]
 struct DirectoryHandle {
     directory: DirectoryReader,
+    user: User,
     client: Client,
 }
 
@@ -94,6 +97,7 @@ impl MountedTree {
             client,
             space_cache: SpaceCache::new(files.outage.clone(), root.inode),
             root: LastKnown::new(files.outage.clone(), root),
+            list_ahead: ListAhead::new(files.coherence.clone()),
             files,
             ids,
             directories: Mutex::default(),
@@ -176,7 +180,7 @@ impl MountedTree {
         let place = self.child_place(parent, name)?;
         // Prefetched entries skip the permission check that a squashed user needs, and may be too old for a retry.
         let may_prefetch = !is_retry && !self.is_squashed(user);
-        if may_prefetch && let Some(attributes) = self.lookup_prefetched(&client, place.0, name).await {
+        if may_prefetch && let Some(attributes) = self.lookup_prefetched((user, &client), place.0, name).await {
             return Ok(self.files.overlay(attributes));
         }
         let mut attributes = client.lstat(place.clone()).await?;
@@ -192,10 +196,21 @@ impl MountedTree {
         Ok(self.files.overlay(attributes))
     }
 
-    /// Returns the attributes of a name from a listing of its directory, whose next page is read if it is due.
-    async fn lookup_prefetched(&self, client: &Client, directory: InodeId, name: &[u8]) -> Option<Attributes> {
+    /// Returns the attributes of a prefetched subdirectory, or of a file from a listing of its directory, whose next page
+    /// is read if it is due.
+    async fn lookup_prefetched(
+        &self,
+        (user, client): (&User, &Client),
+        directory: InodeId,
+        name: &[u8],
+    ) -> Option<Attributes> {
         let coherence = &self.files.coherence;
         let key = DentryKey { directory, name: name.to_vec() };
+        if let Some(inode) = coherence.tracked_inode(&key)
+            && let Some(attributes) = self.list_ahead.attributes(user, inode).await
+        {
+            return Some(attributes);
+        }
         let attributes = coherence.take_prefetched(&key);
         // Dirty data can outlive the kernel's reference to its file, and would be stored after the page was read.
         if attributes.is_some() || self.files.write_back.is_dirty() {
@@ -231,6 +246,9 @@ impl MountedTree {
                 self.files.cached_attributes(inode).filter(|(attributes, _)| attributes.links == 1)
         {
             return Ok(self.files.overlay(attributes));
+        }
+        if let Some(attributes) = self.list_ahead.attributes(user, inode).await {
+            return Ok(attributes);
         }
         self.files.flush_appends(inode).await?;
         match (self.client_for(user).lstat(inode).await, self.files.buffered_file(inode)) {
@@ -500,7 +518,7 @@ impl MountedTree {
     pub(crate) fn open_directory(&self, user: User, inode: INodeNo) -> FileHandle {
         let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
         let directory = DirectoryReader::new(self.ids.to_inode(inode));
-        let directory_handle = DirectoryHandle { directory, client: self.client_for(&user) };
+        let directory_handle = DirectoryHandle { directory, client: self.client_for(&user), user };
         self.directories.lock().insert(handle, Arc::new(directory_handle));
         FileHandle(handle)
     }
@@ -529,7 +547,18 @@ impl MountedTree {
     ) -> Result<ListingSlice, FuseError> {
         let directory_handle = self.directories.lock().get(&handle.0).cloned();
         let directory_handle = directory_handle.ok_or(Errno::ESTALE)?;
-        directory_handle.directory.read(&directory_handle.client, coherence, from, with_attributes).await
+        let DirectoryHandle { directory, user, client } = &*directory_handle;
+        let mut first_page = None;
+        // The cluster must check the rights of a squashed user at the time of each request.
+        if !self.is_squashed(user) {
+            if from == 0 {
+                first_page = self.list_ahead.list(user, client, directory.inode).await;
+            } else if let Some(first) = directory.first_subdirectory().await {
+                // Subdirectories are tracked only once an earlier reply has included them.
+                self.list_ahead.descend(user, client, first);
+            }
+        }
+        directory.read(client, coherence, from, with_attributes, first_page.as_deref()).await
     }
 }
 

@@ -14,7 +14,7 @@ use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 /// The number of requests to a namenode by operation, regardless of their result.
 type Requests = BTreeMap<String, u64>;
 
-async fn requests(cluster: &TestCluster) -> Result<Requests> {
+pub(crate) async fn requests(cluster: &TestCluster) -> Result<Requests> {
     let metrics = get(cluster.web_address("nn1")?, "/metrics", &[]).await?.text();
     let mut requests = Requests::new();
     for line in metrics.lines() {

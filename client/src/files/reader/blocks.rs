@@ -126,6 +126,20 @@ impl ReaderFileState {
         })
     }
 
+    /// Returns the state of the same file with its whole content in memory, and without a block map.
+    pub(super) fn with_content(&self, content: Bytes) -> Self {
+        Self {
+            client: self.client.clone(),
+            subject: self.subject.clone(),
+            attributes: self.attributes.clone(),
+            inline: Some(content),
+            pin: self.pin,
+            committed: None,
+            local_replicas: LocalReplicas::default(),
+            extents: Mutex::new(ExtentCache::new(MapPage { pieces: BTreeMap::new(), range: 0..0, version: None })),
+        }
+    }
+
     pub(super) fn length(&self) -> u64 {
         self.attributes.length.get()
     }
