@@ -28,7 +28,7 @@ pub enum ConfigError {
     Key(#[from] tls::KeyFileError),
     #[error("{0:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020")]
     AddressArgument(String),
-    #[error("{}: names no namenodes; write namenodes = [\"127.0.0.1:8020\"]", .0.display())]
+    #[error("{}: lists no namenodes; write namenodes = [\"127.0.0.1:8020\"]", .0.display())]
     NoNamenodes(PathBuf),
     #[error("expected \"leader\" or \"any\"")]
     ReadFrom,

@@ -179,7 +179,7 @@ impl Admin {
         let reply = match leading.and_then(|leader| leader.members.iter().find(|member| member.node == leader.node)) {
             Some(leader) => with_timeout(self.request_timeout(), self.transfer_from(&leader.address, node)).await,
             None => {
-                let message = "no namenode leads; see the status".to_owned();
+                let message = "no namenode leads; see ashlar admin status".to_owned();
                 Err(Fault::refused(Code::NotLeader, message))
             }
         };
@@ -336,7 +336,7 @@ impl Admin {
         let newest = reachable().filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
         let leader = newest.and_then(|newest| newest.members.iter().find(|member| Some(member.node) == newest.leader));
         Ok(leader.map(|leader| leader.address.clone()).ok_or_else(|| {
-            let message = "no namenode leads; see the status".to_owned();
+            let message = "no namenode leads; see ashlar admin status".to_owned();
             Fault::refused(Code::NotLeader, message)
         }))
     }
@@ -440,7 +440,7 @@ pub(crate) fn fault_from_status(status: &tonic::Status) -> Fault {
     use tonic::Code as Status;
     let reason = match status.code() {
         Status::Unimplemented => {
-            let message = "the namenode runs an older version, which does not offer this; upgrade it first";
+            let message = "the namenode runs an older version, which does not support this request; upgrade it first";
             return Fault::refused(Code::NotSupported, message);
         }
         Status::PermissionDenied => Some(Reason::AdminDenied),

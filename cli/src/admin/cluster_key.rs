@@ -80,22 +80,21 @@ fn install(path: &Path, public_key: PublicKey, pair: Option<&KeyPair>) -> Result
     let file_error = |reason: &str| CliError::Failed(format!("{}: {reason}", path.display()));
     let mut editor = ConfigEditor::open(path)?;
     let credentials = editor.file.credentials(path)?;
-    let credentials =
-        credentials.ok_or_else(|| file_error("has no keys; ashlar init DIR --add-keys gives a cluster keys"))?;
+    let credentials = credentials.ok_or_else(|| file_error("has no keys; add them with ashlar init DIR --add-keys"))?;
     if credentials.cluster_key == public_key {
         return Ok(());
     }
     if credentials.key_pair.public() == credentials.cluster_key {
-        let pair = pair.ok_or_else(|| file_error("needs the secret half of the new key; pass its file"))?;
+        let pair = pair.ok_or_else(|| file_error("needs the new secret key; pass its file"))?;
         if editor.file.old_key()?.is_some_and(|old_key| old_key != *pair) {
             let file = types::shell_word(&path.display().to_string());
             return Err(file_error(&format!(
-                "has two keys already; run first: ashlar admin cluster-key retire {file}"
+                "already has two keys; run first: ashlar admin cluster-key retire {file}"
             )));
         }
         let old_key_file = editor.file.credentials.key_file.as_ref();
         let old_key_file = old_key_file
-            .ok_or_else(|| file_error("contains the key itself; move it to a file, and name that in key_file"))?;
+            .ok_or_else(|| file_error("contains the key itself; move it to a file, and set key_file to its path"))?;
         let name = format!("cluster-{}.key", &public_key.to_string()[..8]);
         write_key_with_owner_of(&path.with_file_name(&name), pair, old_key_file)?;
         let old_key_file = editor.set(CREDENTIALS, "key_file", name).expect("key_file is set");

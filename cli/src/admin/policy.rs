@@ -305,7 +305,8 @@ fn placement_warning(replication: u8, spread: Option<Spread>, datanodes: &[Datan
     (racks < required_racks).then(|| {
         let racks = count(racks as u64, "rack has", "racks have");
         format!(
-            "note: only {racks} datanodes in service, and {required_racks} are wanted: replicas share racks until there are more"
+            "note: only {racks} datanodes in service, and {required_racks} are requested: \
+             replicas share racks until there are more"
         )
     })
 }

@@ -190,7 +190,7 @@ impl RaftGroupJson {
             (None, Some(node)) => {
                 out.line(format!("namenode {node} reports that it leads, but no majority confirms it"))?
             }
-            (None, None) => out.line("no namenode leads: a majority of the voters must run")?,
+            (None, None) => out.line("no namenode leads: a majority of the voters must be running")?,
         }
         let mut table = Table::new(&[Right, Left, Left, Right, Right, Right, Right, Right]);
         table.row(["NODE", "ADDRESS", "ROLE", "TERM", "COMMIT", "APPLIED", "LAST", "MATCHED"]);

@@ -243,7 +243,7 @@ async fn wait_for_leader(
             let members = leader.members.len();
             return Ok((leader, members));
         }
-        ensure!(Instant::now() < deadline, "no namenode leads after {RECOVERY_TIMEOUT:?}");
+        ensure!(Instant::now() < deadline, "no leader was elected after {RECOVERY_TIMEOUT:?}");
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -105,7 +105,7 @@ impl ReadArgs {
         })
         .await??;
         let cost = meter.stop();
-        anyhow::ensure!(read == size.get(), "{read} bytes were read of a file of {}", size.get());
+        anyhow::ensure!(read == size.get(), "read {read} bytes, but the file has {}", size.get());
         Ok(BenchSample::from_bytes(read, cost.seconds, cost.cpu))
     }
 

@@ -30,7 +30,7 @@ impl ScratchDirArgs {
         let dir = tempfile::Builder::new()
             .prefix("ashlar-bench-")
             .tempdir_in(&parent)
-            .with_context(|| format!("cannot make a directory in {}", parent.display()))?;
+            .with_context(|| format!("cannot create a directory in {}", parent.display()))?;
         if is_tmpfs(dir.path())? {
             reporter.note(&format!(
                 "warning: {} is held in memory: syncs cost nothing there; use --dir to name a directory on a disk",

@@ -51,7 +51,7 @@ impl DestinationSpec {
             ExistingKind::File if self.trailing_slash => Err("not a directory"),
             ExistingKind::File if source_is_directory => Err("cannot overwrite a file with a directory"),
             ExistingKind::Absent if self.trailing_slash && !source_is_directory => {
-                Err("no such directory; make it first")
+                Err("no such directory; create it first")
             }
             ExistingKind::File | ExistingKind::Absent => Ok(DestinationMode::AsNewName),
         }

@@ -24,10 +24,10 @@ pub(crate) use self::content::{SparseChunk, StandardInput, chunks, sparse_chunks
 /// Converts the error of a create, adding the flag or command that would avoid it.
 pub(crate) fn create_error(error: &client::Error, overwrite: bool) -> CliError {
     match overwrite {
-        true => with_advice(error, &[(Code::NotFound, "make the directory first, with mkdir -p")]),
+        true => with_advice(error, &[(Code::NotFound, "create the directory first, with mkdir -p")]),
         false => with_advice(
             error,
-            &[(Code::Exists, "use -f to replace it"), (Code::NotFound, "make the directory first, with mkdir -p")],
+            &[(Code::Exists, "use -f to replace it"), (Code::NotFound, "create the directory first, with mkdir -p")],
         ),
     }
 }

@@ -34,7 +34,7 @@ pub(crate) async fn run(client: &Client, args: MkdirArgs) -> Result<(), CliError
         let options = MkdirOptions { parents: args.parents, mode, umask, ..MkdirOptions::default() };
         if let Err(error) = client.mkdir(path, options).await {
             let advice = [
-                (Code::NotFound, "use -p to make the missing parents too"),
+                (Code::NotFound, "use -p to create the missing parents too"),
                 (Code::Exists, "use -p if an existing directory is fine"),
             ];
             failures.add(with_advice(&error, if args.parents { &[] } else { &advice }))?;

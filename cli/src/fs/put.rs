@@ -111,7 +111,7 @@ fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<Pl
                 Ok(PlannedUpload { from: source.to_owned(), to: to.clone(), metadata: None, follows_links: true })
             }
             DestinationMode::IntoDirectory => {
-                Err(CliError::Failed(format!("{to}: is a directory; name the file that the standard input goes to")))
+                Err(CliError::Failed(format!("{to}: is a directory; specify a file name for the standard input")))
             }
         };
     }

@@ -122,9 +122,8 @@ fn parse(text: OsString) -> Result<TrashSelector, String> {
             .map_err(|error| error.to_string());
     }
     let id = text.to_str().and_then(|text| text.parse().ok().filter(|id| *id > 0));
-    id.map(|id: u64| TrashSelector::Item(TrashId::new(id))).ok_or_else(|| {
-        "neither a path, which starts with a slash, nor a number that `ashlar fs trash ls` shows".to_owned()
-    })
+    id.map(|id: u64| TrashSelector::Item(TrashId::new(id)))
+        .ok_or_else(|| "expected an absolute path, or a number from `ashlar fs trash ls`".to_owned())
 }
 
 pub(crate) async fn run(client: &Client, args: TrashArgs) -> Result<(), CliError> {

@@ -23,7 +23,7 @@ const MIN_LEVEL: ClusterLevel = ClusterLevel::new(2);
 pub(super) async fn run(dir: &Path, host: Option<&NodeAddress>) -> Result<(), CliError> {
     let client = ConfigEditor::open(&layout::client_file(dir))?;
     if client.file.cluster_key.is_some() {
-        return Err(CliError::Failed(format!("{}: the cluster has keys already", dir.display())));
+        return Err(CliError::Failed(format!("{}: the cluster already has keys", dir.display())));
     }
     let mut files = other_files(dir, &client)?;
     check(&Config { namenodes: client.file.namenodes.clone(), ..Config::default() }, &files, host).await?;
@@ -106,7 +106,7 @@ async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddres
     listener.map_err(|error| CliError::Failed(format!("--host is not an address of this machine: {error}")))?;
     let mut ports = BTreeSet::new();
     match members.iter().chain(&datanodes).find(|address| !ports.insert(address.rsplit(':').next())) {
-        Some(address) => Err(CliError::Failed(format!("another node has the port of {address}; leave out --host"))),
+        Some(address) => Err(CliError::Failed(format!("another node uses the port of {address}; leave out --host"))),
         None => Ok(()),
     }
 }

@@ -156,7 +156,7 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), CliError> {
     let _lock = layout::lock(&dir)?;
     if ClusterLayout::exists(&dir)? {
         return Err(CliError::Failed(format!(
-            "{}: holds a cluster already; choose another directory, or remove this one with all its data",
+            "{}: already contains a cluster; choose another directory, or remove this one with all its data",
             dir.display()
         )));
     }

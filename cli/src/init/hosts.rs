@@ -145,7 +145,7 @@ impl MultiHostPlan {
         let servers = servers.map(|(node, http)| node.with_port(http.port()));
         for address in nodes().chain(servers) {
             if !used_addresses.insert(address.clone()) {
-                return Err(CliError::Usage(format!("{address} is named twice; give each node its own")));
+                return Err(CliError::Usage(format!("{address} is listed twice; give each node its own address")));
             }
         }
         let mut names = BTreeSet::new();
@@ -252,8 +252,8 @@ pub(super) fn run(
     let _lock = layout::lock(&dir)?;
     let exists = |name: &String| dir.join(name).exists();
     if layout::client_file(&dir).exists() || plan.names().any(exists) {
-        let text =
-            "holds a cluster already, or part of one; choose another directory, or remove this one with all its data";
+        let text = "already contains a cluster, or part of one; \
+                    choose another directory, or remove this one with all its data";
         return Err(CliError::Failed(format!("{}: {text}", dir.display())));
     }
     plan.create(&dir)?;
@@ -317,7 +317,7 @@ mod tests {
             MultiHostPlan::new(namenodes, datanodes, None, false).expect_err("invalid input").to_string()
         };
         assert!(plan_error(&three_hosts()[..2], &[]).contains("1, 3 or 5"));
-        assert!(plan_error(&three_hosts(), &[host("127.0.1.1:8020")]).contains("named twice"));
+        assert!(plan_error(&three_hosts(), &[host("127.0.1.1:8020")]).contains("listed twice"));
         assert!(plan_error(&three_hosts(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
         // The name of a datanode is also the name of its key.
         assert!(plan_error(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is not a number"));

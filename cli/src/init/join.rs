@@ -115,7 +115,7 @@ pub(super) async fn create(
     let cluster = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;
     let founders: Vec<(u64, DiskId)> = status.founders.iter().map(|(node, disk)| (node.get(), *disk)).collect();
     if founders.is_empty() {
-        let text = "the directories of its namenodes were made by an older program; its members cannot change";
+        let text = "the directories of its namenodes were created by an older version; its members cannot change";
         return Err(CliError::Failed(format!("{seed}: {text}")));
     }
     let node = choose_id(next_node_id(&status));
@@ -180,7 +180,7 @@ async fn shared_settings(config: &Config) -> String {
     settings.map(|(name, value)| format!("{name} = {value}\n")).collect()
 }
 
-/// Returns the lowest ID above those of all current and removed members.
+/// Returns the lowest ID that is greater than every current and removed member's ID.
 fn next_node_id(status: &MemberStatus) -> u64 {
     let members = status.members.iter().map(|member| member.node);
     members.chain(status.removed.iter().copied()).map(|node| node.get()).max().unwrap_or(0) + 1

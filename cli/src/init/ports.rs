@@ -37,7 +37,7 @@ pub(crate) enum PortChoice {
 pub(crate) struct ListenAddresses {
     pub(crate) namenodes: Vec<NodeAddress>,
     pub(crate) datanodes: Vec<NodeAddress>,
-    /// The HTTP addresses of the namenodes, followed by those of the datanodes.
+    /// The HTTP addresses of all nodes, with namenodes before datanodes.
     pub(crate) http: Vec<SocketAddr>,
 }
 
@@ -66,7 +66,7 @@ impl PortChoice {
                     .ok_or_else(|| CliError::Usage(format!("--ports {base}: there are not enough ports above it")))?;
                 match addresses.iter().find(|address| !is_free(**address)) {
                     Some(busy_address) => {
-                        Err(CliError::Failed(format!("{busy_address} is taken; choose other ports with --ports")))
+                        Err(CliError::Failed(format!("{busy_address} is in use; choose other ports with --ports")))
                     }
                     None => Ok(split(addresses)),
                 }
@@ -105,7 +105,7 @@ fn free_port_range(count: usize) -> Result<Vec<SocketAddr>, CliError> {
             return Ok(range);
         }
     }
-    Err(CliError::Failed(format!("found no {count} free ports in a row; choose them with --ports")))
+    Err(CliError::Failed(format!("cannot find {count} consecutive free ports; choose them with --ports")))
 }
 
 #[cfg(test)]
@@ -117,7 +117,7 @@ mod tests {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("the listener is bound");
         let failure = PortChoice::From(address.port()).choose(1, 0).expect_err("the port is in use");
-        assert_eq!(failure.to_string(), format!("{address} is taken; choose other ports with --ports"));
+        assert_eq!(failure.to_string(), format!("{address} is in use; choose other ports with --ports"));
 
         let addresses = PortChoice::Free.choose(3, 2).expect("free ports exist");
         assert_eq!((addresses.namenodes.len(), addresses.datanodes.len(), addresses.http.len()), (3, 2, 5));

@@ -139,7 +139,7 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), CliError> {
         && error.kind() == ErrorKind::NotFound
     {
         return Err(CliError::Failed(format!(
-            "{}: no such directory; make it first, with mkdir -p",
+            "{}: no such directory; create it first, with mkdir -p",
             args.point.display()
         )));
     }

@@ -32,7 +32,7 @@ pub(super) async fn run(client: &Client, args: ObjectCpArgs) -> Result<(), CliEr
         with_advice(
             &error,
             &[
-                (Code::NoSuchBucket, "make it first, with object mb"),
+                (Code::NoSuchBucket, "create it first, with object mb"),
                 (Code::PreconditionFailed, "the key already exists"),
             ],
         )

@@ -89,7 +89,10 @@ pub(super) async fn run(client: &Client, args: ObjectGetArgs) -> Result<(), CliE
     let length = reader.found().attributes.length.get();
     let (start, end) = match range {
         Some(range) => range.within(length).ok_or_else(|| {
-            CliError::Failed(format!("{}/{}: has {length} bytes, and none in this range", from.bucket, from.key))
+            CliError::Failed(format!(
+                "{}/{}: the range is outside the object, which has {length} bytes",
+                from.bucket, from.key
+            ))
         })?,
         None => (0, length),
     };

@@ -18,9 +18,9 @@ pub(super) struct Prefix {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum NameError {
-    #[error("names no bucket; write BUCKET/KEY")]
+    #[error("has no bucket name; write BUCKET/KEY")]
     NoBucket,
-    #[error("names no object; write BUCKET/KEY")]
+    #[error("has no object key; write BUCKET/KEY")]
     NoKey,
     #[error("is a path; write BUCKET/KEY, or use `ashlar fs`")]
     Path,

@@ -86,5 +86,8 @@ async fn put_sparse(
 }
 
 fn put_error(error: client::Error) -> CliError {
-    with_advice(&error, &[(Code::NoSuchBucket, "make it first, with object mb"), (Code::NotFound, "nothing is there")])
+    with_advice(
+        &error,
+        &[(Code::NoSuchBucket, "create it first, with object mb"), (Code::NotFound, "nothing is there")],
+    )
 }

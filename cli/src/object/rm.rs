@@ -27,8 +27,10 @@ pub(super) async fn run(client: &Client, args: ObjectRmArgs) -> Result<(), CliEr
         if args.recursive {
             remove_all(client, target, &mut failures).await?;
         } else if target.prefix.is_empty() {
-            failures
-                .add(CliError::Usage(format!("{}: names no object (use -r for all of a bucket)", target.bucket)))?;
+            failures.add(CliError::Usage(format!(
+                "{}: has no object key (use -r to remove all objects of a bucket)",
+                target.bucket
+            )))?;
         } else if let Err(error) = client.objects().delete(&target.bucket, target.prefix.as_bytes(), None).await {
             failures.add(error.into())?;
         }

@@ -85,7 +85,7 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
     };
     let supergroup = superuser::grant_to_current_user(cluster.client_config()).await.unwrap_or_else(|failure| {
         // This is not fatal: the cluster still works.
-        crate::base::exit::print_error(&format!("you are not superuser of this cluster: {failure}"));
+        crate::base::exit::print_error(&format!("you are not a superuser of this cluster: {failure}"));
         None
     });
     match announce(&cluster, &dir, mountpoint.as_deref(), supergroup.as_deref()) {
@@ -190,7 +190,8 @@ fn role(name: &str) -> &'static str {
     if name.starts_with("nn") { "namenode" } else { "datanode" }
 }
 
-/// The options of a single-process cluster. Unset node counts default to those of the existing cluster, or to three.
+/// The options of a single-process cluster. Unset node counts default to the counts of the existing cluster, or to
+/// three.
 #[derive(Debug)]
 pub(crate) struct QuickstartOptions {
     dir: PathBuf,
@@ -415,7 +416,7 @@ fn prepare(options: &QuickstartOptions) -> Result<ClusterLayout, CliError> {
         || datanodes.is_some_and(|requested| requested != datanode_total)
     {
         return Err(CliError::Usage(format!(
-            "{}: holds a cluster of {namenode_total} namenodes and {datanode_total} datanodes, which stay as they are; \
+            "{}: holds a cluster of {namenode_total} namenodes and {datanode_total} datanodes, which cannot be changed; \
              leave out --namenodes and --datanodes, or choose another --dir",
             dir.display()
         )));
@@ -431,7 +432,7 @@ fn prepare(options: &QuickstartOptions) -> Result<ClusterLayout, CliError> {
     // Move only a loopback cluster: other hosts depend on the addresses of a networked one.
     if layout.namenodes.iter().all(tls::NodeAddress::is_loopback) && (!ports_match || !are_ports_free()) {
         let addresses = ports.choose(namenode_total, datanode_total)?;
-        tracing::info!(?addresses, "the cluster moves to other ports");
+        tracing::info!(?addresses, "moving the cluster to other ports");
         layout.move_to(dir, addresses)?;
     }
     Ok(layout)

@@ -36,7 +36,7 @@ pub struct Invitation {
 
 /// The error returned when a string is not a valid [`Invitation`]. The message does not include the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not an invitation, which ashlar admin invite prints as one line of 117 characters; was it cut off?")]
+#[error("this is not an invitation; copy the whole line of 117 characters that ashlar admin invite prints")]
 pub struct ParseInvitationError;
 
 impl Invitation {

@@ -40,11 +40,11 @@ pub(crate) enum LocalError {
     Silent(Duration),
     #[error("no descriptor: {0}")]
     Refused(Failed),
-    #[error("the datanode broke the protocol of its local socket: {0}")]
+    #[error("the datanode violated the protocol of its local socket: {0}")]
     Protocol(&'static str),
     #[error("cannot read the replica file: {0}")]
     Read(io::Error),
-    #[error("the replica has {length} bytes, and the read ends at {wanted}")]
+    #[error("the replica has {length} bytes, but the read ends at {wanted}")]
     Short { wanted: u64, length: u64 },
     #[error(transparent)]
     Corrupt(Mismatch),

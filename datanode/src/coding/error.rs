@@ -48,13 +48,13 @@ pub(crate) enum DecodeError {
     OtherNode,
     #[error(transparent)]
     Locate(#[from] LocateError),
-    #[error("the stripe has {0} of the block")]
+    #[error("the block has generation {0} in the stripe")]
     Generation(GenStamp),
     #[error("the block has a replica, and this datanode is at its limit max_decodes")]
     Busy,
     #[error("too few columns are readable at offset {offset} of the block: {reason}")]
     TooFewColumns { offset: u64, reason: String },
-    #[error("no choice of columns gives the writer's checksum at offset {offset} of the block")]
+    #[error("no combination of columns matches the writer's checksum at offset {offset} of the block")]
     Unverified { offset: u64 },
 }
 

@@ -40,7 +40,7 @@ pub(crate) enum HeaderError {
     Magic,
     #[error("the header checksum does not match")]
     Checksum,
-    #[error("the replica has format version {found}, and this program reads {VERSION}: run a later version")]
+    #[error("the replica has format version {found}, but this program reads {VERSION}: run a later version")]
     Version { found: u32 },
     #[error("the chunk size is {found}; this software reads {CHUNK}")]
     ChunkSize { found: u32 },

@@ -10,7 +10,7 @@ use crate::replica::HeaderError;
 /// The error of an operation on a volume.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
-    #[error("this volume has {current} of the block")]
+    #[error("the block has generation {current} on this volume")]
     Stale { current: GenStamp },
     #[error("replica not found: {reason}")]
     NoSuchReplica { reason: &'static str },
@@ -43,7 +43,7 @@ impl StoreError {
         }
     }
 
-    /// Converts the error of a local read into the one that a reader of another node's replica handles.
+    /// Converts the error of a local read into the error that a reader of another node's replica handles.
     pub(crate) fn into_read_error(self, storage: StorageId) -> ReadError {
         let code = if self.is_damage() { Code::Corrupt } else { self.code() };
         ReadError::Failed(Failed::new(storage, code, self))

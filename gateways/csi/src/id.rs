@@ -36,7 +36,7 @@ impl ResourceId {
 
     /// Parses a required field that refers to an existing resource. Fails with `NOT_FOUND` for an invalid ID.
     pub(crate) fn existing(field: &str, text: &str) -> Result<Self, Status> {
-        Self::parse(field, text)?.ok_or_else(|| Status::not_found(format!("the {field} is not one of this driver")))
+        Self::parse(field, text)?.ok_or_else(|| Status::not_found(format!("the {field} was not issued by this driver")))
     }
 
     pub(crate) fn as_str(&self) -> &str {

@@ -192,7 +192,7 @@ fn io_status(path: &Path, error: &io::Error) -> Status {
 fn locate(point: &Path, id: Option<&ResourceId>) -> Result<(PathBuf, DirectoryId), Status> {
     let MountState::Mounted(root, _) = bind_mount::state(point).map_err(|error| io_status(point, &error))? else {
         return Err(Status::unavailable(format!(
-            "{} is not mounted; do the mounts of this node run?",
+            "{} is not mounted; check that the mounts of this node are running",
             point.display()
         )));
     };

@@ -74,7 +74,7 @@ impl CrashRecord {
         DirBuilder::new().mode(0o700).recursive(true).create(directory)?;
         let metadata = fs::symlink_metadata(directory)?;
         if !metadata.is_dir() || metadata.uid() != rustix::process::geteuid().as_raw() {
-            return Err(io::Error::other("it is not a directory of this user"));
+            return Err(io::Error::other("it is not a directory owned by this user"));
         }
         // Keeps other servers from removing the new file before it is locked.
         let guard = File::open(directory)?;

@@ -114,7 +114,7 @@ async fn wrong_rack(cluster: &mut TestCluster) -> Result<()> {
 async fn too_few_racks(cluster: &mut TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/precious"])?;
     let output = cluster.ashlar(&["admin", "policy", "set", "spread", "spread", "--path", "/precious"])?;
-    ensure!(output.contains("note: only 2 racks have datanodes in service, and 3 are wanted"), "{output}");
+    ensure!(output.contains("note: only 2 racks have datanodes in service, and 3 are requested"), "{output}");
     put(cluster, "/precious/file")?;
     let finding = until_finding(cluster, "too-few-racks").await?;
     for command in finding.runbook_commands("Too few racks", &[("DIR", "/precious")])? {

@@ -107,15 +107,15 @@ pub struct Acl {
 /// The reason why an ACL is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AclError {
-    #[error("it is not of version 2")]
+    #[error("its format version is not 2")]
     Version,
-    #[error("its last entry is cut off")]
+    #[error("its last entry is truncated")]
     Cut,
     #[error("it has an entry of unknown kind, {0:#x}")]
     UnknownTag(u16),
     #[error("an entry has permissions other than r, w and x: {0:#o}")]
     UnknownPermission(u16),
-    #[error("an entry for a named user or group names nobody")]
+    #[error("an entry for a named user or group has no id")]
     NoName,
     #[error("it has two entries for the {0}")]
     Twice(&'static str),

@@ -18,7 +18,7 @@ pub enum PathError {
     EmptyName,
     #[error("the name {name:?} is not allowed inside the namespace")]
     DotName { name: &'static str },
-    #[error("a name holds a NUL byte or a slash")]
+    #[error("a name contains a NUL byte or a slash")]
     BadByte,
 }
 

@@ -231,7 +231,7 @@ pub(crate) fn admit(dir: &Path, cluster: ClusterId, node: u64) -> Result<Directo
     let is_installing = dir.join("state-install").exists();
     match ["log/watermark", "state/CURRENT"].iter().find(|name| is_missing(name)) {
         Some(name) if identity.begun && !(is_installing && name.starts_with("state")) => {
-            Err(quarantine_error(format!("it has taken part in the cluster, and {name} is gone")))
+            Err(quarantine_error(format!("it has participated in the cluster, but {name} is missing")))
         }
         _ => Ok(identity),
     }

@@ -76,10 +76,10 @@ pub(crate) enum PeerRefusal {
     SecondProcess(u64),
     #[error("node {0} was removed from the cluster")]
     Removed(u64),
-    #[error("node {node} has another directory: its disk id is {recorded}, and not {reported}")]
+    #[error("node {node} has another directory: its disk id is {recorded}, not {reported}")]
     DiskMismatch { node: u64, recorded: DiskId, reported: String },
     #[error(
-        "node {node} had its state on disk up to log index {recorded} and has it up to {reported} now: it was restored from an old copy"
+        "node {node} had persisted log index {recorded}, but now reports {reported}: it was restored from an old copy"
     )]
     PersistedIndexRegressed { node: u64, recorded: u64, reported: u64 },
 }

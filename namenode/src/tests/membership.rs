@@ -109,7 +109,7 @@ async fn wiped_member_is_refused_and_replaced() {
     cluster.wipe(wiped_member, &["log"]);
     let refusal =
         cluster.try_start_member(wiped_member).await.expect_err("a member without its log must not start").to_string();
-    assert!(refusal.contains("log/watermark is gone"), "{refusal}");
+    assert!(refusal.contains("log/watermark is missing"), "{refusal}");
 
     cluster.wipe(wiped_member, &["log", "state", "identity.toml"]);
     cluster.reformat(wiped_member).await;

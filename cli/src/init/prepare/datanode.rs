@@ -77,7 +77,7 @@ async fn invite(
     let consent = node.volume.join(CONSENT_FILE);
     if !active.is_empty() && !exists(&consent)? {
         return Err(needs_operator(&format!(
-            "the volume is empty, but {name} has stored data; mount its disk, or create {} if that is lost permanently",
+            "the volume is empty, but {name} has stored data; mount its disk, or create {} if it is lost permanently",
             consent.display()
         )));
     }

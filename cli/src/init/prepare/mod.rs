@@ -112,7 +112,9 @@ impl OperatorAccess {
         let mut editor = ConfigEditor::open(node_file)?;
         if editor.file.cluster != ConfigEditor::open(&self.file)?.file.cluster {
             let files = format!("{} and {}", node_file.display(), self.file.display());
-            return Err(CliError::Failed(format!("{files} are of different clusters; attach the volume of this one")));
+            return Err(CliError::Failed(format!(
+                "{files} belong to different clusters; attach this cluster's volume"
+            )));
         }
         editor.set(&[], "cluster_key", self.credentials.cluster_key.to_string());
         Ok(editor)

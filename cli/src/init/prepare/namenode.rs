@@ -60,7 +60,7 @@ async fn create_replacement(args: &NamenodeArgs, operator: &OperatorAccess, dire
     let facts = Facts::ask_namenodes(&operator.config).await;
     let (leader, seed) = facts.leader().zip(facts.leader_address()).ok_or_else(|| {
         needs_operator(
-            "the volume is empty, and no namenode leads; start the others, attach this one's disk, or restore a backup",
+            "the volume is empty, and no namenode leads; start the others, attach this node's disk, or restore a backup",
         )
     })?;
     let address = args.node.listen.to_string();
@@ -79,7 +79,7 @@ async fn create_replacement(args: &NamenodeArgs, operator: &OperatorAccess, dire
         credentials: Some(&operator.credentials),
     };
     join::create(directory, &request, |first_unused| node_id_for_position(first_unused, args.position)).await?;
-    // Remove the copied keys, and refer to those of the operator's configuration instead.
+    // Remove the copied keys, and refer to the keys in the operator's configuration instead.
     let cluster_key = directory.join(CLUSTER_KEY);
     let link = s3_files::secrets_file(directory);
     [&cluster_key, &link].into_iter().try_for_each(|copy| ignore_missing(copy, fs::remove_file(copy)))?;

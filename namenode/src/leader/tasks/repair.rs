@@ -103,7 +103,7 @@ impl LeaderTask for Repair {
         for outcome in ctx.propose_in_batches(&round.commands) {
             match outcome {
                 Ok(_) => ctx.status.counters.record_done(BackgroundTask::Repair, 1),
-                Err(error) => debug!(%error, "command of the repair refused"),
+                Err(error) => debug!(%error, "repair command refused"),
             }
         }
         Ok(NextStep::now_if(has_backlog || self.survey.running.is_some() || self.audit.running.is_some()))

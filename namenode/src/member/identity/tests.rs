@@ -52,7 +52,7 @@ fn directory_that_lost_its_log_or_state_is_quarantined() {
         admit(dir, CLUSTER, 4).expect("intact");
         fs::remove_file(dir.join(name).join(file)).expect("exists");
         let error = admit(dir, CLUSTER, 4).expect_err("a wiped directory must be refused").to_string();
-        assert!(error.contains(name) && error.contains("is gone") && error.contains("raft remove"), "{error}");
+        assert!(error.contains(name) && error.contains("is missing") && error.contains("raft remove"), "{error}");
         write(dir, &DirectoryIdentity { begun: false, ..identity }).expect("writable");
     }
 }
@@ -64,7 +64,7 @@ fn directory_is_not_world_accessible() {
     let mode = || fs::metadata(&dir).expect("the directory exists").mode() & 0o7777;
     join(&dir, CLUSTER, 4, &[]).expect("formatted");
     assert_eq!(mode(), 0o700);
-    // The first mode is that of older releases; the second is an operator's choice.
+    // Older releases set the first mode; the second is an operator's choice.
     for (old_mode, new_mode) in [(0o755, 0o700), (0o750, 0o750)] {
         fs::set_permissions(&dir, Permissions::from_mode(old_mode)).expect("permissions set");
         admit(&dir, CLUSTER, 4).expect("admitted");
