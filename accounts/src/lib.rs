@@ -9,7 +9,7 @@ use client::{Client, NamedUser, User};
 pub enum Precedence {
     /// The cluster wins. This suits identities that outlive the command, and gateways: all hosts agree on them.
     Cluster,
-    /// This machine wins. This suits commands that mirror those of Unix, such as `fs chown`.
+    /// Local accounts take precedence. This suits commands that mirror Unix commands, such as `fs chown`.
     Host,
 }
 

@@ -69,7 +69,8 @@ fn select_among(
     }
 }
 
-/// Returns the first list that is not empty: the addresses in `cluster`, those `listed` at the top of `file`, or those of its `[client]`.
+/// Returns the first list that is not empty: the addresses in `cluster`, the addresses `listed` at the top of `file`,
+/// or the addresses in its `[client]`.
 pub fn select_namenodes(
     cluster: Option<&str>,
     listed: Vec<String>,

@@ -106,7 +106,8 @@ impl Facts {
         self.namenodes.iter().find(is_leader).map(|namenode| namenode.address.clone())
     }
 
-    /// Returns the most authoritative status: that of the leader, or else of the member with the highest applied index.
+    /// Returns the most authoritative status, which comes from the leader, or else from the member with the highest
+    /// applied index.
     pub fn state(&self) -> Option<&MemberStatus> {
         let statuses = || self.namenodes.iter().filter_map(|namenode| namenode.status.as_ref().ok());
         self.leader().or_else(|| statuses().max_by_key(|member| member.applied))

@@ -103,7 +103,7 @@ pub struct Found {
     pub attributes: Attributes,
     /// The current etag.
     pub etag: String,
-    /// Whether the content is still the one that the etag and properties were stored with.
+    /// Whether the content is unchanged since the etag and properties were stored.
     ///
     /// It is `false` if another interface has changed the content since.
     pub as_given: bool,

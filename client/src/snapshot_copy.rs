@@ -1,7 +1,7 @@
 //! Copies snapshots: restores a directory, clones it, or mirrors it to another cluster.
 //!
-//! All apply the difference between two snapshots to a target directory. A `plan` describes that work, `check` refuses one that cannot
-//! finish, and `transfer` carries it out. `state` lists what is copied of an inode.
+//! All apply the difference between two snapshots to a target directory. A `plan` describes that work, `check` refuses
+//! a plan that cannot finish, and `transfer` carries it out. `state` lists what is copied of an inode.
 
 mod attributes;
 mod bandwidth;

@@ -1,5 +1,5 @@
-//! The identity files of a volume. A directory without an identity, or with that of another cluster, is never written
-//! to: it may be the empty mount point of a missing disk.
+//! The identity files of a volume. A directory without an identity, or with another cluster's identity, is never
+//! written to: it may be the empty mount point of a missing disk.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};

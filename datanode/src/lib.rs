@@ -1,7 +1,7 @@
 //! The datanode. It stores replicas of blocks on its disks, receives and serves them over the transfer protocol, and
 //! executes the orders of the leader.
 //!
-//! Invariants, cited by tests (those of the replicas are in `store`):
+//! Invariants, cited by tests (the replica invariants are in `store`):
 //! 1. A directory without the identity of a volume of this cluster is never written to.
 //! 2. No task is executed for a leader whose term is below the highest one seen.
 //! 3. A failed volume takes only its own replicas out of service. The node runs as long as one volume works.

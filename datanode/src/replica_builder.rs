@@ -134,7 +134,7 @@ impl ReplicaBuilder {
     }
 }
 
-/// Builds a packet with new checksums, because its chunk boundaries may differ from those of the source.
+/// Builds a packet with new checksums, because its chunk boundaries may differ from the source's boundaries.
 fn packet(block: BlockId, offset: u64, data: Bytes) -> Packet {
     let mut checksums = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
     append_words(block, offset / CHUNK as u64, &data, &mut checksums);

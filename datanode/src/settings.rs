@@ -166,7 +166,7 @@ impl DatanodeConfig {
 }
 
 impl DatanodeSettings {
-    /// Returns the configured host name, or else that of the system.
+    /// Returns the configured host name, or else the system's host name.
     pub(crate) fn host_name(&self) -> String {
         if !self.host.is_empty() {
             return self.host.clone();

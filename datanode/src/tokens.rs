@@ -1,8 +1,8 @@
 //! Verifies block tokens with the keys and the time that the leader sends.
 //!
 //! 1. Until a leader has sent keys, every request fails with an error that the client can retry.
-//! 2. The time is that of the leader's last reply plus the time elapsed on the monotonic clock, so changes of the
-//!    system clock have no effect.
+//! 2. The current time is the time of the leader's last reply plus the time elapsed on the monotonic clock, so changes
+//!    of the system clock have no effect.
 
 use std::time::Instant;
 

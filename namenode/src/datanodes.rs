@@ -269,7 +269,7 @@ impl DatanodeRegistry {
         self.table.lock()
     }
 
-    /// Replaces the datanode rows with those of the replicated state.
+    /// Reloads the datanode rows from the replicated state.
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
         let mut table = self.table();
         let now = self.clock.now();
@@ -283,13 +283,13 @@ impl DatanodeRegistry {
         }
     }
 
-    /// Replaces the datanodes' public keys with those of the replicated state.
+    /// Reloads the datanodes' public keys from the replicated state.
     pub(crate) fn load_keys(&self, nodes: Vec<KeyedNode>) {
         let key = |node: KeyedNode| Some((node.datanode?, PublicKey::from_bytes(*node.key.as_bytes())));
         self.table().keys = nodes.into_iter().filter_map(key).collect();
     }
 
-    /// Replaces the set of draining volumes with that of the replicated state.
+    /// Reloads the set of draining volumes from the replicated state.
     pub(crate) fn load_drains(&self, volumes: BTreeSet<StorageId>) {
         let mut table = self.table();
         if table.draining_volumes != volumes {
@@ -298,7 +298,7 @@ impl DatanodeRegistry {
         }
     }
 
-    /// Replaces the storage classes with those of the replicated state.
+    /// Reloads the storage classes from the replicated state.
     pub(crate) fn load_classes(&self, classes: ClassTable) {
         *self.classes.write() = Arc::new(classes);
         self.topology.invalidate();

@@ -219,7 +219,7 @@ section! {
             flush_interval: Duration = Duration::from_secs(30),
             /// The amount of applied log that triggers an earlier flush.
             flush_log: ByteSize = ByteSize::mib(64),
-            /// The amount of log kept for an absent member. One that has missed more receives a Raft snapshot.
+            /// The amount of log kept for an absent member. A member that has missed more receives a Raft snapshot.
             log_keep: ByteSize = ByteSize::mib(256),
             /// The limit on the bytes per second at which each other member pulls a Raft snapshot.
             snapshot_rate: ByteSize = ByteSize::mib(64),

@@ -72,7 +72,7 @@ impl TokenSigner {
         self.signing_keys.lock()
     }
 
-    /// Replaces the keys with those of the state, which must be ordered oldest first.
+    /// Reloads the keys from the state. The rows must be ordered oldest first.
     pub(crate) fn load(&self, rows: Vec<TokenKey>) {
         *self.signing_keys() = rows.into_iter().map(TokenSigningKey::new).collect();
     }

@@ -6,7 +6,8 @@ use crate::command::Request;
 
 /// The format version that is written. All older versions must stay readable.
 pub const VERSION: u8 = 1;
-/// The maximum length of an entry, in bytes. It is far above what a leader writes, so only corrupt input exceeds it.
+/// The maximum length of an entry, in bytes. It is far above any entry that a leader writes, so only corrupt input
+/// exceeds it.
 pub const MAX_ENTRY: usize = 64 << 20;
 
 /// The requests of one log entry, which are applied in order and stored together.

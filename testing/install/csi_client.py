@@ -1,4 +1,4 @@
-"""A client of the CSI driver. csi-sanity checks that the driver's messages are those of the specification."""
+"""A client of the CSI driver. csi-sanity checks that the driver's messages match the specification."""
 
 import functools
 import importlib
@@ -25,7 +25,7 @@ def messages() -> Any:
 
 class CsiClient:
     def __init__(self, socket: Path) -> None:
-        # The path may be longer than that of a socket can be.
+        # The path may exceed the length limit of a socket address.
         link = Path(tempfile.mkdtemp(dir="/run")) / "socket"
         weakref.finalize(self, shutil.rmtree, link.parent)
         link.symlink_to(socket)

@@ -36,7 +36,7 @@ set_up_namespaces() {
     done </proc/self/cgroup
     mount -t tmpfs run /run
     for name in lib log; do mkdir "$1/$name" && mount --bind "$1/$name" "/var/$name"; done
-    # The kubelet insists on these values, which are those of the whole machine, so it reads them from ordinary files.
+    # The kubelet insists on these values, which apply to the whole machine, so it reads them from ordinary files.
     for setting in vm/{overcommit_memory=1,panic_on_oom=0} kernel/{panic=10,panic_on_oops=1,keys/root_max{keys=1000000,bytes=25000000}}; do
         name=${setting%=*}
         echo "${setting#*=}" >"/run/${name##*/}"

@@ -190,7 +190,7 @@ impl WriteDestination {
         Ok(client.create(path, self.options.clone()).await?)
     }
 
-    /// Gives the complete file the access control list of the one that it replaced.
+    /// Gives the complete file the access control list of the file that it replaced.
     pub(crate) async fn finish(&self, file: &Attributes) -> Result<(), client::Error> {
         match &self.acl {
             Some(acl) => self.client.set_acl(file.inode, acl).await,

@@ -276,7 +276,7 @@ pub(crate) async fn expand_following(
     Ok(entries)
 }
 
-/// Expands all arguments. Those that cannot be resolved are reported to `failures` and skipped.
+/// Expands all arguments. Arguments that cannot be resolved are reported to `failures` and skipped.
 pub(crate) async fn expand_no_follow(
     client: &Client,
     arguments: &[RemotePath],

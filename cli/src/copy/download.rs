@@ -264,7 +264,7 @@ async fn receive(
         let result = match write() {
             Some(Ok(())) => sink.finish(&to),
             Some(Err(failure)) => Err(failure),
-            // Dropping the sink removes what was written.
+            // Dropping the sink removes the partial output.
             None => return,
         };
         drop(chunks);

@@ -41,7 +41,7 @@ impl PreservedXattrs {
         self.0.iter().any(|(key, _)| key == name)
     }
 
-    /// Adds an ACL equivalent to `mode`, to replace one that the copy has inherited.
+    /// Adds an ACL equivalent to `mode`, to replace an ACL that the copy has inherited.
     pub(crate) fn with_acl_of_mode(mut self, mode: u32) -> Self {
         self.0.push((ACCESS_ACL.to_vec(), Acl::of_mode(mode).to_xattr()));
         self

@@ -77,7 +77,7 @@ pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(Pat
     if name.is_empty() || name.starts_with('.') || !name.chars().all(is_name_char) {
         return Err(CliError::Usage(format!("{name:?}: a datanode name may contain letters, digits, and - . _")));
     }
-    // The key file would collide with one that namenodes and clients use.
+    // The key file would collide with a file that namenodes and clients use.
     if ["cluster", "secrets"].contains(&name) {
         return Err(CliError::Usage(format!(
             "{name}: is not a valid name for a datanode, since {name}.key is another file"

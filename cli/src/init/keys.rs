@@ -16,7 +16,7 @@ use crate::base::exit::CliError;
 /// The file with the key pair of the cluster, in the directory of each configuration that needs it.
 pub(crate) const CLUSTER_KEY: &str = "cluster.key";
 
-/// The key pair of a new cluster and those of its datanodes.
+/// The key pairs of a new cluster and of its datanodes.
 #[derive(Debug)]
 pub(crate) struct ClusterKeys {
     pub(super) cluster: KeyPair,

@@ -67,7 +67,8 @@ fn create_with_mode(dir: &Path, mode: u32) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(mode).create(dir)
 }
 
-/// Creates the log directory and returns its path. Restricts one that an older release left world-readable.
+/// Creates the log directory and returns its path. Restricts the permissions of a directory that an older release left
+/// world-readable.
 pub(crate) fn create_log_dir(dir: &Path) -> std::io::Result<PathBuf> {
     let logs = dir.join("logs");
     create_with_mode(&logs, 0o700)?;
@@ -109,7 +110,7 @@ pub(crate) struct ClusterLayout {
     pub(crate) cluster: ClusterId,
     pub(crate) namenodes: Vec<NodeAddress>,
     pub(crate) datanodes: Vec<NodeAddress>,
-    /// The HTTP addresses of the namenodes, followed by those of the datanodes. `None` for nodes created by older
+    /// The HTTP addresses of all nodes, with namenodes before datanodes. `None` for nodes created by older
     /// releases.
     pub(crate) http: Vec<Option<SocketAddr>>,
     /// The public key of a cluster with keys.

@@ -55,7 +55,8 @@ pub(super) fn clear_parent_death_signal() -> Result<(), CliError> {
     result.map_err(|error| CliError::Failed(format!("cannot continue in the background: {}", reason(&error.into()))))
 }
 
-/// Releases what other processes may wait on: stdout, the working directory, and stderr unless that is the log file.
+/// Releases the resources that other processes may wait on: stdout, the working directory, and stderr unless that is
+/// the log file.
 pub(super) fn detach_stdio(has_log: bool) -> Result<(), CliError> {
     let local_error = |error: std::io::Error| CliError::local(Path::new("/dev/null"), &error);
     let null = std::fs::File::options().read(true).write(true).open("/dev/null").map_err(local_error)?;

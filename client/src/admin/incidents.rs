@@ -37,7 +37,7 @@ pub struct Incident {
     pub last: Timestamp,
 }
 
-/// Decodes incidents, skipping those of an unknown kind.
+/// Decodes incidents, skipping unknown kinds.
 pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
     let incident = |wire: v1::Incident| {
         let kind = match wire.kind() {

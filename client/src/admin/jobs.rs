@@ -118,7 +118,7 @@ pub struct Job {
     pub note: String,
     /// A description of the outcome, once the job has ended.
     pub result: Option<String>,
-    /// A sample of the blocks that delay a decommission. Those that need intervention come first.
+    /// A sample of the blocks that delay a decommission. Blocks that need intervention come first.
     pub held: Vec<HeldBlock>,
     /// The total number of blocks that delay the decommission.
     pub held_total: u64,

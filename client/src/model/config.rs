@@ -38,7 +38,7 @@ pub struct Config {
     pub read_timeout: Duration,
     /// The time after which a slow datanode is removed from a pipeline. Defaults to 10 seconds.
     ///
-    /// A datanode is slow while its disk takes ten times as long as those of the others in the pipeline.
+    /// A datanode is slow while its disk takes ten times as long as the other disks in the pipeline.
     #[serde(with = "types::duration")]
     pub slow_hop_after: Duration,
     /// The maximum number of packets that a writer has in flight. Defaults to 16.

@@ -11,8 +11,8 @@ pub(crate) const LIST_BIT: u64 = 1 << 62;
 
 /// Returns whether an inode is part of a snapshot, or is a `.snapshot` directory.
 ///
-/// Such inodes are read-only. Their numbers differ from those of the live files, and are valid only for the client that
-/// returned them and its clones.
+/// Such inodes are read-only. Their numbers differ from the numbers of the live files, and are valid only for the
+/// client that returned them and its clones.
 pub const fn is_in_snapshot(inode: InodeId) -> bool {
     inode.get() & SNAPSHOT_BIT != 0
 }
@@ -89,7 +89,7 @@ pub struct SnapshotDirectory {
     pub count: u32,
     /// Its schedules, by interval.
     pub schedules: Vec<SnapshotSchedule>,
-    /// Its snapshots, oldest first. In a [`SnapshotSummary`], only the newest one that a mirror has taken.
+    /// Its snapshots, oldest first. In a [`SnapshotSummary`], only the newest snapshot that a mirror has taken.
     pub snapshots: Vec<Snapshot>,
     /// Set while it is the target of a mirror, until a failover.
     pub standby: Option<Standby>,

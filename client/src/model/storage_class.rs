@@ -64,7 +64,7 @@ pub(crate) fn class_name(wire: &str) -> Option<String> {
     (!wire.is_empty()).then(|| wire.to_owned())
 }
 
-/// Converts the name of a class to upper case, and refuses one that no class can have.
+/// Converts the name of a class to upper case, and refuses an invalid name.
 pub(crate) fn normalize(name: &str) -> Result<String, Fault> {
     let class = StorageClass { name: name.to_ascii_uppercase(), stages: Vec::new(), ignores_racks: false };
     match class.validate() {

@@ -40,7 +40,7 @@ pub(crate) fn principal(user: &User) -> v1::Principal {
     v1::Principal { uid: user.uid, gid: user.gid, groups: user.groups.clone(), path_checked: false }
 }
 
-/// Returns the ownership of a new inode. The uid and gid default to those of `user`.
+/// Returns the ownership of a new inode. The uid and gid default to the ids of `user`.
 pub(crate) fn ownership(user: &User, mode: u32, uid: Option<u32>, gid: Option<u32>) -> v1::Ownership {
     v1::Ownership { uid: uid.unwrap_or(user.uid), gid: gid.unwrap_or(user.gid), mode, umask: 0 }
 }

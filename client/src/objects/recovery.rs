@@ -50,7 +50,7 @@ impl Objects {
     /// # Errors
     ///
     /// - [`Code::NotFound`] if there is no such version.
-    /// - [`Code::InvalidArgument`] if the id is that of a delete marker.
+    /// - [`Code::InvalidArgument`] if the id refers to a delete marker.
     pub async fn restore_version(
         &self,
         bucket: &str,

@@ -41,7 +41,7 @@ impl ObjectWriter {
     ///
     /// # Errors
     ///
-    /// Returns the same errors as [`Objects::put`](super::Objects::put), except those of the condition.
+    /// Returns the same errors as [`Objects::put`](super::Objects::put), except for a failed condition.
     pub async fn write(&mut self, data: Bytes) -> Result<(), Error> {
         self.file.write(data).await
     }

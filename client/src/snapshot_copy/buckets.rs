@@ -1,4 +1,4 @@
-//! Matches the buckets of the source with those of the target, by their directories. Creates, configures and deletes the copies.
+//! Matches source buckets with target buckets by their directories. Creates, configures and deletes the copies.
 
 use types::versioning::Versioning;
 use types::{Code, InodeId, Path, Reason, object_key};

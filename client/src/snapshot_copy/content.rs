@@ -86,7 +86,7 @@ impl ContentCopier<'_> {
         }
     }
 
-    /// Changes a copy that has the content of `old` so that it has that of `new`. Both are one file in two snapshots.
+    /// Updates a copy from the content of `old` to the content of `new`. Both are one file in two snapshots.
     #[boxed]
     pub(super) async fn update(&self, old: InodeId, new: InodeId, copy: &Attributes) -> Result<(), Error> {
         let (old, new) = tokio::try_join!(self.source.open(old), self.source.open(new))?;

@@ -18,7 +18,7 @@ use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
 use crate::model::snapshot::Snapshot;
 
-/// The reason for a transfer, which decides what it does with settings and versions.
+/// The reason for a transfer, which decides how it handles settings and versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TransferPurpose {
     /// Existing directories keep their settings. Objects return as new versions, and no version is deleted.
@@ -67,7 +67,7 @@ pub(super) enum Treatment {
     Replace,
 }
 
-/// A transfer that changes the directory of `base` from the content of `from` to that of `to`.
+/// A transfer that changes the directory of `base` from the content of `from` to the content of `to`.
 #[derive(Clone)]
 pub(super) struct TransferPlan<'a> {
     pub(super) copier: ContentCopier<'a>,

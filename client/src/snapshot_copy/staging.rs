@@ -17,7 +17,7 @@ pub(super) struct StagingDirectory<'a> {
     parent: InodeId,
     pub(super) name: Name,
     inode: InodeId,
-    /// Distinguishes the names of this run from those of an interrupted one.
+    /// Distinguishes the names of this run from names left by an interrupted run.
     run_id: SnapshotId,
     next: AtomicU64,
 }

@@ -1,4 +1,5 @@
-//! The list of what a transfer copies of an inode. Copying, verification and the search for foreign changes all use it.
+//! The properties of an inode that a transfer copies. Copying, verification and the search for foreign changes all use
+//! it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -106,7 +107,8 @@ pub(super) async fn read_xattrs(client: &Client, attributes: &Attributes) -> Res
     Ok(xattrs)
 }
 
-/// Returns whether two states of one inode differ in what is copied, or `None` if the user may not read enough to know.
+/// Returns whether two states of one inode differ in a copied property, or `None` if the user may not read enough to
+/// know.
 pub(super) async fn differs(
     client: &Client,
     old: &InodeStatus,

@@ -163,7 +163,7 @@ impl Transfer<'_> {
         }
     }
 
-    /// Sets the attributes of a modified directory, or those of the directories of a replaced file.
+    /// Sets the attributes of a modified directory, or of the directories of a replaced file.
     async fn finish_directories(&self, old: ChangedEntry, new: ChangedEntry) -> Result<(), Error> {
         let plan = self.plan;
         let source = plan.copier.source;

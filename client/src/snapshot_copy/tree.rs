@@ -31,7 +31,7 @@ struct OpenDirectory<'a> {
     target: EntryCursor<'a>,
 }
 
-/// An entry of the source, and the matching one that the target already has.
+/// An entry of the source, and the matching entry of the target, if any.
 type EntryPair = (NamedStatus, Option<InodeStatus>);
 
 impl<'a> Transfer<'a> {
@@ -41,7 +41,7 @@ impl<'a> Transfer<'a> {
         self.finish_new_directory(&original, copy).await
     }
 
-    /// Makes the content of a directory of the target equal to that of a directory in a snapshot.
+    /// Makes a directory of the target match the content of a directory in a snapshot.
     #[boxed]
     pub(super) async fn copy_entries(&self, original: InodeId, copy: InodeId) -> Result<(), Error> {
         let mut stack = vec![self.open_directory(None, original, copy).await?];

@@ -1,4 +1,5 @@
-//! Finds the current versions in a tree, and turns those of the target into ordinary files where a transfer changes them.
+//! Finds the current versions in a tree, and turns the target's versions into ordinary files where a transfer changes
+//! them.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::Reason;

@@ -115,7 +115,7 @@ impl ColumnReader {
             has_damaged_chunks |= matches!(error, SourceError::Read(ReadError::Corrupt(_)));
             (failure.code, failure.reason) = (error.code(), format!("datanode {}: {error}", source.peer.address));
         }
-        // With damaged chunks, the block is readable up to the one that all sources lack.
+        // With damaged chunks, the block is readable up to the chunk that all sources lack.
         if has_damaged_chunks {
             let start = block.start + position(slice);
             failure.range = start..start + CHUNK as u64;

@@ -55,7 +55,7 @@ fn read_layout(wire: Option<&v1::StripeLayout>) -> Result<Arc<StripeLayout>, Lay
     StripeLayout::read(wire.ok_or(WireError { field: "Task.layout", problem: "is missing" })?).map(Arc::new)
 }
 
-/// Returns one or more targets for different parity blocks, of which the first is the one that identifies the task.
+/// Returns one or more targets for different parity blocks, of which the first identifies the task.
 fn read_targets(task: &v1::EncodeStripe, layout: &StripeLayout) -> Result<Vec<ParityTarget>, LayoutError> {
     let invalid = |problem| LayoutError::from(WireError { field: "EncodeStripe.targets", problem });
     let mut targets: Vec<ParityTarget> = Vec::new();

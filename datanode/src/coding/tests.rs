@@ -61,7 +61,7 @@ impl TestBlock {
         Self { id: StripeId::new(STRIPE).parity_block(index), length: PARITY_LENGTH }
     }
 
-    /// Returns the bytes of a member, which differ from those of the others.
+    /// Returns the bytes of a member, which differ from every other member's bytes.
     fn content(self) -> Vec<u8> {
         (0..self.length).map(|offset| (offset % 251) as u8 ^ self.id.number() as u8).collect()
     }

@@ -26,7 +26,7 @@ fn isal_encoder(library: &Library, code: ErasureCode) -> impl Fn(&[&[u8]], &mut 
     let m = code.parity();
     let mut matrix = vec![0; (k + m) * k];
     let mut tables = vec![0; 32 * k * m];
-    // SAFETY: the types and the sizes of the buffers are those of erasure_code.h.
+    // SAFETY: the types and the sizes of the buffers match erasure_code.h.
     let encode = unsafe {
         let generate = library.get::<GenerateMatrix>(b"gf_gen_cauchy1_matrix").expect("a symbol");
         let init = library.get::<InitTables>(b"ec_init_tables").expect("a symbol");

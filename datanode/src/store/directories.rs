@@ -129,7 +129,7 @@ impl FinalSubdirectory {
 }
 
 impl SyncGate {
-    /// Waits for a sync that starts after this call, either by running `sync` or by sharing that of another thread
+    /// Waits for a sync that starts after this call, either by running `sync` or by sharing another thread's sync
     /// (invariant 1).
     fn sync_or_join(&self, sync: impl FnOnce() -> Result<(), DirectorySyncError>) -> Result<(), DirectorySyncError> {
         let mut state = self.state.lock();

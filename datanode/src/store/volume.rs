@@ -430,7 +430,7 @@ fn work_reserve(total: u64) -> u64 {
     (total / 6).min(ByteSize::gib(1).get()).max(total / 1000)
 }
 
-/// Identifies a file system among those of all machines.
+/// Identifies a file system uniquely across all machines.
 fn disk_id(root: &Path) -> io::Result<u64> {
     let boot = u128::from_be_bytes(crate::boot::boot_id()?);
     Ok((boot >> 64) as u64 ^ boot as u64 ^ fs::metadata(root)?.dev())

@@ -169,7 +169,7 @@ async fn only_hedged_reads_are_refused_at_the_limit() {
     let settings = DatanodeSettings { max_decodes: 1, ..DatanodeSettings::default() };
     let mut stripe =
         Stripe::written(FakeNamenode::start().await, &[&[4096; 4], &[4096; 4]], 1, settings).await.encode().await;
-    // Member 0 needs a source that hangs, member 1 has a replica, member 2 has none, and that of member 3 fails.
+    // Member 0 needs a source that hangs, member 1 has a replica, member 2 has none, and the replica of member 3 fails.
     let listener = hang(&mut stripe.layout.data[1].blocks[0]).await;
     stripe.layout.data[0].blocks[2].sources.clear();
     stripe.layout.data[0].blocks[3].sources = vec![location(&stripe.nodes[1])];

@@ -48,7 +48,7 @@ async fn parity_blocks_end_with_the_writers_checksums() {
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_encoding_returns_the_same_result() {
     let mut stripe = written(SMALL).await;
-    // The checksums follow the order of the targets, not that of the parity blocks.
+    // The checksums follow the order of the targets, not the order of the parity blocks.
     let targets = [(1, 4), (0, 3)];
     let first = stripe.run_encode(&targets).await;
     let echo = v1::EncodeStripe { layout: None, targets: Vec::new(), ..stripe.encode_task(&targets) };

@@ -30,7 +30,7 @@ pub(crate) enum PeerIdentity {
     Process { pid: i32, start_time: u64 },
     /// All TCP clients with this address.
     Address(IpAddr),
-    /// All processes on a Unix socket that this process cannot see, such as those of another container.
+    /// All processes on a Unix socket that this process cannot see, such as processes in another container.
     Hidden,
 }
 

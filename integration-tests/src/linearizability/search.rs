@@ -1,5 +1,5 @@
 //! The search for a linearization, after Wing and Gong, and Lowe. At each return, every candidate order is extended
-//! with pending operations until it includes the one that returned. Equivalent orders are merged.
+//! with pending operations until it includes the operation that returned. Equivalent orders are merged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -43,8 +43,8 @@ impl CandidateOrder {
     }
 }
 
-/// A set of orders of which none dominates another. An order dominates one that differs only by including more unknown
-/// operations, because these may still take effect later, or never (invariant 2).
+/// A set of orders of which none dominates another. An order dominates another order that differs only by including
+/// more unknown operations, because these may still take effect later, or never (invariant 2).
 #[derive(Debug, Default)]
 struct CandidateOrders {
     minimal_sets: BTreeMap<(RegisterState, BTreeSet<usize>), Vec<BTreeSet<usize>>>,

@@ -9,7 +9,7 @@ impl ThrasherRng {
         Self(seed)
     }
 
-    /// Derives an independent generator, such as that of one worker.
+    /// Derives an independent generator, for example for one worker.
     pub fn child(&self, index: u64) -> Self {
         let mut child = Self(self.0 ^ index.wrapping_mul(0xd134_2543_de82_ef95));
         child.next();

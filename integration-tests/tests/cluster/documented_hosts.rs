@@ -30,7 +30,7 @@ const NEAR_EXPIRY: &str = r"printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\nser
 openssl ca -batch -notext -config ca.cnf -cert ca.pem -keyfile ca.key -md sha256 -outdir . -rand_serial \
   -startdate 20200101000000Z -days 20 -in nn1.csr -out nn1.pem";
 
-/// The hosts of a cluster and the operator's machine `client`, whose directory contains those of the hosts.
+/// The hosts of a cluster and the operator's machine `client`, whose directory contains the hosts' directories.
 struct DocumentedHosts {
     network: VirtualNetwork,
     directory: TempDir,

@@ -55,7 +55,7 @@ async fn create_orphan(cluster: &TestCluster, client: &Client) -> Result<PathBuf
     let replica = new_replica.context("dn1 has no new replica")?;
     let bytes = fs::read(&replica)?;
     client.delete(&path, false).await?;
-    // Wait for all deletions, including those of overwritten files, so that later counts are exact.
+    // Wait for all deletions, including the replicas of overwritten files, so that later counts are exact.
     until("only the replicas of /kept remain", async || Ok(replicas(cluster)? == COPIES && !replica.exists())).await?;
     fs::write(&replica, bytes)?;
     Ok(replica)

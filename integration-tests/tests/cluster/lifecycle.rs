@@ -12,7 +12,7 @@ use types::Path;
 
 const BUCKET: &str = "history";
 
-/// Returns the keys of all versions and delete markers, and those of all uploads.
+/// Returns the keys of all versions and delete markers, and the keys of all uploads.
 async fn keys(client: &Client) -> Result<[Vec<String>; 2]> {
     let objects = client.objects();
     let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();

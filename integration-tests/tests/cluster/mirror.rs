@@ -36,7 +36,7 @@ impl Sites {
         Ok(Self { primary, standby })
     }
 
-    /// Replaces the file names of the manual with those of the clusters.
+    /// Replaces the file names of the manual with the file names of the clusters.
     pub(crate) fn fill(&self, line: &str) -> String {
         let config = |cluster: &TestCluster| cluster.root().join("client.toml").display().to_string();
         line.replace("primary.toml", &config(&self.primary)).replace("standby.toml", &config(&self.standby))

@@ -76,7 +76,7 @@ impl StripeReplica {
     }
 }
 
-/// Returns the replicas of one stripe: those of each data column, and those of its parity blocks. The stripe must be
+/// Returns the replicas of one stripe, for each data column and for the parity blocks. The stripe must be
 /// settled.
 pub(crate) fn first_stripe(cluster: &TestCluster) -> Result<(Vec<Vec<StripeReplica>>, Vec<StripeReplica>)> {
     let lines = admin(cluster, &["fsck", "--blocks"])?;

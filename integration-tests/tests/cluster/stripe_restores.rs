@@ -76,7 +76,8 @@ async fn running_datanodes_and_clients_follow_a_second_restore() -> Result<()> {
     let (mut cluster, files) = coded_after_a_backup().await?;
     restore(&mut cluster)?;
     until_margin(&cluster, 2, 0).await?;
-    // Raise the term and index that the datanodes and a client have seen above those of a restored namenode.
+    // Raise the term and index that the datanodes and a client have seen above the term and index of a restored
+    // namenode.
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     until_margin(&cluster, 2, 0).await?;

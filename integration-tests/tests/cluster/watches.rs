@@ -29,7 +29,7 @@ async fn watch_survives_leader_crash() -> Result<()> {
         Event::Changed(Changed { inode: directory, names, attributes: true, content: false, children: vec![] })
     };
 
-    // A client is not notified of its own changes, so the first event is that of the other client.
+    // A client is not notified of its own changes, so the first event comes from the other client.
     reader.put(&Path::parse(b"/d/own")?, "own".into(), CreateOptions::default()).await?;
     writer.put(&Path::parse(b"/d/first")?, "first".into(), CreateOptions::default()).await?;
     assert_eq!(next(&watcher).await?, change_event("first"));

@@ -32,7 +32,7 @@ async fn check_full_quota(option: &str) -> Result<()> {
     fs::create_dir_all(quota_dir.join("below"))?;
     fs::write(quota_dir.join("full"), vec![1; MIB])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
-    // A shell checks the result of write(2), but not that of close(2).
+    // A shell checks the result of write(2), but not of close(2).
     let append = Command::new("bash").args(["-c", "echo more >>full"]).current_dir(&quota_dir).output()?;
     ensure!(!append.status.success(), "{append:?}");
     ensure!(String::from_utf8_lossy(&append.stderr).contains("Disk quota exceeded"), "{append:?}");

@@ -88,7 +88,7 @@ async fn check_views_agree(world: &OperatorState) -> Result<()> {
 pub(crate) async fn first_finding(world: &OperatorState, cause: &str, subject: &str) -> Result<Vec<String>> {
     settled(&format!("check 3: the first finding is {cause}, of {subject}"), async || {
         let findings = world.admin(&["doctor"])?;
-        // Notices of earlier episodes may remain, such as that of a datanode which was killed several times.
+        // Notices of earlier episodes may remain, such as the notice about a datanode that was killed several times.
         let is_relevant = |finding: &&Value| finding["severity"] != "notice" || finding["cause"] == cause;
         let first = items(&findings).iter().find(is_relevant).context("doctor finds nothing")?;
         ensure!(

@@ -35,7 +35,7 @@ impl Corruption {
         Self { root: cluster.root(), fsck, damage: DamageTracker::default(), stripes: Stripes::new(), rng }
     }
 
-    /// Runs the steps. Those that become due during a check share it.
+    /// Runs the steps. Steps that become due during a check share that check.
     pub(crate) fn run(mut self, run_state: &ThrasherState, steps: Vec<(Duration, FaultStep)>) -> Result<()> {
         let mut steps = steps.into_iter().peekable();
         let mut backoff = Duration::ZERO;

@@ -14,7 +14,7 @@ use types::Path;
 use crate::worker::{path, read_whole};
 use crate::world::ThrasherState;
 
-/// The number of snapshots that exist at a time, beside that of the mirror.
+/// The number of snapshots that exist at a time, excluding the mirror's snapshot.
 const KEPT: usize = 3;
 /// The interval between rounds, which leaves most of the CPU to the workers.
 const INTERVAL: Duration = Duration::from_secs(5);

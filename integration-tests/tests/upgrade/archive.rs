@@ -19,7 +19,7 @@ const SECOND: [&str; 3] = ["nn2", "dn2", "dn4"];
 
 const ACCESS_KEY: &str = "GOLDENROOTKEY";
 const SECRET_KEY: &str = "golden-secret-of-root-for-tests-only";
-/// The ports of the gateways, counted from that of the first namenode.
+/// The ports of the gateways, as offsets from the first namenode's port.
 const S3_OFFSET: u16 = 20;
 const HDFS_OFFSET: u16 = 21;
 

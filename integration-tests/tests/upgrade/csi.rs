@@ -1,4 +1,5 @@
-//! Kubernetes keeps the ids of volumes and snapshots, so the driver of each version must know those of the other.
+//! Kubernetes keeps the ids of volumes and snapshots, so the driver of each version must accept the other version's
+//! ids.
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Release, binary};

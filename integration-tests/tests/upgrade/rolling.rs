@@ -83,7 +83,7 @@ impl Upgrade<'_> {
                 self.cluster.install(name, self.program);
                 self.cluster.spawn(name)?;
             }
-            // The documented commands are those of this version, even for a rollback.
+            // The documented commands run with this version, even for a rollback.
             None => run_ok(self.cluster, binary(), command)?,
         }
         self.load.progress().await.with_context(|| format!("after: {command}"))

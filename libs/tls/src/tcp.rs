@@ -13,7 +13,7 @@ use crate::resolver;
 /// The delay before the next address is tried in parallel (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to `HOST:PORT`. Its addresses are raced, so that one that drops packets does not block the others.
+/// Connects to `HOST:PORT`. Its addresses are raced, so that an address that drops packets does not block the others.
 pub async fn connect(address: &str) -> io::Result<TcpStream> {
     connect_to_any(resolver::resolve(address).await?).await
 }

@@ -168,8 +168,8 @@ impl Setup {
 /// The position at which a write continues after its pipeline has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Resume {
-    /// The generation under which the last byte was acknowledged. Replicas of this one, or of one that was tried since,
-    /// hold every acknowledged byte; older ones do not.
+    /// The generation under which the last byte was acknowledged. Replicas of this generation, or of a generation that
+    /// was tried since, hold every acknowledged byte; older ones do not.
     #[n(0)]
     pub from_generation: GenStamp,
     /// The acknowledged length. The bytes before it are kept, and later ones are discarded.

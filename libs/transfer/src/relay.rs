@@ -101,7 +101,8 @@ pub struct RelayMachine {
     downstream_store_times: Vec<u32>,
     /// The number of downstream hops.
     downstream: usize,
-    /// The latency of the latest downstream acknowledgement, which bounds that of every downstream disk for those packets.
+    /// The latency of the latest downstream acknowledgement, which bounds the latency of every downstream disk for
+    /// those packets.
     downstream_latency: Duration,
 }
 

@@ -113,8 +113,8 @@ impl DatanodeRegistry {
         Some(space::coded(&spaces.collect::<Vec<_>>(), code))
     }
 
-    /// Places a block on healthy datanodes. If there are too few, falls back to those whose liveness is no worse than
-    /// `worst`.
+    /// Places a block on healthy datanodes. If there are too few, falls back to datanodes whose liveness is no worse
+    /// than `worst`.
     fn place(&self, request: &PlacementRequest<'_>, worst: Liveness) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
         self.place_for(Purpose::Protection, request, worst)
     }
@@ -159,7 +159,7 @@ impl DatanodeRegistry {
     }
 }
 
-/// Returns the volumes in service. Those of a datanode that has not reported yet are suspect, and have no space.
+/// Returns the volumes in service. The volumes of a datanode that has not reported yet are suspect, and have no space.
 fn serving_volumes(facts: &ClusterFacts, worst: Liveness) -> impl Iterator<Item = &Candidate> {
     facts.members.values().filter(move |member| is_serving(member, facts, worst)).map(|member| &member.candidate)
 }

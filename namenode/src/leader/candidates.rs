@@ -1,6 +1,6 @@
 //! The files and blocks that compaction and coding examine between their passes over the whole state.
 //!
-//! The queues are hints: the full passes find the candidates that did not fit, and those of an earlier leader.
+//! The queues are hints: the full passes find the candidates that did not fit, or that an earlier leader had queued.
 
 use std::collections::BTreeSet;
 

@@ -59,7 +59,7 @@ pub(crate) struct PendingDeletions {
     pub(crate) until: Option<Timestamp>,
     /// The bytes in parts of incomplete uploads.
     pub(crate) uploads: u64,
-    /// The difference between the space of the coded files in the trash and that of their replicas.
+    /// The difference between the space of the coded files in the trash and the space of their replicas.
     pub(crate) trash_correction: i64,
 }
 
@@ -70,7 +70,7 @@ pub(crate) struct DueRanges {
     pub(crate) until: Timestamp,
     /// Due times after this one stem from a longer period that no longer applies, and also count as reached.
     pub(crate) beyond: Option<Timestamp>,
-    /// Later times are those of retained replicas, to which `beyond` does not apply.
+    /// Due times after this one belong to retained replicas, to which `beyond` does not apply.
     retained_from: Timestamp,
     /// The latest removal time of the retained replicas that may be deleted.
     released: Timestamp,
@@ -248,7 +248,7 @@ impl PendingDeletions {
 }
 
 /// Returns the current time for deciding what is due. It is not before any removal in the state, even if the local
-/// clock is behind that of an earlier leader.
+/// clock is behind an earlier leader's clock.
 pub(crate) fn time(state: &impl View) -> Result<Timestamp, ViewError> {
     Ok(query::time(state)?.max(wall_clock()))
 }

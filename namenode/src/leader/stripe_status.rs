@@ -29,7 +29,7 @@ impl BlockTotal {
         self.bytes += bytes;
     }
 
-    /// Removes at most `part`, and returns what was removed.
+    /// Removes at most `part`, and returns the removed amount.
     fn take(&mut self, part: Self) -> Self {
         let taken = Self { blocks: part.blocks.min(self.blocks), bytes: part.bytes.min(self.bytes) };
         *self = Self { blocks: self.blocks - taken.blocks, bytes: self.bytes - taken.bytes };

@@ -100,7 +100,7 @@ impl StreamTestClient {
         self.update(0, kind).await
     }
 
-    /// Reads on behalf of another user than that of the stream.
+    /// Reads on behalf of a user other than the stream's principal.
     pub(crate) async fn read_as(&mut self, principal: v1::Principal, kind: Kind) -> ReplyResult {
         self.tag += 1;
         let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind), relay: None };

@@ -6,7 +6,7 @@ use crate::model::{AuditSubject, AuditedOperation, Outcome, Reply, Rows, UploadN
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, upload};
 
-/// Gives up an upload: its parts are removed. Succeeds again for one that was aborted recently.
+/// Gives up an upload: its parts are removed. Succeeds again for an upload that was aborted recently.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AbortUpload {
     #[n(0)]

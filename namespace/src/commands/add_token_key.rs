@@ -13,7 +13,7 @@ pub struct AddTokenKey {
     pub secret: Secret,
     #[n(1)]
     pub after: u32,
-    /// The cutoff for old keys: those that have not signed anything since this time are removed.
+    /// The cutoff for old keys. Keys that have not signed anything since this time are removed.
     #[n(2)]
     pub unused_since: Timestamp,
 }

@@ -65,7 +65,7 @@ impl Delegate {
         } else if row.inode == InodeId::ROOT {
             "all clients need the root"
         } else if !txn.caller.owns(row) || txn.caller.check_all(row, Permissions::ALL.bits(), String::new).is_err() {
-            // A holder can block other clients, so only the owner qualifies, who could lock them out anyway.
+            // A holder can block other clients, so only the owner qualifies: the owner could lock them out anyway.
             "only its owner gets it, with all rights"
         } else if row.default_acl.is_some() {
             "it has a default access control list"

@@ -6,8 +6,8 @@ use crate::model::{AuditedOperation, Effect, Outcome, Reply, View};
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
-/// Removes a replica from the row of a restored block, because it was deleted after the backup. That is no fault of its disk, so no
-/// incident is recorded. Issued by the leader.
+/// Removes a replica from the row of a restored block, because it was deleted after the backup. Its disk is not at
+/// fault, so no incident is recorded. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ForgetReplica {
     #[n(0)]

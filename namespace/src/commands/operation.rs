@@ -5,7 +5,7 @@ use types::ClusterLevel;
 use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 
-/// A command of the state machine. Its fields are what the log stores.
+/// A command of the state machine. The log stores its fields.
 pub(crate) trait Operation {
     /// Returns the lowest cluster level at which the fields that are set may be logged. Commands with fields that were
     /// added later must override it, because members at a lower level would ignore those fields and diverge.

@@ -8,7 +8,7 @@ use crate::rules::versions::import::{BucketDirectory, TransferredKey};
 
 /// Deletes a noncurrent version or a marker for a mirror, without making another one current. Requires the owner of the bucket.
 ///
-/// It overrides what that owner can lift: a legal hold, and a retention in governance mode.
+/// It overrides the protections that this owner can lift: a legal hold, and a retention in governance mode.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PurgeVersion {
     /// The directory of the bucket.

@@ -9,7 +9,7 @@ use crate::model::inode::InodeKind;
 pub(crate) struct GarbageRow {
     #[n(0)]
     pub(crate) kind: InodeKind,
-    /// Whether the file never had a name. It cannot be restored and may be what fills a disk, so its replicas get no
+    /// Whether the file never had a name. It cannot be restored and may be filling a disk, so its replicas get no
     /// grace period.
     #[n(1)]
     #[cbor(default)]

@@ -7,7 +7,7 @@ use crate::model::key;
 use crate::model::rows::Rows;
 use crate::model::view::{View, ViewError};
 
-/// Incidents of one kind that are kept. The one that has been quiet longest makes room.
+/// Incidents of one kind that are kept. The incident with the oldest last event is evicted.
 const MAX_OF_KIND: usize = 32;
 /// The bytes that are kept of a subject or a detail.
 const MAX_TEXT: usize = 512;

@@ -110,7 +110,7 @@ pub enum PublishedContent {
         layout: FileLayout,
         #[n(2)]
         source: SourceObjectRef,
-        /// Replaces the class of the layout, and that of the shared blocks. Needs level 3.
+        /// Replaces the class of the layout and of the shared blocks. Needs level 3.
         #[n(3)]
         class: Option<ClassId>,
     },

@@ -74,7 +74,7 @@ pub struct Quota {
 /// The totals of the whole namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Totals {
-    /// The number of blocks, including those of removed files that are not freed yet.
+    /// The number of blocks, including the blocks of removed files that are not freed yet.
     #[n(0)]
     pub blocks: u64,
     #[n(1)]

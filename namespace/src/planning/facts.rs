@@ -162,7 +162,7 @@ impl ClusterFacts {
         self.members.get(&location.storage).filter(|volume| volume.liveness != Liveness::Dead)
     }
 
-    /// Returns the volume of a replica that counts toward replication: one that is live and in service, or in
+    /// Returns the volume of a replica that counts toward replication. Such a volume is live and in service, or in
     /// maintenance.
     pub(super) fn counted(&self, location: &BlockLocation) -> Option<&VolumeFacts> {
         let is_counted = |volume: &&VolumeFacts| match self.availability(*location) {

@@ -1,7 +1,7 @@
 //! Draws volumes at random, in a time that hardly depends on their number.
 //!
-//! The weights are those of the exact search in module `placement`. Drawing until a volume is acceptable therefore has the same
-//! distribution as ranking all acceptable volumes.
+//! The weights are the same as in the exact search in module `placement`. Drawing until a volume is acceptable
+//! therefore has the same distribution as ranking all acceptable volumes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -270,7 +270,7 @@ fn locate_extents(
     }
     let mut extents = Vec::new();
     let mut decoders = BTreeMap::new();
-    // Two more than the limit: the extent before the range, and the one that shows where the result ends.
+    // Two more than the limit: the extent before the range, and the extent that shows where the result ends.
     let page_size = limit.saturating_add(2).min(EXTENT_PAGE);
     loop {
         let page = view.page(&range, page_size)?;

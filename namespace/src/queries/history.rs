@@ -27,7 +27,7 @@ pub enum HistorySelection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryItem {
     pub key: Vec<u8>,
-    /// The lock is that of the present.
+    /// The version, with its current lock.
     pub version: FileVersion,
     pub state: HistoryState,
 }
@@ -40,7 +40,7 @@ pub enum HistoryState {
         since: Timestamp,
         uid: u32,
     },
-    /// The attributes are those of the present inode.
+    /// A noncurrent version, with the current attributes of its inode.
     Noncurrent {
         since: Timestamp,
         attributes: Box<Attributes>,

@@ -29,7 +29,7 @@ pub fn volume_bytes(view: &impl View) -> Result<Option<BTreeMap<StorageId, u64>>
         .map(Some)
 }
 
-/// A position in all blocks, or in those of some volumes. Each page may be read from another state.
+/// A position in all blocks, or in the blocks of some volumes. Each page may be read from another state.
 ///
 /// It returns a block or a stripe once, even if several of the volumes hold it. One whose replicas change meanwhile may be returned twice,
 /// or missed if it gains a replica behind the cursor.

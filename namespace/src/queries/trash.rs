@@ -65,8 +65,8 @@ pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
     })
 }
 
-/// Returns what must be added to [`trash_usage`], which counts a coded file with its replicas, to count it with its share of the parity.
-/// It reads at most `limit` entries and extents.
+/// Returns the correction to add to [`trash_usage`], which counts a coded file with its replicas, to count it with its
+/// share of the parity. It reads at most `limit` entries and extents.
 pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64, ViewError> {
     let mut correction = 0;
     let mut directories = Vec::from_iter(trash::root(view)?);

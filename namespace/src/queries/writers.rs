@@ -48,7 +48,7 @@ pub fn stat_with_writers(
     Ok(Attributes { writing, ..files::attributes(view, &row)? })
 }
 
-/// Returns whether a session is that of a named writer.
+/// Returns whether a session belongs to a named writer.
 pub fn is_named_writer(view: &impl View, session: SessionId) -> Result<bool, ViewError> {
     Ok(view.session(session)?.is_some_and(|row| row.writer.is_some()))
 }

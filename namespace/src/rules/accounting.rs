@@ -38,8 +38,8 @@ impl EntryCountChange {
     }
 }
 
-/// Applies a change inside `directory` to its usage and that of all its ancestors. In a removed subtree, it stops at
-/// the top of that subtree.
+/// Applies a change inside `directory` to its usage and the usage of all its ancestors. In a removed subtree, it stops
+/// at the top of that subtree.
 pub(crate) fn account<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,

@@ -2,7 +2,7 @@
 //!
 //! 1. A list that is equivalent to a mode is not stored. If a list is stored, the mode mirrors it.
 //! 2. The first matching class decides: the owner, a named user, the groups, others. One group entry must grant all
-//!    requested permissions. The mask limits all entries except those of the owner and others.
+//!    requested permissions. The mask limits all entries except the entries of the owner and others.
 //! 3. A new inode in a directory with a default list inherits that list, limited by the requested mode but not by the
 //!    umask. A new directory also inherits it as its default list.
 

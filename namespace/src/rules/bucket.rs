@@ -332,8 +332,8 @@ pub(crate) fn set_implicit<V: View>(
     Ok(())
 }
 
-/// Removes empty implicit directories from `directory` up to, but excluding, `root`. Stops at the first one that the
-/// caller may not remove.
+/// Removes empty implicit directories from `directory` up to, but excluding, `root`. Stops at the first directory that
+/// the caller may not remove.
 pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, root: InodeId, directory: InodeId) -> Outcome<()> {
     let mut current = directory;
     while current != root {

@@ -3,7 +3,8 @@
 //! 1. A block gets the class of the file that it is written into.
 //! 2. Sharing or moving a block leaves its class. An explicit change of a file's class also applies to its shared blocks;
 //!    otherwise one snapshot would pin the class.
-//! 3. A block has a commit time if it was committed at a level with classes. A joined block has that of its youngest source.
+//! 3. A block has a commit time if it was committed at a level with classes. A joined block has the commit time of its
+//!    youngest source.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,7 @@ pub(crate) fn mark_committed<V: View>(txn: &Transaction<'_, V>, row: &mut BlockR
     row.committed_at = (txn.level() >= class::SINCE).then_some(txn.now);
 }
 
-/// Returns the latest commit time of those of the blocks that exist.
+/// Returns the latest commit time of the blocks, ignoring missing blocks.
 pub fn latest_commit(
     view: &impl View,
     blocks: impl IntoIterator<Item = BlockId>,

@@ -88,7 +88,8 @@ fn is_same_version(old: &InodeRow, new: &InodeRow) -> bool {
     replication(new) >= replication(old) && essence(old) == essence(new)
 }
 
-/// Refuses to remove a directory that has snapshots or versioning, or contains one that has. The error names one of them.
+/// Refuses to remove a directory that has snapshots or versioning, or contains such a directory. The error names one of
+/// them.
 pub(crate) fn check_removal(view: &impl View, place: &PathRef, top: InodeId) -> Outcome<()> {
     if view.directory(top)?.is_none_or(|row| row.protection().guarded == 0) {
         return Ok(());

@@ -19,11 +19,11 @@ pub(crate) struct SourceObject {
     pub(crate) row: InodeRow,
     /// The extents of the range to copy; none if the content is inline.
     pub(crate) extents: Vec<(u64, ExtentRow)>,
-    /// Empty unless the content is still the one that was uploaded in these parts.
+    /// Empty unless the content is unchanged since it was uploaded in these parts.
     pub(crate) part_list: Vec<u8>,
 }
 
-/// Returns a range of an object, if the object is still the one that the caller has seen and none of it is being written.
+/// Returns a range of an object, if the object is unchanged since the caller saw it and none of it is being written.
 pub(crate) fn of_object<V: View>(
     txn: &Transaction<'_, V>,
     source: &SourceObjectRef,

@@ -19,11 +19,11 @@ pub(crate) struct Transaction<'a, V> {
     /// The state, including the writes of this transaction.
     pub(crate) rows: Overlay<'a, V>,
     pub(crate) system: SystemRow,
-    /// The time of the command, never before that of an earlier one (invariant 8).
+    /// The time of the command, never before the time of an earlier command (invariant 8).
     pub(crate) now: Timestamp,
     /// The requesting session, if a client sent the command.
     pub(crate) session: Option<SessionId>,
-    /// The session that has sent the command, if `session` is that of a named writer.
+    /// The session that has sent the command, if `session` belongs to a named writer.
     pub(crate) gateway: Option<SessionId>,
     /// The caller whose permissions apply.
     pub(crate) caller: AccessContext<'a>,

@@ -3,7 +3,7 @@
 //! 1. The current version of a key is the file at its path. A file that another interface wrote is the null version.
 //! 2. A noncurrent version is an entry of the bucket's directory under a name that no path reaches, so it counts in quotas.
 //!    It has a row under its key, as delete markers do. Newer versions have greater ids.
-//!    From level 4 on, ids follow the clock, so that those of two clusters neither collide nor sort wrongly.
+//!    From level 4 on, ids follow the clock, so that the ids of two clusters neither collide nor sort wrongly.
 //! 3. A key has at most one null version. An older one shows its id while a file of another interface is current.
 //! 4. A version belongs to the nearest directory with versioning above it, and only that bucket changes it.
 
@@ -155,7 +155,7 @@ fn describe(view: &impl View, row: &InodeRow, id: VersionId, is_latest: bool) ->
     Ok(ObjectVersion { id, is_marker: false, is_latest, lock, modified, uid: row.uid })
 }
 
-/// Refuses everybody but the owner of a bucket and the superuser.
+/// Checks that the caller is the owner of a bucket or the superuser.
 pub(crate) fn check_bucket_owner(
     view: &impl View,
     caller: AccessContext<'_>,
@@ -166,7 +166,8 @@ pub(crate) fn check_bucket_owner(
     Ok(caller.check_owner(&directory, || format!("bucket {name}"))?)
 }
 
-/// Refuses a noncurrent version to everybody but its owner and the bucket's, since the directories that protected it may be gone.
+/// Restricts a noncurrent version to its owner and the bucket's owner, since the directories that protected it may be
+/// gone.
 pub(crate) fn check_access(
     view: &impl View,
     caller: AccessContext<'_>,

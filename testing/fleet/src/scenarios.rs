@@ -133,7 +133,7 @@ impl Fleet {
         }
         let pauses = copies.windows(2).map(|pair| pair[1].0 - pair[0].0.max(released));
         self.record("copies: longest pause in seconds", pauses.max().unwrap_or_default().as_secs_f64());
-        // Measure priority inversions: the share of pairs in which another copy was ordered before that of a last
+        // Measure priority inversions: the share of pairs in which another copy was ordered before the copy of a last
         // replica.
         let mut others = 0;
         let mut inversions = 0;

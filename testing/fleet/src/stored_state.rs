@@ -108,7 +108,7 @@ fn place(table: &ReplicaTable, random: &mut impl RngCore) -> [usize; REPLICAS] {
     nodes.map(|node| node * table.volumes_per_node + draw(table.volumes_per_node))
 }
 
-/// Returns options that write files like those of a namenode.
+/// Returns options that write files as a namenode does.
 fn options() -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_bloom_filter(10.0, false);

@@ -68,7 +68,7 @@ pub(crate) struct FleetActivity {
     pub(crate) heartbeats: Vec<Duration>,
 }
 
-/// Returns the id of a volume. Like real ids, those of one datanode are far apart.
+/// Returns the id of a volume. Like real ids, the ids of one datanode are far apart.
 pub(crate) fn storage_of(volume: usize) -> Vec<u8> {
     [(volume as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1 << 32, volume as u64].map(u64::to_be_bytes).concat()
 }

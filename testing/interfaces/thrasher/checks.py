@@ -76,7 +76,7 @@ def check_equal_trees(actual: Tree, expected: Tree, prefix: str = "") -> None:
 
 
 def check_confined(before: Tree, after: Tree, paths: Iterable[str], scope: tuple[str, ...]) -> None:
-    """Checks that those of the paths that have changed lie in the scope, or are new directories."""
+    """Checks that the changed paths lie in the scope, or are new directories."""
     for path in paths:
         is_parent = path not in before and is_directory(after, path)
         if before.get(path) != after.get(path) and not is_parent and not any(is_within(path, directory) for directory in scope):
@@ -84,7 +84,7 @@ def check_confined(before: Tree, after: Tree, paths: Iterable[str], scope: tuple
 
 
 def check_survivors(after: Tree, survivors: dict[str, bytes], growing: set[str]) -> None:
-    """Checks that the content of these files exists under some name. That of a growing file may have more bytes at its end."""
+    """Checks that the content of these files exists under some name. A growing file may have more bytes at its end."""
     contents = {entry.content for entry in after.values() if entry.content is not None}
     for path, content in survivors.items():
         if content not in contents and not (path in growing and any(other.startswith(content) for other in contents)):

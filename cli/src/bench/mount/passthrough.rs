@@ -19,7 +19,7 @@ use fuser::{
 };
 use nonpoison::Mutex;
 
-/// The lifetime of cached entries and attributes, equal to that of a mount of the cluster.
+/// The lifetime of cached entries and attributes. A mount of the cluster uses the same value.
 const CACHE_TTL: Duration = Duration::from_secs(60);
 const MAX_IO: u32 = 1 << 20;
 const MAX_BACKGROUND: u16 = 256;

@@ -208,8 +208,8 @@ impl Assessment {
         findings.push(out_of_service.iter().fold(finding, recommission).caused_by(causes));
     }
 
-    /// Reports refused hosts that have no registered datanode, such as one that joined after the backup from which the
-    /// cluster was restored.
+    /// Reports refused hosts that have no registered datanode, such as a host that joined after the backup from which
+    /// the cluster was restored.
     pub(super) fn check_refused_hosts(&self, findings: &mut Vec<HealthFinding>) {
         let is_reported =
             |reason: &String| self.absences.values().any(|absence| *absence == Absence::Refused(reason.clone()));

@@ -94,7 +94,7 @@ impl Assessment {
                 "check its disk; it cannot be the leader until then",
             ));
         }
-        // A removed namenode may still run, and so may one that is not added yet.
+        // A removed namenode may still run, and so may a namenode that is not added yet.
         let leader =
             self.facts.leader().filter(|leader| leader.members.iter().any(|other| other.node == member.node))?;
         let is_silent = self.namenodes.values().any(|details| details.silent_members.contains(&member.node));

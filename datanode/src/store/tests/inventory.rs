@@ -45,7 +45,7 @@ fn digests_of(inodes: &[u64]) -> Vec<Digest> {
     digests
 }
 
-/// The incremental digests must equal those of a recount, also after a restart.
+/// The incremental digests must match a recount, also after a restart.
 #[test]
 fn digests_cover_exactly_the_complete_replicas() {
     let fixture = with_replicas(&[1, 300, 70_000]);

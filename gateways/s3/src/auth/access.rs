@@ -4,7 +4,7 @@
 //!    itself.
 //! 2. An anonymous request runs only if a policy or an ACL allows it.
 //! 3. A request that a policy or an ACL allows runs with the permissions of the bucket's owner. Any other request runs
-//!    with those of its signer.
+//!    with the permissions of its signer.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};

@@ -211,7 +211,7 @@ fn check_lengths(lengths: &[u64], declared_size: Option<i64>) -> S3Result<()> {
     Ok(())
 }
 
-/// Combines the checksums of the parts, using the algorithm of the upload or else that of the parts. Returns `None` if
+/// Combines the checksums of the parts, using the algorithm of the upload or else of the parts. Returns `None` if
 /// a part has no checksum of that algorithm.
 fn combine_checksums(metadata: &UploadMetadata, selected: &[SelectedPart]) -> Option<Checksum> {
     let checksums: Option<Vec<_>> =

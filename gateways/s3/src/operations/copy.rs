@@ -231,7 +231,7 @@ fn replaces_metadata(directive: Option<&MetadataDirective>) -> S3Result<bool> {
     }
 }
 
-/// Returns the tags of the copy: those of the source, or those of the request if the directive is `REPLACE`.
+/// Returns the tags of the copy: the source's tags, or the request's tags if the directive is `REPLACE`.
 fn tags(input: &CopyObjectInput, source_info: &Found) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
     match input.tagging_directive.as_ref().map(TaggingDirective::as_str) {
         None | Some(TaggingDirective::COPY) if source_info.tags.is_empty() => Ok(Vec::new()),

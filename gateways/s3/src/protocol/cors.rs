@@ -10,7 +10,7 @@ use s3s::dto::{CORSConfiguration, CORSRule};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 const VERSION: u8 = 1;
-/// The maximum number of rules. This and the following limits are those of S3.
+/// The maximum number of rules. This and the following limits match S3.
 const MAX_RULES: usize = 100;
 const MAX_ID_LEN: usize = 255;
 const MAX_ENCODED_SIZE: usize = 64 << 10;

@@ -35,7 +35,7 @@ macro_rules! reasons {
                 match self { $(Self::$name => Code::$code,)* }
             }
 
-            /// Returns the errno that replaces that of the code.
+            /// Returns the errno that replaces the code's default errno.
             pub(super) const fn own_errno(self) -> Option<i32> {
                 match self {
                     $($(Self::$name => Some(libc::$errno),)?)*

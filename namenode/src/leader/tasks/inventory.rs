@@ -82,7 +82,7 @@ pub(super) struct InventoryComparison {
 struct DifferingBucket {
     /// The estimated number of replicas that the state lists in the bucket.
     replicas: u64,
-    /// The digest of the disk minus that of the state, if they were compared.
+    /// The digest of the disk minus the digest of the state, if they were compared.
     difference: Option<Digest>,
 }
 

@@ -66,7 +66,7 @@ macro_rules! refusals {
     };
 }
 
-/// Names rows, so that `merge_subjects` can put them into one enum with those of other files.
+/// Names rows, so that `merge_subjects` can put them into one enum with the rows of other files.
 macro_rules! subject {
     // A macro that defines a macro cannot write the `$` of its repetitions, and takes it as an argument.
     (($d:tt) $name:ident $($rows:tt)+) => {

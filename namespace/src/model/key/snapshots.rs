@@ -37,7 +37,7 @@ pub(crate) fn holders(inode: InodeId) -> Vec<u8> {
     number(b'#', inode.get())
 }
 
-/// No name contains a zero, so preserved rows are in the order of their keys, and those of one key in that of the snapshots.
+/// No name contains a zero, so preserved rows sort by key, and then by snapshot.
 pub(crate) fn preserved(directory: InodeId, key: &[u8], snapshot: SnapshotId) -> Vec<u8> {
     tagged(b'O', &[&directory.get().to_be_bytes(), key, &[0], &snapshot.get().to_be_bytes()])
 }

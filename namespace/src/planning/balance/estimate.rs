@@ -48,7 +48,8 @@ fn totals(volumes: &[Contribution]) -> (u64, u64) {
     (volumes.iter().map(|volume| volume.least).sum(), volumes.iter().map(|volume| volume.most).sum())
 }
 
-/// Divides bytes in proportion to what the volumes must contribute, and any more in proportion to what they may.
+/// Divides bytes in proportion to the volumes' required contributions, and the excess in proportion to their optional
+/// contributions.
 fn divide(volumes: &[Contribution], bytes: u64) -> impl Iterator<Item = (StorageId, u64)> {
     let (least, most) = totals(volumes);
     let share =

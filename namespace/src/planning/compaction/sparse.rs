@@ -52,7 +52,7 @@ impl SparsePlanner {
 }
 
 impl ExtentRun {
-    /// Shortens the run to what one block of a file holds, and returns the rest.
+    /// Shortens the run to the block size of its file, and returns the rest.
     pub fn split_off(&mut self, block_size: ByteSize) -> Option<Self> {
         let mut room = block_size.min(MAX_RUN_BYTES).get();
         let first_excess = self.pieces.iter().position(|piece| {

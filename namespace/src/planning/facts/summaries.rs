@@ -32,7 +32,7 @@ pub struct VolumeSummaries {
 pub(in crate::planning) struct RackCensus {
     /// Hosts that stay in the cluster, whether or not they are running.
     pub(in crate::planning) staying: BTreeMap<String, usize>,
-    /// Those of them whose replicas count.
+    /// The hosts of `staying` whose replicas count.
     pub(in crate::planning) counted: BTreeMap<String, usize>,
 }
 

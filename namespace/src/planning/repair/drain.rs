@@ -71,7 +71,7 @@ impl DrainTally {
 /// The maximum number of blocking blocks that are listed for each draining datanode.
 pub const MAX_LISTED_BLOCKERS: usize = 20;
 
-/// A block that delays a drain. Those that need an operator sort first.
+/// A block that delays a drain. Blocks that need an operator sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DrainBlocker {
     pub reason: Reverse<DrainReason>,

@@ -1,5 +1,5 @@
-//! Flap damping for datanodes. One that repeatedly disconnects and returns is held down: it gets new replicas only if
-//! there is no other target.
+//! Flap damping for datanodes. A datanode that repeatedly disconnects and returns is held down: it gets new replicas
+//! only if there is no other target.
 //!
 //! 1. A single return is a normal restart, and causes no hold.
 //! 2. The hold time grows with the number of returns in the last hour, up to a limit.

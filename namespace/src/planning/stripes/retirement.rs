@@ -37,8 +37,8 @@ pub enum RetirementReason {
     WiderCode,
 }
 
-/// Returns one goal for each class and rack policy of the live members: that of the youngest. The members of a class thus change their stage together,
-/// rather than retiring the stripe one after the other.
+/// Returns one goal for each class and rack policy of the live members: the goal of the youngest member. The members of
+/// a class thus change their stage together, rather than retiring the stripe one after the other.
 fn goals(stripe: &Stripe, facts: &ClusterFacts) -> Vec<StorageGoal> {
     let mut youngest: BTreeMap<(Option<ClassId>, usize), &BlockRow> = BTreeMap::new();
     for (_, row) in stripe.live_members() {

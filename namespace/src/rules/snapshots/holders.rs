@@ -1,9 +1,9 @@
 //! Finds the snapshots that may contain an inode, its *holders*.
 //!
-//! The holders of an inode are those in its own row, and those of the directories above each of its names. When an inode loses a
-//! parent, its holders are written into its own row. So if a snapshot contains an inode, either the inode still has the parent that it
-//! had then, or its row names that snapshot or a newer one. By induction from the snapshot's directory, no holder is too old. One that
-//! is too new only costs rows.
+//! The holders of an inode are recorded in its own row, or inherited from the directories above each of its names. When
+//! an inode loses a parent, its holders are written into its own row. So if a snapshot contains an inode, either the
+//! inode still has the parent that it had then, or its row names that snapshot or a newer one. By induction from the
+//! snapshot's directory, no holder is too old. A holder that is too new only costs rows.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,10 @@ use crate::model::key::KeyRange;
 use crate::model::{EntryRef, HoldersRow, Rows, SnapshotRow, View, ViewError, codec, key};
 use crate::rules::transaction::Transaction;
 
-/// For each directory with snapshots, the newest one that may contain an inode.
+/// For each directory with snapshots, the newest snapshot that may contain an inode.
 pub(crate) type Holders = BTreeMap<InodeId, SnapshotId>;
 
-/// Computes holders in one state, and caches those of directories.
+/// Computes holders in one state, and caches them for directories.
 pub(crate) struct HolderIndex<'a, V> {
     view: &'a V,
     /// No snapshot contains an inode with this number or a greater one.

@@ -18,7 +18,7 @@ const LARGEST_PAGE: usize = 1024;
 /// The id under which [`Past`] reads the present.
 pub(crate) const PRESENT: SnapshotId = SnapshotId::new(u64::MAX);
 
-/// The rows of one snapshot. Rows that do not describe the tree, such as blocks, are those of the present.
+/// The rows of one snapshot. Rows that do not describe the tree, such as blocks, come from the current state.
 pub(crate) struct Past<'a, V> {
     view: &'a V,
     pub(crate) directory: InodeId,

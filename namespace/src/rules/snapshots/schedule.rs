@@ -19,7 +19,7 @@ pub(crate) fn run<V: View>(
     let next = (txn.now.nanos() / every_nanos + 1).saturating_mul(every_nanos);
     directory.settings.schedules[index].next = Timestamp::from_nanos(next.min(i64::MAX as u64));
     let schedule = directory.settings.schedules[index];
-    // The schedule of an owner must not remove what an earlier schedule of the superuser has taken.
+    // The schedule of an owner must not remove snapshots that an earlier schedule of the superuser has taken.
     let is_own = |row: &SnapshotRow| {
         row.snapshot.every_nanos == Some(every_nanos) && (schedule.by_superuser || !row.snapshot.is_protected)
     };

@@ -18,7 +18,7 @@ use crate::rules::{resolve, snapshots};
 
 /// The name of the snapshot's directory in the artificial root.
 const TOP_NAME: &[u8] = types::SNAPSHOT_DIRECTORY.as_bytes();
-/// The artificial root lets everybody through and lists nothing.
+/// The artificial root can be traversed by all users, but not listed.
 const ROOT_OWNERSHIP: OwnerAndMode = OwnerAndMode { uid: 0, gid: 0, mode: 0o111, umask: None };
 /// The rights to list a directory with the attributes of its entries.
 const LIST: u32 = Right::Read.bit() | Right::Search.bit();

@@ -207,8 +207,8 @@ impl<V: View> VersionMerge<'_, V> {
         if let Some(bound) = bound {
             range = range.after(key::version(self.bucket, &all.key, bound));
         }
-        // 3. If newer versions were deleted since the last page, one that was not listed yet may have become current.
-        //    It has no history row any more, and it is newer than all that do, so it is added before them.
+        // 3. If newer versions were deleted since the last page, a version that was not listed yet may have become
+        //    current. It has no history row any more, and it is newer than all that do, so it is added before them.
         let latest = all.latest(self.view)?;
         if let Some(promoted) = latest.as_ref().filter(|latest| latest.history.is_none())
             && own_id(promoted).is_some_and(|id| bound.is_none_or(|bound| id < bound))

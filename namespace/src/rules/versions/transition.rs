@@ -14,7 +14,7 @@ use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{KeyVersions, StoredVersion};
 
-/// A file whose class differs from the one that the rules request.
+/// A file whose class differs from the class that the rules request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct DueTransition {
     inode: InodeId,

@@ -1,4 +1,4 @@
-//! Public keys of nodes, users and invitations. The invariants are those of module `identity`.
+//! Public keys of nodes, users and invitations. Module `identity` lists the invariants.
 
 use types::{ClusterLevel, NodeId, Timestamp};
 

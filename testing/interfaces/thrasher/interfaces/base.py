@@ -45,7 +45,7 @@ class Dialect:
     protects_writers: bool = True
     # The errors of known faults in a released client, which cannot be fixed. They end a trial.
     faulty_errors: tuple[int, ...] = ()
-    # The umask that applies instead of that of the process.
+    # The umask that applies instead of the process's umask.
     fixed_umask: int | None = None
     # The modes that the client requests. They differ from a umask below a default ACL.
     file_mode: int = 0o666

@@ -82,8 +82,8 @@ impl Simulation {
         }
     }
 
-    /// Returns whether all members have persisted the last change. One that has not still uses the old group, in which
-    /// a removed member and a lost disk would be two failures.
+    /// Returns whether all members have persisted the last change. A member that has not persisted it still uses the
+    /// old group, in which a removed member and a lost disk would be two failures.
     fn is_settled(&self, group: &Group) -> bool {
         let mut members = self.members.iter().filter(|member| !member.retired && group.member(member.id).is_some());
         group.outgoing.is_empty() && members.all(|member| member.store.persisted() >= group.changed)

@@ -1,4 +1,5 @@
-//! One pass over all extents, or over those of some files. It finds either runs of short extents, or the extents of sparse blocks.
+//! One pass over all extents, or over the extents of some files. It finds either runs of short extents, or the extents
+//! of sparse blocks.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -59,7 +59,8 @@ impl Tree {
         changed
     }
 
-    /// Returns the inodes that a difference must report as modified, and those that it may. One that has a new name need not be.
+    /// Returns the inodes that a difference must report as modified, and the inodes that it may report. An inode with a
+    /// new name is optional.
     pub(super) fn modified_inodes(&self, other: &Self) -> (BTreeSet<InodeId>, BTreeSet<InodeId>) {
         let essence = |node: &ModelInode| {
             (
