@@ -2,11 +2,10 @@
 
 releases.py runs it. It needs `scripts/tools.sh interfaces hdfs`."""
 
-import subprocess
 import sys
 from pathlib import Path
 
-from benchmark import WORKLOADS
+from benchmark import GROUPS
 from fio_jobs import FIO_JOBS, fio
 from hadoop import Hadoop, HdfsCluster
 from nbd_servers import NbdServer
@@ -22,15 +21,14 @@ def nbd(cluster: HdfsCluster) -> None:
 
 def hdfs(cluster: HdfsCluster) -> None:
     hadoop = Hadoop(cluster.root / "hadoop", cluster.properties())
-    hadoop.compile("Workloads")
-    with subprocess.Popen(hadoop.command("Workloads"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as client:
+    with hadoop.workloads() as run:
         # The first round warms up the JVM.
         for directory in ("warm-up", "measured"):
-            for workload, (count, unit) in WORKLOADS.items():
-                client.stdin.write(f"{workload} {count} hdfs://{cluster.address}/{directory}\n")
-                seconds = float(client.stdout.readline())
-                if directory == "measured":
-                    report(f"hdfs {workload}", unit, [seconds * 1e6 / count if unit == "us" else count / seconds])
+            for group, workloads in GROUPS.items():
+                for workload, (count, unit) in workloads.items():
+                    seconds = run(workload, count, f"hdfs://{cluster.address}/{directory}", 1 if group in ("large", "flush") else 8)
+                    if directory == "measured":
+                        report(f"hdfs {workload}", unit, [count / seconds])
 
 
 def main() -> None:

@@ -62,6 +62,7 @@ def main() -> None:
     results = {suite: measure(ashlar, suite, directory / f"{suite}.json") for suite in SUITES}
     parts = {suite: (tables.comparison if "column" in found[0] else tables.measurements)(found) for suite, found in results.items()}
     parts |= {"run": description.read_text(), "headline": tables.headline(results)}
+    parts["hdfs-cpu"] = tables.cpu_by_role([found for found in results["hdfs"] if found["case"] == "8 threads"])
     for page in [ROOT / "README.md", ROOT / "docs/interfaces.md", *ROOT.glob("docs/benchmarks/*.md")]:
         page.write_text(tables.fill(page.read_text(), parts))
     print(f"updated README.md and docs/benchmarks/; the results are in {directory}")

@@ -44,6 +44,7 @@ COLUMNS: dict[str, Callable[[Measurement], str]] = {
     "p50": lambda found: duration(found.get("p50_us")),
     "p99": lambda found: duration(found.get("p99_us")),
     "CPU": cpu,
+    "commits": lambda found: number(found["commits_per_op"]) if "commits_per_op" in found else "",
 }
 
 
@@ -60,13 +61,19 @@ def measurements(results: list[Measurement]) -> str:
     return table(list(COLUMNS), [[cell(found) for cell in COLUMNS.values()] for found in results if found["metric"] not in beside])
 
 
-def comparison(results: list[Measurement]) -> str:
-    """A row for each metric, and a column for each value of the field `column`."""
+def comparison(results: list[Measurement], cell: Callable[[Measurement], str] = lambda found: number(found["value"])) -> str:
+    """A row for each metric and case, and a column for each value of the field `column`."""
     columns = list(dict.fromkeys(found["column"] for found in results))
-    values = {(found["metric"], found["column"]): number(found["value"]) for found in results}
-    units = {found["metric"]: found["unit"] for found in results}
-    rows = [[f"`{metric}`", unit, *(values.get((metric, column), "") for column in columns)] for metric, unit in units.items()]
-    return table(["metric", "unit", *columns], rows)
+    values = {(found["metric"], found.get("case", ""), found["column"]): cell(found) for found in results}
+    units = {(found["metric"], found.get("case", "")): found["unit"] for found in results}
+    rows = [[f"`{metric}`", case, unit, *(values.get((metric, case, column), "") for column in columns)] for (metric, case), unit in units.items()]
+    return table(["metric", "case", "unit", *columns], rows)
+
+
+def cpu_by_role(results: list[Measurement]) -> str:
+    """A comparison of the field `cpu_us_by_role`."""
+    costs = [found | {"unit": "us/MiB" if found["unit"] == "MiB/s" else "us/op"} for found in results if "cpu_us_by_role" in found]
+    return comparison(costs, lambda found: ", ".join(f"{role} {time:,.0f}" for role, time in found["cpu_us_by_role"].items()))
 
 
 def headline(results: dict[str, list[Measurement]]) -> str:

@@ -1,69 +1,128 @@
-"""Measures Hadoop's client against HDFS and against Ashlar, in turns, each with three replicas."""
+"""Measures Hadoop's client against Ashlar and HDFS, in turns, each with three replicas. docs/benchmarks/hdfs.md describes the method.
 
+Prints one JSON object per line, and tables on standard error."""
+
+import argparse
 import os
-import subprocess
+import statistics
 import sys
-import time
 from collections import defaultdict
-from collections.abc import Iterable
+from contextlib import ExitStack
+from dataclasses import dataclass
 from pathlib import Path
 
 import tables
-from hadoop import Hadoop, HdfsCluster, real_hdfs
-from results import report
+from benchmark_stores import REPLICAS, STORES, HdfsStore, start_store
+from hadoop import Hadoop, RunWorkload
+from results import Measurement, report
 
-# The first round warms up the JVMs, and is not counted.
-ROUNDS = 4
 FILES = 3000
-LARGE_MIB = 512
+SMALL_FILES = 384
+LARGE_MIB = 1024
+FLUSHES = 4096
 STREAMS = 200
-# The count and the unit of each workload.
-WORKLOADS = {
-    "put": (LARGE_MIB, "MiB/s"),
-    "get": (LARGE_MIB, "MiB/s"),
-    "create": (FILES, "ops/s"),
-    "open": (FILES, "ops/s"),
-    "list": (40, "listings/s"),
-    "rename": (FILES, "ops/s"),
-    "delete": (FILES, "ops/s"),
-    "create-4k": (400, "ops/s"),
-    "hflush": (500, "us"),
-    "hsync": (500, "us"),
+MAX_THREADS = 256
+# The count and the unit of each workload, by group. A workload uses the files of those before it in its group.
+GROUPS = {
+    "large": {"put": (LARGE_MIB, "MiB/s"), "get": (LARGE_MIB, "MiB/s")},
+    "small": {"create-4k": (SMALL_FILES, "ops/s"), "put-64k": (SMALL_FILES, "ops/s"), "get-64k": (SMALL_FILES, "ops/s")},
+    "metadata": {
+        "create": (FILES, "ops/s"),
+        "stat": (FILES, "ops/s"),
+        "open": (FILES, "ops/s"),
+        "list": (64, "listings/s"),
+        "rename": (FILES, "ops/s"),
+        "delete": (FILES, "ops/s"),
+    },
+    "flush": {"hflush": (FLUSHES, "ops/s"), "hsync": (FLUSHES, "ops/s")},
 }
-# The clock of a process's CPU time; see clock_getcpuclockid(3).
-CPU_CLOCK = 2
 
 
-def cpu_seconds(processes: Iterable[subprocess.Popen[bytes]]) -> float:
-    return sum(time.clock_gettime(~process.pid << 3 | CPU_CLOCK) for process in processes)
+@dataclass
+class Sample:
+    rate: float
+    # These are for one operation or MiB.
+    cpu_us_by_role: dict[str, float]
+    disk_read_bytes: float
 
 
-def benchmark(ashlar: str, scratch: Path) -> None:
-    """Prints one JSON object per line, and a table on standard error."""
-    samples: dict[tuple[str, str, str], list[float]] = defaultdict(list)
-    with real_hdfs(scratch / "hdfs", datanodes=3) as (old, servers), HdfsCluster(ashlar, scratch / "cluster", nodes=3, gateways=1) as cluster:
-        cluster.start()
-        hadoop = Hadoop(scratch / "hadoop", cluster.properties())
-        hadoop.compile("Workloads")
-        stores = {"Ashlar": (f"hdfs://{cluster.address}", list(cluster.processes.values())), "HDFS": (old["fs.defaultFS"], servers)}
-        with subprocess.Popen(hadoop.command("Workloads"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as client:
+class Comparison:
+    def __init__(self, stores: list[HdfsStore], run: RunWorkload, scale: float) -> None:
+        self.stores = stores
+        self.run = run
+        self.scale = scale
+        self.streams = max(1, round(STREAMS * scale))
+        # By metric, unit, number of threads and store.
+        self.samples: dict[tuple[str, str, int, str], list[Sample]] = defaultdict(list)
 
-            def run(workload: str, count: int, directory: str) -> float:
-                client.stdin.write(f"{workload} {count} {directory}\n")
-                return float(client.stdout.readline())
+    def sample(self, store: HdfsStore, workload: str, count: int, threads: int) -> Sample:
+        cpu_before = store.cpu_seconds()
+        read_before = store.disk_read_bytes()
+        seconds = self.run(workload, count, f"{store.url}/work", threads)
+        cpu = {role: (total - cpu_before[role]) * 1e6 / count for role, total in store.cpu_seconds().items()}
+        return Sample(count / seconds, cpu, (store.disk_read_bytes() - read_before) / count)
 
-            for number in range(ROUNDS):
-                for workload, (count, unit) in WORKLOADS.items():
-                    for column, (root, processes) in stores.items():
-                        os.sync()
-                        before = cpu_seconds(processes)
-                        seconds = run(workload, count, f"{root}/{number}")
-                        samples[workload, unit, column].append(seconds * 1e6 / count if unit == "us" else count / seconds)
-                        if unit == "MiB/s":
-                            samples[f"{workload}, CPU of the servers", "s/GiB", column].append((cpu_seconds(processes) - before) * 1024 / count)
-                for root, _ in stores.values():
-                    run("remove", 1, f"{root}/{number}")
-            run("streams", STREAMS, f"hdfs://{cluster.address}/streams")
-        results = [report(metric, unit, values[1:], column=column) for (metric, unit, column), values in samples.items()]
-        results.append(report(f"peak memory of the gateway with {STREAMS} streams", "MiB", [cluster.memory_mib("VmHWM")["gateway"]], column="Ashlar"))
-    print(tables.comparison(results), end="", file=sys.stderr)
+    def measure_group(self, store: HdfsStore, group: str, threads: int) -> None:
+        for workload, (full_count, unit) in GROUPS[group].items():
+            count = max(1, round(full_count * self.scale / threads)) * threads
+            reads = {f"{workload}, cold": store.evict_replicas, f"{workload}, cached": store.cache_replicas}
+            for metric, prepare in (reads if workload.startswith("get") else {workload: os.sync}).items():
+                prepare()
+                self.samples[metric, unit, threads, store.name].append(self.sample(store, workload, count, threads))
+        self.run("remove", 1, f"{store.url}/work", 1)
+
+    def measure_round(self, groups: list[str], thread_counts: list[int]) -> None:
+        for threads in thread_counts:
+            for group in groups:
+                for store in self.stores:
+                    self.measure_group(store, group, threads)
+
+    def results(self) -> list[Measurement]:
+        results = []
+        for (metric, unit, threads, column), samples in self.samples.items():
+            cpu = {role: statistics.median(sample.cpu_us_by_role[role] for sample in samples) for role in samples[0].cpu_us_by_role}
+            read = statistics.median(sample.disk_read_bytes for sample in samples)
+            case = "1 thread" if threads == 1 else f"{threads} threads"
+            rates = [sample.rate for sample in samples]
+            results.append(report(metric, unit, rates, case=case, column=column, cpu_us_by_role=cpu, disk_read_bytes_per_op=read))
+        return results
+
+    def gateway_memory(self, store: HdfsStore) -> float:
+        """Returns the peak in MiB while many streams are open."""
+        self.run("streams", self.streams, f"{store.url}/streams", 8)
+        peak = store.cluster.memory_mib("VmHWM")["gateway"]
+        self.run("remove", 1, f"{store.url}/streams", 1)
+        return peak
+
+
+def parse_options(options: tuple[str, ...]) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="run.sh benchmark", description=__doc__)
+    parser.add_argument("--stores", nargs="+", choices=STORES, default=STORES, help="default: all")
+    parser.add_argument("--only", nargs="+", choices=[*GROUPS, "memory"], default=[*GROUPS, "memory"], help="default: all")
+    parser.add_argument("--threads", nargs="+", type=int, default=[1, 8, 64], help="default: %(default)s")
+    parser.add_argument("--runs", type=int, default=3, help="the rounds after the one that warms up the JVMs; default: %(default)s")
+    parser.add_argument("--scale", type=float, default=1, help="multiplies all counts and sizes; default: %(default)s")
+    arguments = parser.parse_args(options)
+    if arguments.runs < 1 or arguments.scale <= 0:
+        parser.error("--runs and --scale must be positive")
+    if not all(1 <= threads <= MAX_THREADS for threads in arguments.threads):
+        parser.error(f"--threads must be between 1 and {MAX_THREADS}")
+    return arguments
+
+
+def benchmark(ashlar: str, scratch: Path, *options: str) -> None:
+    arguments = parse_options(options)
+    groups = [group for group in GROUPS if group in arguments.only]
+    with ExitStack() as stack:
+        stores = [start_store(stack, name, ashlar, scratch / name) for name in STORES if name in arguments.stores]
+        client = Hadoop(scratch / "hadoop", {"dfs.replication": str(REPLICAS)})
+        comparison = Comparison(stores, stack.enter_context(client.workloads()), arguments.scale)
+        # This comes first, so that the peak is not that of another workload.
+        peaks = {store.name: comparison.gateway_memory(store) for store in stores if store.cluster and "memory" in arguments.only}
+        comparison.measure_round(groups, arguments.threads)
+        comparison.samples.clear()
+        for _ in range(arguments.runs):
+            comparison.measure_round(groups, arguments.threads)
+        results = comparison.results()
+        results += [report("peak memory of the gateway", "MiB", [peak], case=f"{comparison.streams} streams", column=name) for name, peak in peaks.items()]
+    print(tables.comparison(results), tables.cpu_by_role(results), sep="\n", end="", file=sys.stderr)

@@ -2,9 +2,10 @@
 
 import os
 import re
+import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from xml.sax.saxutils import escape
@@ -23,6 +24,8 @@ log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.target=System.err
 log4j.appender.console.layout=org.apache.log4j.SimpleLayout
 """
+# Takes a workload of Workloads.java, its count, a directory and the number of threads. Returns the seconds that it took.
+RunWorkload = Callable[[str, int, str, int], float]
 
 
 class Hadoop:
@@ -62,33 +65,66 @@ class Hadoop:
         self.compile(name)
         self.run(*options, "org.junit.runner.JUnitCore", name)
 
+    @contextmanager
+    def workloads(self, *launcher: str) -> Iterator[RunWorkload]:
+        """Runs one client for all workloads. `launcher` precedes its command."""
+        self.compile("Workloads")
+        with subprocess.Popen([*launcher, *self.command("Workloads")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as client:
+
+            def run(workload: str, count: int, directory: str, threads: int) -> float:
+                client.stdin.write(f"{workload} {count} {directory} {threads}\n")
+                if not (seconds := client.stdout.readline()):
+                    raise RuntimeError(f"{workload} failed in {directory}")
+                return float(seconds)
+
+            try:
+                yield run
+            finally:
+                client.kill()
+
+
+def is_listening(port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
 
 @contextmanager
-def real_hdfs(directory: Path, datanodes: int = 1) -> Iterator[tuple[dict[str, str], list[subprocess.Popen[bytes]]]]:
-    """Runs a NameNode and DataNodes, and yields the properties of a client and the processes."""
+def real_hdfs(directory: Path, datanodes: int = 1, journalnodes: int = 0, sync_on_close: bool = False) -> Iterator[tuple[dict[str, str], dict[int, str]]]:
+    """Runs a NameNode, DataNodes and JournalNodes, and yields the properties of a client and the role of each process id."""
     address, web = f"127.0.0.1:{reserve_ports()}", f"127.0.0.1:{reserve_ports()}"
     client = {"fs.defaultFS": f"hdfs://{address}", "dfs.replication": str(datanodes), "test.webhdfs": f"webhdfs://{web}"}
     ports = {f"dfs.datanode.{name}": "127.0.0.1:0" for name in ("address", "http.address", "ipc.address")}
     servers = {"hadoop.tmp.dir": f"{directory}/state", "dfs.namenode.http-address": web, "dfs.namenode.fs-limits.min-block-size": "0"}
+    servers["dfs.datanode.synconclose"] = str(sync_on_close).lower()
+    journal_ports = [reserve_ports() for _ in range(journalnodes)]
+    if journal_ports:
+        # Without a local copy, the log is synced as many times as that of three namenodes.
+        servers["dfs.namenode.edits.dir"] = "qjournal://" + ";".join(f"127.0.0.1:{port}" for port in journal_ports) + "/edits"
+        servers |= {"dfs.journalnode.http-address": "127.0.0.1:0", "dfs.journalnode.enable.sync": "false"}
     hadoop = Hadoop(directory, client | ports | servers)
-    for server in ("hdfs", "datanode", "static"):
+    for server in ("hdfs", "datanode", "journal", "static"):
         (directory / "webapps" / server).mkdir(parents=True)
     package = "org.apache.hadoop.hdfs.server"
-    subprocess.run(hadoop.command(f"{package}.namenode.NameNode", "-format"), check=True, stdout=subprocess.DEVNULL)
-    commands = [[f"{package}.namenode.NameNode"]]
-    commands += [[f"{package}.datanode.DataNode", f"-Ddfs.datanode.data.dir={directory}/dn{number}"] for number in range(datanodes)]
     with ExitStack() as stack:
-        processes = [hadoop.start(stack, *command) for command in commands]
+        roles = {}
+        for port in journal_ports:
+            options = [f"-Ddfs.journalnode.rpc-address=127.0.0.1:{port}", f"-Ddfs.journalnode.edits.dir={directory}/jn{port}"]
+            roles[hadoop.start(stack, "org.apache.hadoop.hdfs.qjournal.server.JournalNode", *options).pid] = "journalnode"
+        wait_until("the JournalNodes listen", lambda: all(map(is_listening, journal_ports)), timeout=180)
+        subprocess.run(hadoop.command(f"{package}.namenode.NameNode", "-format"), check=True, stdout=subprocess.DEVNULL)
+        roles[hadoop.start(stack, f"{package}.namenode.NameNode").pid] = "namenode"
+        for number in range(datanodes):
+            roles[hadoop.start(stack, f"{package}.datanode.DataNode", f"-Ddfs.datanode.data.dir={directory}/dn{number}").pid] = "datanode"
         report = hadoop.command("-XX:TieredStopAtLevel=1", "org.apache.hadoop.hdfs.tools.DFSAdmin", "-report")
         wait_until("HDFS has its DataNodes", lambda: f"Live datanodes ({datanodes})".encode() in subprocess.run(report, check=False, capture_output=True).stdout, timeout=180)
-        yield client, processes
+        yield client, roles
 
 
 class HdfsCluster(Cluster):
     """A cluster with gateways that are peers of each other."""
 
-    def __init__(self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False) -> None:
-        super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else nodes)
+    def __init__(self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False, datanodes: int = 0) -> None:
+        super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else datanodes)
         self.nodes = nodes
         self.ports = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
         self.address = f"127.0.0.1:{self.ports['hd1']}"
