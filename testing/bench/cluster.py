@@ -13,6 +13,7 @@ from stores import wait_until
 
 # The name of the mount among the processes, beside nn1, dn1 and s3.
 MOUNT = "mount"
+DURABILITY_MODES = ["fsync", "close"]
 ROLES = {"nn": "namenode", "dn": "datanode", "s3": "gateway", "hd": "gateway", MOUNT: "mount"}
 # Long runs would otherwise fill the disk with the replicas of deleted and overwritten data.
 SETTINGS = {"ASHLAR_NAMENODE__DELETE_GRACE": "1s", "ASHLAR_NAMENODE__DELETE_HOLDOFF": "1s"}

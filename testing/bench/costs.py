@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Profiles workloads on a mount: requests, commits, context switches and the CPU time of each role, for one operation. Needs root.
+"""Profiles an ordinary user's workloads on a mount: requests, commits, context switches and the CPU time of each role, for one operation. Needs root.
 
 Prints one JSON object per line, and a table on standard error."""
 
@@ -19,10 +19,11 @@ from functools import partial
 from pathlib import Path
 
 import tables
-from cluster import MOUNT, Cluster
+from cluster import DURABILITY_MODES, MOUNT, Cluster
 from postgres import Postgres
 from programs import PGBENCH_CLIENTS, PGBENCH_SCALE, Programs
 from results import Measurement, parse, report
+from users import as_root, as_user, user_directory
 
 SYNCS = 3000
 COMMITS = 500
@@ -36,7 +37,7 @@ LARGE_MIB = 512
 UNITS = {
     "time": "us",
     "time on the local disk": "us",
-    "FUSE requests": "",
+    "FUSE requests and reads of /proc": "",
     "commits": "",
     "context switches": "",
     "mount CPU": "us",
@@ -58,9 +59,9 @@ def counters(cluster: Cluster) -> Counter[str]:
         for thread in Path(f"/proc/{process.pid}/task").iterdir():
             with suppress(FileNotFoundError, ProcessLookupError):
                 totals["context switches"] += int((thread / "schedstat").read_text().split()[2])
-                # These threads read only from /dev/fuse, one request at a time.
+                # These threads read one request at a time from /dev/fuse, and the groups of its caller from /proc.
                 if name == MOUNT and (thread / "comm").read_text().startswith("fuse"):
-                    totals["FUSE requests"] += int(re.findall(r"syscr: (\d+)", (thread / "io").read_text())[0])
+                    totals["FUSE requests and reads of /proc"] += int(re.findall(r"syscr: (\d+)", (thread / "io").read_text())[0])
     return totals
 
 
@@ -109,7 +110,8 @@ def age(directory: Path) -> None:
     """Waits until neither the kernel nor the mount remembers the files."""
     sync(directory)
     time.sleep(AGING_SECONDS)
-    Path("/proc/sys/vm/drop_caches").write_text("3")
+    with as_root():
+        Path("/proc/sys/vm/drop_caches").write_text("3")
 
 
 def stat_old(directory: Path, meter: Meter) -> None:
@@ -131,7 +133,7 @@ def mixed_old(directory: Path, meter: Meter) -> None:
         (parent / str(number)).write_bytes(bytes(4096 if number % 8 else 32768))
     age(directory)
     with meter(OLD_FILES):
-        subprocess.run(["find", tree, "-type", "f", "-exec", "cat", "{}", "+"], check=True, stdout=subprocess.DEVNULL)
+        subprocess.run(["find", tree, "-type", "f", "-exec", "cat", "{}", "+"], cwd=directory, check=True, stdout=subprocess.DEVNULL)
         subprocess.run(["chmod", "-R", "g+w", tree], check=True)
         subprocess.run(["rm", "-r", tree], check=True)
 
@@ -145,7 +147,8 @@ def write_large(directory: Path, meter: Meter) -> None:
 
 
 def pgbench(directory: Path, meter: Meter) -> None:
-    with tempfile.TemporaryDirectory(prefix="ashlar-postgres-") as runtime:
+    # The server runs as the user postgres.
+    with as_root(), tempfile.TemporaryDirectory(prefix="ashlar-postgres-") as runtime:
         Path(runtime).chmod(0o755)
         server = Postgres(directory / "data", Path(runtime) / "postgres", [])
         try:
@@ -177,17 +180,20 @@ def profile(cluster: Cluster, workload: Callable[[Path, Meter], None], mounted: 
     @contextmanager
     def counted(operations: int) -> Iterator[None]:
         sync(mounted)
-        before = counters(cluster)
+        with as_root():
+            before = counters(cluster)
         with timed("time", mounted, operations):
             yield
-        used = counters(cluster) - before
+        with as_root():
+            used = counters(cluster) - before
         costs.update({metric: round(used[metric] / operations, 2) for metric in UNITS.keys() - costs.keys()})
         costs["CPU in the kernel"] = used["kernel CPU"] / used["all CPU"] * 100
 
-    mounted.mkdir()
-    workload(mounted, counted)
-    local.mkdir()
-    workload(local, partial(timed, "time on the local disk", local))
+    user_directory(mounted)
+    user_directory(local)
+    with as_user():
+        workload(mounted, counted)
+        workload(local, partial(timed, "time on the local disk", local))
     shutil.rmtree(local)
     return costs
 
@@ -204,7 +210,8 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("ashlar", help="the binary to measure")
     parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="the number of namenodes, and of datanodes")
-    parser.add_argument("--dir", help="a directory on the disk to measure")
+    parser.add_argument("--durability", choices=DURABILITY_MODES, default="fsync", help="the mode of the mount")
+    parser.add_argument("--dir", help="a directory on the disk to measure, which all users can reach")
     arguments = parser.parse_args()
 
     os.umask(0o022)
@@ -225,7 +232,7 @@ def main() -> None:
             "write-large": write_large,
         }
         results: list[Measurement] = []
-        with Cluster(arguments.ashlar, scratch / "cluster", arguments.nodes) as cluster:
+        with Cluster(arguments.ashlar, scratch / "cluster", arguments.nodes, arguments.durability) as cluster:
             cluster.start()
             point = cluster.mount()
             for column, workload in workloads.items():

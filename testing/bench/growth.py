@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""growth.py DIR [ITEMS..]: does the same work at several sizes, and prints the time for each item. Needs root, to drop the kernel's caches."""
+"""growth.py DIR [ITEMS..]: does the same work at several sizes as an ordinary user, and prints the time for each item.
+
+DIR must be writable for all users. Needs root, to drop the kernel's caches."""
 
 import os
 import subprocess
@@ -11,6 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from results import report
+from users import as_root, as_user
 
 PAGE = b"x" * 4096
 TIB = 1 << 40
@@ -19,7 +22,8 @@ TIB = 1 << 40
 @contextmanager
 def timed(work: str, count: int, items: int | None = None) -> Iterator[None]:
     """Reports the time for each item of work on a structure of `count` items. The work touches `items` of them, by default all."""
-    Path("/proc/sys/vm/drop_caches").write_text("3")
+    with as_root():
+        Path("/proc/sys/vm/drop_caches").write_text("3")
     begun = time.monotonic()
     yield
     report(work, "us", [(time.monotonic() - begun) / (items or count) * 1e6], column=f"{count:,} items")
@@ -62,7 +66,7 @@ def extents(path: Path, count: int) -> None:
     path.unlink()
 
 
-with tempfile.TemporaryDirectory(dir=sys.argv[1]) as root:
+with as_user(), tempfile.TemporaryDirectory(dir=sys.argv[1]) as root:
     for size in [int(size) for size in sys.argv[2:]] or [10_000, 100_000]:
         extents(Path(root, "sparse"), size)
         entries(Path(root, "directory"), size)

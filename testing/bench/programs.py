@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures PostgreSQL, SQLite, git and tar on mounts of 1+1 and 3+3 and on the local disk, in turns. Needs root.
+"""Measures PostgreSQL, SQLite, git and tar on mounts of 1+1 and 3+3 and on the local disk, in turns, as ordinary users. Needs root.
 
 Prints one JSON object per line, and a table on standard error. `scripts/tools.sh bench` installs the programs."""
 
@@ -16,12 +16,14 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
+from itertools import product
 from pathlib import Path
 
 import tables
-from cluster import Cluster
+from cluster import DURABILITY_MODES, Cluster
 from postgres import Postgres
 from results import Measurement, report
+from users import USER_ID, as_root, as_user, user_directory
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 LOCAL = "local disk"
@@ -50,7 +52,8 @@ class Store:
     samples: list[Sample] = field(default_factory=list)
 
     def counters(self) -> tuple[int, float]:
-        return (self.cluster.status()["commit"], self.cluster.cpu_seconds()) if self.cluster else (0, 0)
+        with as_root():
+            return (self.cluster.status()["commit"], self.cluster.cpu_seconds()) if self.cluster else (0, 0)
 
     @contextmanager
     def timed(self) -> Iterator[Sample]:
@@ -78,6 +81,8 @@ class Programs:
         subprocess.run(["git", "-C", self.origin, "repack", "-adq"], check=True)
         subprocess.run(["git", "-C", self.origin, "prune"], check=True)
         subprocess.run(["git", "-C", self.origin, "archive", f"--output={self.archive}", "HEAD"], check=True)
+        # git refuses to clone the repository of another user.
+        subprocess.run(["chown", "-R", f"{USER_ID}:{USER_ID}", self.origin], check=True)
 
     def pgbench(self, store: Store, directory: Path) -> None:
         server = Postgres(directory / "data", self.scratch / "postgres", [])
@@ -92,7 +97,7 @@ class Programs:
         shutil.rmtree(server.runtime)
 
     def sqlite(self, store: Store, directory: Path) -> None:
-        with closing(sqlite3.connect(directory / "db", isolation_level=None)) as database:
+        with as_user(), closing(sqlite3.connect(directory / "db", isolation_level=None)) as database:
             if database.execute("pragma journal_mode=wal").fetchone() != ("wal",):
                 raise RuntimeError(f"SQLite cannot use WAL mode in {directory}")
             database.execute("pragma synchronous=full")
@@ -103,11 +108,11 @@ class Programs:
                     sample.operations = database.execute("insert into log (content) values (randomblob(100))").lastrowid
 
     def git_clone(self, store: Store, directory: Path) -> None:
-        with store.timed():
-            subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", self.origin, directory], check=True)
+        with as_user(), store.timed():
+            subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", self.origin, "."], cwd=directory, check=True)
 
     def tar_x(self, store: Store, directory: Path) -> None:
-        with store.timed():
+        with as_user(), store.timed():
             subprocess.run(["tar", "-xf", self.archive, "-C", directory], check=True)
 
 
@@ -124,8 +129,7 @@ def measure(programs: Programs, workload: str, stores: list[Store], runs: int) -
     unit, take_sample = WORKLOADS[workload]
     for run in range(runs):
         for store in stores:
-            directory = store.directory / f"{workload}-{run}"
-            directory.mkdir()
+            directory = user_directory(store.directory / f"{workload}-{run}")
             take_sample(programs, store, directory)
             shutil.rmtree(directory)
     results = []
@@ -158,8 +162,8 @@ def main() -> None:
     parser.add_argument("--short", action="store_true", help="one run with 10 s of pgbench, instead of three with 30 s")
     parser.add_argument("--only", nargs="+", choices=list(WORKLOADS), default=list(WORKLOADS), help="the workloads to run")
     parser.add_argument("--nodes", nargs="+", type=int, choices=[1, 3], default=[1, 3], help="the sizes of the clusters")
-    parser.add_argument("--durability", choices=["fsync", "close"], default="fsync", help="the mode of the mounts")
-    parser.add_argument("--dir", help="a directory on the disk to measure, which the user postgres can reach")
+    parser.add_argument("--durability", nargs="+", choices=DURABILITY_MODES, default=DURABILITY_MODES, help="the modes of the mounts")
+    parser.add_argument("--dir", help="a directory on the disk to measure, which all users can reach")
     arguments = parser.parse_args()
     runs, seconds = (1, 10) if arguments.short else (3, 30)
 
@@ -168,14 +172,14 @@ def main() -> None:
         scratch = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="ashlar-programs-", dir=arguments.dir))).resolve()
         scratch.chmod(0o755)
         stores = []
-        for nodes in arguments.nodes:
-            cluster = stack.enter_context(Cluster(arguments.ashlar, scratch / f"cluster{nodes}", nodes, arguments.durability))
+        for durability, nodes in product(arguments.durability, arguments.nodes):
+            cluster = stack.enter_context(Cluster(arguments.ashlar, scratch / f"cluster{nodes}-{durability}", nodes, durability))
             cluster.start()
             # The root of the namespace is never delegated.
-            stores.append(Store(f"{nodes}+{nodes}", cluster.mount() / "work", cluster))
+            stores.append(Store(f"{nodes}+{nodes} {durability}", cluster.mount() / "work", cluster))
         stores.append(Store(LOCAL, scratch / "local"))
         for store in stores:
-            store.directory.mkdir()
+            user_directory(store.directory)
         programs = Programs(scratch, seconds)
         results = [found for workload in arguments.only for found in measure(programs, workload, stores, runs)]
     print(summary(results), end="", file=sys.stderr)

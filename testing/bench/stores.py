@@ -62,7 +62,7 @@ class Stores(ExitStack):
     def mount_ashlar(self, name: str, nodes: int, durability: str) -> Path:
         """Starts a cluster, and mounts it."""
         cluster, point = self.start_ashlar(name, nodes), self.directory(name)
-        self.start(name, self.ashlar, "mount", "--foreground", f"--config={cluster}/client.toml", "-o", f"durability={durability}", point)
+        self.start(name, self.ashlar, "mount", "--foreground", f"--config={cluster}/client.toml", "-o", f"allow_other,durability={durability}", point)
         return self.mounted(point)
 
     def mount_moosefs(self) -> Path:
