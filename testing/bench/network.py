@@ -51,6 +51,8 @@ def seconds(work, *args):
 class Cluster(contextlib.ExitStack):
     """Hosts on one bridge. Everything ends with the `with` block."""
 
+    program = ASHLAR
+
     def start(self, namenodes, datanodes):
         self.dir = self.enter_context(tempfile.TemporaryDirectory(prefix="ashlar-network-"))
         self.datanodes = [f"dn{at + 1}" for at in range(datanodes)]
@@ -60,25 +62,33 @@ class Cluster(contextlib.ExitStack):
         for namespace in self.namespace.values():
             ip(f"netns add {namespace}")
             self.callback(ip, f"netns del {namespace}")
-        self.switch("link add name lan up type bridge")
+        self.connect()
         for host, address in self.address.items():
-            self.switch(f"link add to-{host} up master lan type veth peer name eth0 netns {self.namespace[host]}")
             for line in (f"address add {address}/24 dev eth0", "link set eth0 up", "link set lo up"):
                 ip(f"-n {self.namespace[host]} {line}")
         self.ashlar("init", self.dir, *(f"--{role}-at={self.address[host]}" for host, role in roles.items()))
         for host, role in roles.items():
-            self.spawn(host, ASHLAR, role, "-c", f"{self.dir}/{host}/node-{host}.toml", stderr=subprocess.DEVNULL).stdout.readline()
+            self.spawn(host, self.program, role, "-c", f"{self.dir}/{host}/node-{host}.toml", stderr=subprocess.DEVNULL).stdout.readline()
         self.until_healthy()
         until("all datanodes are known", lambda: self.ashlar("admin", "report").count(b"alive") == datanodes)
 
+    def connect(self) -> None:
+        """Gives each host a device named eth0."""
+        self.switch("link add name lan up type bridge")
+        for host in self.address:
+            self.switch(f"link add to-{host} up master lan type veth peer name eth0 netns {self.namespace[host]}")
+
     def switch(self, line):
         return ip(f"-n {self.namespace['switch']} {line}")
+
+    def enter(self, host: str) -> list[str]:
+        return ["ip", "netns", "exec", self.namespace[host]]
 
     def on(self, host, *command):
         # The hosts share their files, and a reader would use those of the datanodes.
         variables = [f"ASHLAR_CONFIG={self.dir}/client.toml", "ASHLAR_CLIENT__LOCAL_READS=false", "ASHLAR_NAMENODE__HOLD_DOWN=1ms",
                      "ASHLAR_NAMENODE__DELETE_GRACE=1s", "ASHLAR_NAMENODE__DELETE_HOLDOFF=1s"]
-        return ["ip", "netns", "exec", self.namespace[host], "env", *variables, *map(str, command)]
+        return [*self.enter(host), "env", *variables, *map(str, command)]
 
     def spawn(self, host, *command, **options):
         process = self.enter_context(subprocess.Popen(self.on(host, *command), stdout=subprocess.PIPE, **options))
@@ -86,10 +96,10 @@ class Cluster(contextlib.ExitStack):
         return process
 
     def ashlar(self, *arguments):
-        return subprocess.check_output(self.on("client", ASHLAR, *arguments))
+        return subprocess.check_output(self.on("client", self.program, *arguments))
 
     def until_healthy(self):
-        status = self.on("client", ASHLAR, "admin", "status")
+        status = self.on("client", self.program, "admin", "status")
         until("the cluster is healthy", lambda: subprocess.run(status, capture_output=True, check=False).returncode == 0)
 
     def traffic(self):

@@ -100,6 +100,7 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "python": lambda suites: run(HERE / "interfaces.sh", "python"),
     "nbd": lambda suites: run(HERE / "interfaces.sh", "nbd"),
     "growth": lambda suites: in_both_modes(lambda mode: suites.growth(durability=mode)),
+    "round-trips": lambda suites: suites.script("round_trips.py", suites.ashlar, "--scale=4"),
     "tls": lambda suites: suites.script("network.py", "throughput"),
     "lost-hosts": Suites.lost_hosts,
     "slow-links": lambda suites: suites.script("network.py", "slow-links", "--runs=1"),
