@@ -11,6 +11,8 @@ pub(crate) mod directory_policy;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod locations;
+pub(crate) mod lock_delegation;
+pub(crate) mod locker;
 pub(crate) mod operations;
 pub(crate) mod reader;
 pub(crate) mod relay;

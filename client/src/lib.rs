@@ -89,6 +89,7 @@ pub use files::difference::{ChangeKind, SnapshotChange, SnapshotDifference};
 pub use files::leases::LeasedFile;
 pub use files::listing::Listing;
 pub use files::locations::{ExtentLocation, LocatedFile};
+pub use files::locker::{FileLocker, LockGrant};
 pub use files::reader::FileReader;
 pub use files::relay::{CallId, LeaseGrant, NamedWriter, Relay};
 pub use files::status::InodeStatus;

@@ -9,6 +9,7 @@ mod deferred;
 mod dial;
 mod follow;
 pub(crate) mod journals;
+pub(crate) mod locked_files;
 mod operations;
 pub(crate) mod other_server;
 pub(crate) mod snapshots;
@@ -35,6 +36,7 @@ use classes::ClassState;
 use connection::{ClusterHandshake, LeaderChannels, NamenodeConnection};
 use credentials::NamenodeConnector;
 use deferred::Deferral;
+pub(crate) use deferred::clock;
 pub(crate) use dial::error_chain;
 use operations::LatestIndex;
 use snapshots::SnapshotInodes;
@@ -44,7 +46,7 @@ use watching::ClientWatches;
 const QUEUE_CAPACITY: usize = 1024;
 
 /// A timeout that never expires in practice.
-const NO_DEADLINE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+pub(crate) const NO_DEADLINE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 /// The timeout of closing a session. It is short because the namenodes may be stopping too, and the session expires
 /// anyway.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -464,6 +466,7 @@ impl Metadata {
             v1::reply::Result::Written(_) => "written",
             v1::reply::Result::ExtentMap(_) => "extent map",
             v1::reply::Result::LockHolder(_) => "lock holder",
+            v1::reply::Result::DelegatedLocks(_) => "delegated locks",
             v1::reply::Result::Object(_) => "object",
             v1::reply::Result::KeyPage(_) => "key page",
             v1::reply::Result::Buckets(_) => "buckets",

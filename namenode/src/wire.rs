@@ -61,7 +61,7 @@ pub(crate) use reply::{
     effective_policy, empty_reply, extents, listing, opened, refusal, reply, stat_reply, supergroup, with_write_token,
     xattr, xattr_names,
 };
-pub(crate) use sessions::{changes, lock_holder, lock_request};
+pub(crate) use sessions::{changes, lock_request};
 pub(crate) use stripes::{check_order, encode_order, margin, sign_encoding, sign_layout, stripe_layout};
 pub(crate) use trash::trash_page;
 pub(crate) use uploads::{parts, uploads};
@@ -211,6 +211,8 @@ pub(crate) fn request(
         Kind::Unwatch(unwatch) => return Ok(ClientRequest::Unwatch(inode(unwatch.inode, "Unwatch.inode")?)),
         Kind::CancelLocks(cancel) => return sessions::cancel(&cancel),
         Kind::ReleaseLocks(release) => sessions::release(&release)?,
+        Kind::DelegateLocks(wire) => sessions::delegate_locks(&wire)?,
+        Kind::ReturnLocks(wire) => sessions::return_locks(wire)?,
         Kind::OpenHandle(open) => sessions::open(open, settings)?,
         Kind::CloseHandles(close) => sessions::close(close)?,
         Kind::OpenJournal(wire) => return Ok(journals::open(wire)?),

@@ -10,9 +10,10 @@ use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Stora
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{
-    BlockRow, JournalRow, Overlay, Policy, PolicyRow, PolicyValue, RowWrite, Rows, View, ViewError, codec, key,
+    BlockRow, HeldLock, JournalRow, LockFamily, Overlay, Policy, PolicyRow, PolicyValue, RowWrite, Rows, SessionRow,
+    View, ViewError, codec, key,
 };
-use crate::rules::{inode_numbers, replica_index};
+use crate::rules::{inode_numbers, locks, replica_index};
 
 /// An upper bound for the number of ids of one kind that a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
@@ -88,6 +89,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         write(key::INCIDENTS, codec::encode(&incidents)),
     ];
     writes.extend(cancel_removals(view)?);
+    writes.extend(end_lock_delegations(view)?);
     for (key, _) in preallocated_rows {
         let block = key::block(key::pending_block(&key)?);
         writes.extend([key, block].map(|key| RowWrite { key, value: None }));
@@ -131,6 +133,28 @@ fn cancel_removals(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
             }
         }
     }
+}
+
+/// Ends all lock delegations. A holder that has returned one since the backup would ignore its recall.
+fn end_lock_delegations(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
+    let mut writes = Vec::new();
+    for (session_key, value) in view.page(&key::sessions(), usize::MAX)? {
+        let session = SessionId::new(key::number_of(&session_key)?);
+        let mut row: SessionRow = codec::decode(&session_key, &value)?;
+        let old_count = row.locks;
+        for (index_key, _) in view.page(&key::locked_inodes(session), usize::MAX)? {
+            let inode = key::inode_of_session(&index_key)?;
+            if locks::delegate_of(view, inode)?.is_some() {
+                let lock_key = key::lock(inode, LockFamily::Ranges, HeldLock::of_delegation(session).owner);
+                writes.extend([index_key, lock_key].map(|key| RowWrite { key, value: None }));
+                row.locks = row.locks.saturating_sub(1);
+            }
+        }
+        if row.locks != old_count {
+            writes.push(RowWrite { key: session_key, value: Some(codec::encode(&row)) });
+        }
+    }
+    Ok(writes)
 }
 
 /// Returns whether a block was written before the last restore. The replicas that its row lists may then no longer exist.

@@ -9,6 +9,7 @@ mod classes;
 mod convert;
 mod errors;
 mod legacy;
+mod locks;
 mod secret;
 mod versions;
 

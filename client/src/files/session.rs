@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::metadata::{Metadata, Scope, SessionReply};
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
-use crate::model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
+use crate::model::lock::{HeldLock, LockFamily, LockRequest};
 use crate::model::options::{HandleOptions, ReleasedHandles};
 use crate::model::place::Place;
 use crate::model::wire;
@@ -161,7 +161,7 @@ impl Client {
     /// - [`Code::InvalidArgument`] if the range ends before it starts.
     /// - [`Code::NoLocks`] if the file or the session has too many locks.
     pub async fn lock(&self, inode: InodeId, request: LockRequest) -> Result<SessionId, Error> {
-        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wire_lock_request(&request)), wait: false });
+        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(request.normalized().into()), wait: false });
         lock_result(inode, self.0.metadata.call(op, Scope::Update).await)
     }
 
@@ -211,7 +211,7 @@ impl Client {
         if request.family == LockFamily::Whole {
             self.lock(inode, LockRequest { kind: None, ..request }).await?;
         }
-        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wire_lock_request(&request)), wait: true });
+        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(request.normalized().into()), wait: true });
         let mut waiting = std::pin::pin!(self.0.metadata.wait(op));
         tokio::select! {
             reply = &mut waiting => return lock_result(inode, reply),
@@ -240,9 +240,11 @@ impl Client {
 
     /// Returns a lock of another owner that conflicts with `request`, if there is one.
     pub async fn test_lock(&self, inode: InodeId, request: LockRequest) -> Result<Option<HeldLock>, Error> {
-        let op = Op::TestLock(v1::TestLock { inode: inode.get(), wish: Some(wire_lock_request(&request)) });
+        let op = Op::TestLock(v1::TestLock { inode: inode.get(), wish: Some(request.normalized().into()) });
         let held = match self.0.metadata.call_leader(op).await {
-            Ok((v1::reply::Result::LockHolder(v1::LockHolder { held }), _)) => held.map(wire::held_lock).transpose(),
+            Ok((v1::reply::Result::LockHolder(v1::LockHolder { held, .. }), _)) => {
+                held.map(wire::held_lock).transpose()
+            }
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
@@ -264,22 +266,4 @@ fn lock_result(inode: InodeId, reply: Result<SessionReply, Fault>) -> Result<Ses
         Err(fault) => Err(fault),
     };
     session.map_err(|fault| Error::new("lock", inode, fault))
-}
-
-fn wire_lock_request(request: &LockRequest) -> v1::LockWish {
-    v1::LockWish {
-        owner: request.owner,
-        family: match request.family {
-            LockFamily::Ranges => v1::LockFamily::Ranges,
-            LockFamily::Whole => v1::LockFamily::Whole,
-        } as i32,
-        first: request.first,
-        last: request.last,
-        kind: match request.kind {
-            None => v1::LockKind::None,
-            Some(LockKind::Read) => v1::LockKind::Read,
-            Some(LockKind::Write) => v1::LockKind::Write,
-        } as i32,
-        pid: request.pid,
-    }
 }

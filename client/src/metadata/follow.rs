@@ -253,6 +253,8 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::SetLock(_)
         | Op::TestLock(_)
         | Op::ReleaseLocks(_)
+        | Op::DelegateLocks(_)
+        | Op::ReturnLocks(_)
         | Op::CancelLocks(_)
         | Op::CloseHandles(_)
         | Op::NoteReads(_)

@@ -1,5 +1,7 @@
 //! Locks on files and on ranges of bytes.
 
+use types::lock;
+
 /// The family of a lock. Locks of different families never conflict.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LockFamily {
@@ -35,6 +37,21 @@ pub struct LockRequest {
     pub kind: Option<LockKind>,
     /// The process id that is reported to owners whose requests conflict with this lock.
     pub pid: u32,
+}
+
+impl LockRequest {
+    /// Returns the request as lock tables take it.
+    pub(crate) fn normalized(self) -> lock::LockRequest {
+        let (family, range) = match self.family {
+            LockFamily::Ranges => (lock::LockFamily::Ranges, lock::LockRange { first: self.first, last: self.last }),
+            LockFamily::Whole => (lock::LockFamily::Whole, lock::LockRange::ALL),
+        };
+        let kind = self.kind.map(|kind| match kind {
+            LockKind::Read => lock::LockKind::Read,
+            LockKind::Write => lock::LockKind::Write,
+        });
+        lock::LockRequest { owner: self.owner, family, range, kind, pid: self.pid }
+    }
 }
 
 /// A conflicting lock that another owner holds.

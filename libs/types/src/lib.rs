@@ -18,6 +18,10 @@ pub mod inventory;
 pub mod journal;
 mod level;
 pub mod lifecycle;
+#[doc(hidden)]
+pub mod lock;
+#[doc(hidden)]
+pub mod lock_delegation;
 mod number;
 pub mod object_key;
 mod path;

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use namespace::command::{Command, Request, SetLock};
-use namespace::lock::{LockFamily, LockKind, LockOwner, LockRequest, LockTable};
+use namespace::lock::{LockFamily, LockKind, LockOwner, LockRequest, load_table};
 use namespace::view::{View, ViewError};
 use nonpoison::{Mutex, MutexGuard};
 use types::{Code, InodeId, SessionId};
@@ -81,6 +81,8 @@ enum WaitState {
         cancelled: bool,
     },
     Waiting,
+    /// The locks of the file are delegated. After their return it is attempted in any case, to detect a deadlock.
+    AwaitingReturn,
 }
 
 #[derive(Default)]
@@ -241,7 +243,7 @@ impl LockQueue {
             match state {
                 _ if wait.owner() != owner => {}
                 WaitState::Attempting { cancelled, .. } => *cancelled = true,
-                WaitState::Waiting => cancelled_keys.push(*key),
+                WaitState::Waiting | WaitState::AwaitingReturn => cancelled_keys.push(*key),
             }
         }
         for key in cancelled_keys {
@@ -249,6 +251,10 @@ impl LockQueue {
                 (wait.on_complete)(interrupted_outcome(inode));
             }
         }
+    }
+
+    pub(crate) fn has_waiters(&self, inode: InodeId) -> bool {
+        self.interest().waiter_counts.contains_key(&inode)
     }
 
     /// Records that locks on an inode were released or downgraded. Called by the apply thread.
@@ -278,8 +284,10 @@ impl LockQueue {
         let Some((wait, wait_state)) = queue.waits.get_mut(&key) else { return Ok(()) };
         let has_conflict = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
             if matches!(&outcomes[..], [Err(namespace::Error::LockConflict { .. })]));
+        let is_delegated = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
+            if matches!(&outcomes[..], [Err(namespace::Error::LocksDelegated { .. })]));
         let result = match *wait_state {
-            _ if !has_conflict => LockWaitOutcome::Proposal(outcome),
+            _ if !has_conflict && !is_delegated => LockWaitOutcome::Proposal(outcome),
             WaitState::Attempting { cancelled: true, .. } => interrupted_outcome(key.0),
             WaitState::Attempting { retry: true, .. } => {
                 *wait_state = WaitState::Attempting { retry: false, cancelled: false };
@@ -287,7 +295,11 @@ impl LockQueue {
                 self.propose_attempt(key, request);
                 return Ok(());
             }
-            WaitState::Attempting { retry: false, .. } | WaitState::Waiting => {
+            _ if is_delegated => {
+                *wait_state = WaitState::AwaitingReturn;
+                return Ok(());
+            }
+            WaitState::Attempting { retry: false, .. } | WaitState::Waiting | WaitState::AwaitingReturn => {
                 *wait_state = WaitState::Waiting;
                 if !has_deadlock(state, &queue, key)? {
                     return Ok(());
@@ -317,12 +329,15 @@ impl LockQueue {
                 let table = match tables.entry(wait.lock.family) {
                     std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
                     std::collections::btree_map::Entry::Vacant(entry) => {
-                        entry.insert(LockTable::load(state, inode, wait.lock.family)?)
+                        entry.insert(load_table(state, inode, wait.lock.family)?)
                     }
                 };
-                if table.conflicts(wait.owner(), wait.lock.range, wait.kind).next().is_none() {
+                let is_free = table.conflicts(wait.owner(), wait.lock.range, wait.kind).next().is_none();
+                if is_free {
                     // Later waiters are checked as if this lock had been granted.
                     table.set(wait.owner(), &wait.lock);
+                }
+                if is_free || *wait_state == WaitState::AwaitingReturn {
                     *wait_state = WaitState::Attempting { retry: false, cancelled: false };
                     attempts.push((*key, wait.request.clone()));
                 }
@@ -355,7 +370,7 @@ fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bo
     let mut visited_owners = BTreeSet::new();
     let mut stack = vec![new_wait];
     while let Some(wait) = stack.pop() {
-        let table = LockTable::load(state, wait.inode, LockFamily::Ranges)?;
+        let table = load_table(state, wait.inode, LockFamily::Ranges)?;
         for conflict in table.conflicts(wait.owner(), wait.lock.range, wait.kind) {
             if conflict.owner == new_wait.owner() {
                 return Ok(true);

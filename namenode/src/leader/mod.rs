@@ -19,6 +19,7 @@ mod events;
 mod grace;
 mod inventories;
 mod job_progress;
+mod lock_recalls;
 mod observer;
 mod orders;
 mod recalls;

@@ -14,6 +14,7 @@ use super::candidates::CandidateQueues;
 use super::counters::TaskCounters;
 use super::grace::GracePeriod;
 use super::inventories::Inventories;
+use super::lock_recalls::LockRecalls;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::RedundancyStatus;
@@ -41,6 +42,7 @@ pub(crate) struct LeaderStatus {
     /// Held while the replicas that wait for deletion are counted.
     pub(crate) removal_count: Arc<tokio::sync::Mutex<()>>,
     pub(crate) recalls: Recalls,
+    pub(crate) lock_recalls: LockRecalls,
     pub(crate) restore: RestoreStatus,
 }
 
@@ -107,6 +109,7 @@ impl LeaderStatus {
         self.counters.clear();
         self.stalled.clear();
         self.recalls.clear();
+        self.lock_recalls.clear();
         self.restore.clear();
     }
 }

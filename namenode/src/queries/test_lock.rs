@@ -1,7 +1,7 @@
 use namespace::audit::AuditedOperation;
-use namespace::lock::LockRequest;
+use namespace::lock::{HeldLock, LockRequest};
 use namespace::view::View;
-use namespace::{QueryError, query};
+use namespace::{Error, QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
@@ -35,6 +35,16 @@ impl QueryHandler for TestLock {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let session = ctx.session.unwrap_or_default();
-        query::lock_holder(ctx.state, ctx.caller, session, self.inode, &self.lock).map(wire::lock_holder)
+        let (held, delegated_inode) = match query::lock_holder(ctx.state, ctx.caller, session, self.inode, &self.lock) {
+            // The stream recalls the delegation, and sends this reply only if that is overdue.
+            Err(QueryError::Refused(Error::LocksDelegated { inode, holder })) => {
+                (Some(HeldLock::of_delegation(holder)), inode)
+            }
+            result => (result?, InodeId::NONE),
+        };
+        Ok(ReplyResult::LockHolder(v1::LockHolder {
+            held: held.map(Into::into),
+            delegated_inode: delegated_inode.get(),
+        }))
     }
 }

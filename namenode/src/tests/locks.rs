@@ -39,7 +39,10 @@ async fn lock_survives_failover_and_waiter_retries() {
     assert_eq!(code(&waiter.update(1, lock(inode, range(1, (5, 5), Read), false)).await), Some(Code::LockConflict));
     let test = || Kind::TestLock(v1::TestLock { inode, wish: range(1, (5, 5), Read) });
     let held_lock = v1::HeldLock { session, owner: 1, first: 0, last: 9, kind: Write.into(), pid: 7 };
-    assert_eq!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(held_lock) }));
+    assert_eq!(
+        waiter.read(test()).await,
+        ReplyResult::LockHolder(v1::LockHolder { held: Some(held_lock), delegated_inode: 0 })
+    );
     let tag = waiter.send(0, lock(inode, range(1, (5, 5), Read), true)).await;
     assert_eq!(code(&waiter.read(stat("/f")).await), None, "the stream stays open");
 
@@ -48,7 +51,7 @@ async fn lock_survives_failover_and_waiter_retries() {
     let mut holder = StreamTestClient::connect(&cluster, session).await;
     let mut waiter = StreamTestClient::connect(&cluster, waiter_session).await;
     let tag = waiter.send(0, lock(inode, range(1, (5, 5), Read), true)).await;
-    assert!(matches!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(_) })));
+    assert!(matches!(waiter.read(test()).await, ReplyResult::LockHolder(v1::LockHolder { held: Some(_), .. })));
     assert_eq!(code(&holder.update(2, lock(inode, range(1, (0, 9), Unlock), false)).await), None);
     assert_eq!(waiter.wait_for_reply(tag).await.map(|reply| code(&reply)), Some(None), "the lock must be granted");
 
@@ -63,6 +66,24 @@ async fn lock_survives_failover_and_waiter_retries() {
     assert_eq!(code(&deadlock), Some(Code::Deadlock));
     assert_eq!(code(&holder.update(4, Kind::CloseSession(v1::CloseSession {})).await), None);
     assert_eq!(waiter.wait_for_reply(tag).await.map(|reply| code(&reply)), Some(None), "closing releases the locks");
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_recalls_a_lock_delegation() {
+    let cluster = NamenodeCluster::start(1).await;
+    let mut holder = StreamTestClient::connect(&cluster, 0).await;
+    holder.open_session().await;
+    let inode = file(&mut holder, 1, "/f").await;
+    let delegate = || Kind::DelegateLocks(v1::DelegateLocks { inode });
+    assert_eq!(code(&holder.update(2, delegate()).await), None);
+    let mut waiter = StreamTestClient::connect(&cluster, 0).await;
+    waiter.open_session().await;
+    let tag = waiter.send(0, lock(inode, range(1, (0, 9), v1::LockKind::Write), true)).await;
+    assert_eq!(holder.changes().await.recalled, [inode]);
+    assert_eq!(code(&holder.update(2, delegate()).await), None, "a retry must get the stored grant");
+    assert_eq!(code(&holder.update(3, Kind::ReturnLocks(v1::ReturnLocks { inode, locks: Vec::new() })).await), None);
+    assert_eq!(waiter.wait_for_reply(tag).await.map(|reply| code(&reply)), Some(None));
     cluster.stop_all().await;
 }
 

@@ -158,6 +158,7 @@ pub(crate) fn size(command: &Command) -> Option<usize> {
         Command::AllocateBlocks(AllocateBlocks { targets, .. }) => {
             Some(targets.iter().map(|pipeline| ITEM_BYTES * pipeline.len()).sum())
         }
+        Command::ReturnLocks(returned) => Some(ITEM_BYTES * returned.locks.len()),
         Command::ReleaseBlocks(ReleaseBlocks { blocks }) => Some(ITEM_BYTES * blocks.len()),
         Command::WriteExtents(WriteExtents { blocks, edits, inline, .. }) => {
             let bytes = edits.iter().map(|edit| match edit {

@@ -57,6 +57,9 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Snapshot { snapshot }) => ReplyResult::Snapshot(super::snapshots::snapshot(snapshot)),
         Ok(Reply::Upload { id, initiated }) => super::uploads::upload_created(id, initiated),
         Ok(Reply::Part { inode, length, modified }) => super::uploads::part_stored(inode, length, modified),
+        Ok(Reply::DelegatedLocks { locks, .. }) => {
+            ReplyResult::DelegatedLocks(v1::DelegatedLocks { locks: locks.into_iter().map(Into::into).collect() })
+        }
         Ok(Reply::Granted { grant }) => super::delegations::grant(*grant, classes),
         Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => {
             ReplyResult::Committed(v1::Committed {

@@ -2,14 +2,15 @@
 
 use namespace::changes::{ChangeKind, InodeChange};
 use namespace::command::{
-    CloseHandles, ClosedHandles, Command, HandleRights, NewOpenFile, NoteReads, NotedRead, OpenHandle, ReleaseLocks,
-    SetLock,
+    CloseHandles, ClosedHandles, Command, DelegateLocks, HandleRights, NewOpenFile, NoteReads, NotedRead, OpenHandle,
+    ReleaseLocks, ReturnLocks, SetLock,
 };
-use namespace::lock::{HeldLock, LockFamily, LockKind, LockRange, LockRequest};
+use namespace::lock::LockRequest;
 use proto::{WireError, v1};
+use types::lock_delegation::MAX_DELEGATED_LOCKS;
 use types::{InodeId, Timestamp};
 
-use super::{ClientRequest, ReplyResult, RequestRefusal, inode, invalid_field, layout, ownership, place};
+use super::{ClientRequest, RequestRefusal, inode, invalid_field, layout, ownership, place};
 use crate::clients::watches::WatchEvent;
 use crate::settings::NamenodeSettings;
 
@@ -29,22 +30,19 @@ pub(super) fn set_lock(set: v1::SetLock) -> Result<ClientRequest, RequestRefusal
 /// Decodes a request to lock or unlock.
 pub(crate) fn lock_request(wire: Option<v1::LockWish>) -> Result<LockRequest, WireError> {
     let wire = wire.ok_or(invalid_field("SetLock.wish", "is missing"))?;
-    let family = match v1::LockFamily::try_from(wire.family) {
-        Ok(v1::LockFamily::Ranges) => LockFamily::Ranges,
-        Ok(v1::LockFamily::Whole) => LockFamily::Whole,
-        Err(_) => return Err(invalid_field("LockWish.family", "is unknown")),
-    };
-    let kind = match v1::LockKind::try_from(wire.kind) {
-        Ok(v1::LockKind::None) => None,
-        Ok(v1::LockKind::Read) => Some(LockKind::Read),
-        Ok(v1::LockKind::Write) => Some(LockKind::Write),
-        Err(_) => return Err(invalid_field("LockWish.kind", "is unknown")),
-    };
-    let range = match family {
-        LockFamily::Ranges => LockRange { first: wire.first, last: wire.last },
-        LockFamily::Whole => LockRange::ALL,
-    };
-    Ok(LockRequest { owner: wire.owner, family, range, kind, pid: wire.pid })
+    wire.try_into()
+}
+
+pub(super) fn delegate_locks(wire: &v1::DelegateLocks) -> Result<Command, WireError> {
+    Ok(DelegateLocks { inode: inode(wire.inode, "DelegateLocks.inode")?, is_contended: false }.into())
+}
+
+pub(super) fn return_locks(wire: v1::ReturnLocks) -> Result<Command, WireError> {
+    if wire.locks.len() > MAX_DELEGATED_LOCKS {
+        return Err(invalid_field("ReturnLocks.locks", "has more than 256 locks"));
+    }
+    let locks = wire.locks.into_iter().map(LockRequest::try_from).collect::<Result<_, _>>()?;
+    Ok(ReturnLocks { inode: inode(wire.inode, "ReturnLocks.inode")?, locks }.into())
 }
 
 pub(super) fn release(release: &v1::ReleaseLocks) -> Result<Command, WireError> {
@@ -95,22 +93,6 @@ pub(super) fn note_reads(note: v1::NoteReads) -> Result<Command, WireError> {
         Ok(NotedRead { inode, at: Timestamp::from_signed_nanos(wire.at) })
     };
     Ok(Command::NoteReads(NoteReads { reads: note.reads.into_iter().map(read).collect::<Result<_, WireError>>()? }))
-}
-
-/// Encodes the conflicting lock, if there is one.
-pub(crate) fn lock_holder(lock: Option<HeldLock>) -> ReplyResult {
-    let lock = lock.map(|lock| v1::HeldLock {
-        session: lock.owner.session.get(),
-        owner: lock.owner.owner,
-        first: lock.range.first,
-        last: lock.range.last,
-        kind: match lock.kind {
-            LockKind::Read => v1::LockKind::Read,
-            LockKind::Write => v1::LockKind::Write,
-        } as i32,
-        pid: lock.pid,
-    });
-    ReplyResult::LockHolder(v1::LockHolder { held: lock })
 }
 
 /// Encodes a watch notification.

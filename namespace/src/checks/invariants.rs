@@ -354,7 +354,7 @@ fn check_handles(rows: &DecodedRows) {
     }
 }
 
-/// Checks that locks are merged, free of conflicts, and indexed by live sessions (module `lock`).
+/// Checks that locks are merged, free of conflicts, and indexed by live sessions (module `types::lock`).
 fn check_locks(rows: &DecodedRows) {
     let mut counts_by_session: BTreeMap<SessionId, u32> = BTreeMap::new();
     for ((inode, family, owner), row) in &rows.locks {
@@ -364,6 +364,10 @@ fn check_locks(rows: &DecodedRows) {
             "a lock on {inode} is missing from the session index"
         );
         assert!(!row.held.is_empty(), "empty lock row");
+        assert!(
+            row.is_delegation.is_none() || rows.locks.keys().filter(|(locked, ..)| locked == inode).count() == 1,
+            "{inode} has locks beside their delegation"
+        );
         for lock in &row.held {
             assert!(lock.range.first <= lock.range.last);
         }

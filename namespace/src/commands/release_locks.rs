@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Effect, LockFamily, LockOwner, LocksRow, Outcome, Reply, Rows, View, key};
+use crate::model::{AuditedOperation, Effect, Error, LockFamily, LockOwner, LocksRow, Outcome, Reply, Rows, View, key};
 use crate::rules::locks;
 use crate::rules::transaction::Transaction;
 
@@ -23,6 +23,9 @@ impl Operation for ReleaseLocks {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { inode, owner } = *self;
         let owner = LockOwner { session: txn.require_session()?, owner };
+        if locks::delegate_of(&txn.rows, inode)? == Some(owner.session) {
+            return Err(Error::LocksDelegated { inode, holder: owner.session }.into());
+        }
         let mut released_count = 0;
         for family in [LockFamily::Ranges, LockFamily::Whole] {
             let row: Option<LocksRow> = txn.rows.row(&key::lock(inode, family, owner))?;

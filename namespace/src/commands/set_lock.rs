@@ -1,5 +1,6 @@
 use minicbor::{Decode, Encode};
 use types::InodeId;
+use types::lock::LockTable;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_LOCKS_OF_INODE, MAX_LOCKS_OF_SESSION};
@@ -7,9 +8,8 @@ use crate::model::{
     AuditedOperation, Effect, Error, LockFamily, LockKind, LockOwner, LockRange, LockRequest, Outcome, PathRef, Reply,
     Right, Rows, SessionRow, View, key,
 };
-use crate::rules::locks::{self, LockTable};
-use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
+use crate::rules::{locks, resolve};
 
 /// Locks or unlocks a range of a file for an owner in the session. A conflict is returned as an error, and never
 /// blocks. Unlocking succeeds even if the inode no longer exists.
@@ -45,7 +45,13 @@ impl Operation for SetLock {
         if let Some(kind) = request.kind {
             check_right(txn, inode, request.family, kind)?;
         }
-        let mut table = LockTable::load(&txn.rows, inode, request.family)?;
+        // Other sessions have nothing to unlock.
+        if let Some(holder) = locks::delegate_of(&txn.rows, inode)?
+            && (request.kind.is_some() || holder == session)
+        {
+            return Err(Error::LocksDelegated { inode, holder }.into());
+        }
+        let mut table = locks::load_table(&txn.rows, inode, request.family)?;
         if let Some(kind) = request.kind
             && let Some(conflicting_lock) = table.conflicts(owner, range, kind).next()
         {
@@ -53,11 +59,11 @@ impl Operation for SetLock {
         }
         let count_ranges = |table: &LockTable| table.row_of(owner).map_or(0, |row| row.held.len());
         let old_count = count_ranges(&table);
-        let old_total = table.len();
+        let old_total = table.range_count();
         let has_released_locks = table.set(owner, &request);
         let new_count = count_ranges(&table);
         if new_count > old_count {
-            if table.len() > MAX_LOCKS_OF_INODE as usize && table.len() > old_total {
+            if table.range_count() > MAX_LOCKS_OF_INODE as usize && table.range_count() > old_total {
                 return Err(Error::TooManyLocks { inode, limit: MAX_LOCKS_OF_INODE }.into());
             }
             let row: SessionRow = txn.rows.require(&key::session(session))?;

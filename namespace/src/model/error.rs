@@ -30,6 +30,7 @@ mod snapshot;
 mod stripe;
 mod version;
 
+use types::lock::{HeldLock, LockRange};
 use types::{
     BlockId, ByteSize, ClusterId, Code, GenStamp, InodeId, JobId, NodeId, PathError, Reason, Sequence, SessionId,
     StorageId, Timestamp, TrashId,
@@ -38,7 +39,6 @@ use types::{
 use crate::model::arguments::PathRef;
 use crate::model::delegation::Delegation;
 use crate::model::inode::InodeKind;
-use crate::model::lock::{HeldLock, LockRange};
 use crate::model::path;
 use crate::model::principal::Right;
 use crate::model::usage::QuotaKind;

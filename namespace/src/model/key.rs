@@ -74,11 +74,11 @@ mod snapshots;
 mod stripes;
 mod versions;
 
+use types::lock::{LockFamily, LockOwner};
 use types::{BlockId, InodeId, JobId, NodeId, SessionId, StorageId, Timestamp, TrashId};
 
 use crate::model::arguments::DeletedReplica;
 use crate::model::identity::PublicKey;
-use crate::model::lock::{LockFamily, LockOwner};
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 pub(crate) use decode::*;

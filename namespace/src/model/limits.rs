@@ -61,6 +61,8 @@ pub(crate) const REVOKED_LEASES: u32 = 100;
 pub(crate) const MAX_LOCKS_OF_INODE: u32 = 2048;
 /// The maximum number of locked ranges of one session, over all inodes.
 pub(crate) const MAX_LOCKS_OF_SESSION: u32 = 1 << 16;
+/// The number of locked ranges from which a session gets no lock delegation. A delegation counts as one range.
+pub(crate) const MAX_LOCKS_OF_DELEGATE: u32 = 1024;
 /// The maximum number of open files of one session.
 pub(crate) const MAX_HANDLES_OF_SESSION: u32 = 1 << 18;
 /// The maximum number of handles of one session on one file.

@@ -26,7 +26,6 @@ pub(crate) mod job;
 pub(crate) mod journal;
 pub(crate) mod key;
 pub(crate) mod limits;
-pub(crate) mod lock;
 pub mod margin;
 pub mod memory;
 pub(crate) mod node;
@@ -78,7 +77,6 @@ pub(crate) use inode::{
 };
 pub(crate) use job::{JobEntry, JobOrder, JobPlan, JobRow, JobState};
 pub(crate) use journal::{JournalRecord, JournalRow};
-pub(crate) use lock::{HeldLock, HeldRange, LockFamily, LockKind, LockOwner, LockRange, LockRequest, LocksRow};
 #[cfg(any(test, feature = "invariants"))]
 pub(crate) use memory::MemoryView;
 pub(crate) use node::{NodeRow, ServiceState};
@@ -100,6 +98,7 @@ pub(crate) use system::SystemRow;
 pub(crate) use token_key::{TokenKey, TokenKeysRow};
 pub(crate) use trash::{SOFT_DELETED_UID, TrashRow};
 pub(crate) use ttl::ExpiredFile;
+pub(crate) use types::lock::{HeldLock, HeldRange, LockFamily, LockKind, LockOwner, LockRange, LockRequest, LocksRow};
 pub(crate) use upload::{Completion, NewPart, PartContent, PartName, PartRow, UploadName, UploadRow};
 pub(crate) use usage::{Quota, QuotaKind, Totals, Usage};
 pub(crate) use usage_change::UsageChange;

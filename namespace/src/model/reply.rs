@@ -1,6 +1,7 @@
 //! The replies to commands. They are stored with the session, in the same encoding as the log.
 
 use minicbor::{Decode, Encode};
+use types::lock::LockRequest;
 use types::{BlockId, ByteSize, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId};
 
 use crate::model::block::BlockLocation;
@@ -83,6 +84,14 @@ pub enum Reply {
         removed: u32,
         #[n(1)]
         refused: u32,
+    },
+    /// The locks of a file were delegated, with those that the session held.
+    #[n(390)]
+    DelegatedLocks {
+        #[n(0)]
+        inode: InodeId,
+        #[n(1)]
+        locks: Vec<LockRequest>,
     },
     /// The snapshot that was taken.
     #[n(290)]

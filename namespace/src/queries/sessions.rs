@@ -10,8 +10,7 @@ use crate::model::{
 use crate::queries::files;
 use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
-use crate::rules::locks::LockTable;
-use crate::rules::{journals, results};
+use crate::rules::{journals, locks, results};
 
 /// Returns the lowest lock of another owner that conflicts with `request`, or `None` if there is no conflict.
 pub fn lock_holder(
@@ -24,7 +23,10 @@ pub fn lock_holder(
     files::find(view, caller, &PathRef { base: inode, path: Vec::new() })?;
     let owner = LockOwner { session, owner: request.owner };
     let Some(kind) = request.kind else { return Ok(None) };
-    let table = LockTable::load(view, inode, request.family)?;
+    if let Some(holder) = locks::delegate_of(view, inode)? {
+        return Err(Error::LocksDelegated { inode, holder }.into());
+    }
+    let table = locks::load_table(view, inode, request.family)?;
     Ok(table.conflicts(owner, request.range, kind).min_by_key(|lock| lock.range.first))
 }
 

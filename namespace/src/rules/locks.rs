@@ -1,80 +1,35 @@
 //! The lock table of an inode, its rows, and the lock counts of sessions.
 
+use types::lock::LockTable;
 use types::{ClusterLevel, InodeId, SessionId};
 
 use crate::model::limits::MAX_LOCKS_OF_INODE;
-use crate::model::{
-    Effect, HeldLock, HeldRange, LockFamily, LockKind, LockOwner, LockRange, LockRequest, LocksRow, Rows, SessionRow,
-    View, ViewError, codec, key,
-};
+use crate::model::{Effect, LockFamily, LockOwner, LocksRow, Rows, SessionRow, View, ViewError, codec, key};
 use crate::rules::transaction::Transaction;
 
 const ALL_ROWS_SINCE: ClusterLevel = ClusterLevel::new(4);
 
-/// Every lock of one family on one inode.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LockTable {
-    pub(crate) rows: Vec<(LockOwner, LocksRow)>,
+/// Reads an inode's locks of one family.
+pub fn load_table(view: &impl View, inode: InodeId, family: LockFamily) -> Result<LockTable, ViewError> {
+    let mut rows = Vec::new();
+    // Each family has its own limit. Members of older versions read only as many rows as one of them may have.
+    let reads_all = view.system()?.is_some_and(|system| system.level >= ALL_ROWS_SINCE);
+    let limit = if reads_all { usize::MAX } else { MAX_LOCKS_OF_INODE as usize };
+    for (key, value) in view.page(&key::locks(inode), limit)? {
+        let (row_family, owner) = key::lock_of(&key)?;
+        if row_family == family {
+            rows.push((owner, codec::decode(&key, &value)?));
+        }
+    }
+    Ok(rows.into_iter().collect())
 }
 
-impl LockTable {
-    /// Reads an inode's locks of one family.
-    pub fn load(view: &impl View, inode: InodeId, family: LockFamily) -> Result<Self, ViewError> {
-        let mut rows = Vec::new();
-        // Each family has its own limit. Members of older versions read only as many rows as one of them may have.
-        let reads_all = view.system()?.is_some_and(|system| system.level >= ALL_ROWS_SINCE);
-        let limit = if reads_all { usize::MAX } else { MAX_LOCKS_OF_INODE as usize };
-        for (key, value) in view.page(&key::locks(inode), limit)? {
-            let (row_family, owner) = key::lock_of(&key)?;
-            if row_family == family {
-                rows.push((owner, codec::decode(&key, &value)?));
-            }
-        }
-        Ok(Self { rows })
-    }
-
-    /// Returns the conflicting locks of other owners, at most one for each owner.
-    pub fn conflicts(
-        &self,
-        owner: LockOwner,
-        range: LockRange,
-        kind: LockKind,
-    ) -> impl Iterator<Item = HeldLock> + use<'_> {
-        self.rows.iter().filter(move |(holder, _)| *holder != owner).filter_map(move |(holder, row)| {
-            let HeldRange { range, kind } = row.conflict(range, kind)?;
-            Some(HeldLock { owner: *holder, range, kind, pid: row.pid })
-        })
-    }
-
-    /// Locks or unlocks a range without checking for conflicts. Returns whether any lock was released or downgraded.
-    pub fn set(&mut self, owner: LockOwner, request: &LockRequest) -> bool {
-        let index = match self.rows.iter().position(|(holder, _)| *holder == owner) {
-            Some(index) => index,
-            None => {
-                self.rows.push((owner, LocksRow::default()));
-                self.rows.len() - 1
-            }
-        };
-        let row = &mut self.rows[index].1;
-        // Linux supplies no pid with an unlock.
-        if request.kind.is_some() {
-            row.pid = request.pid;
-        }
-        let has_released_locks = row.set(request.range, request.kind);
-        if row.held.is_empty() {
-            self.rows.remove(index);
-        }
-        has_released_locks
-    }
-
-    /// Returns the number of locked ranges of all owners.
-    pub(crate) fn len(&self) -> usize {
-        self.rows.iter().map(|(_, row)| row.held.len()).sum()
-    }
-
-    pub(crate) fn row_of(&self, owner: LockOwner) -> Option<&LocksRow> {
-        self.rows.iter().find(|(holder, _)| *holder == owner).map(|(_, row)| row)
-    }
+/// Returns the session to which the locks of an inode are delegated.
+pub fn delegate_of(view: &impl View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
+    let Some((key, value)) = view.page(&key::locks(inode), 1)?.pop() else { return Ok(None) };
+    let row: LocksRow = codec::decode(&key, &value)?;
+    let (_, owner) = key::lock_of(&key)?;
+    Ok((row.is_delegation == Some(true)).then_some(owner.session))
 }
 
 /// Removes at most `budget` lock rows of an ended session, and reduces `budget`. Returns `true` if none remain.

@@ -284,6 +284,8 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (Abandon { inode: INODE }.into(), "Abandon ino_42"),
         (SetLock { inode: INODE, request: lock, wait: false }.into(), "SetLock ino_42"),
         (ReleaseLocks { inode: INODE, owner: 5 }.into(), "ReleaseLocks ino_42"),
+        (DelegateLocks { inode: INODE, is_contended: false }.into(), "DelegateLocks ino_42"),
+        (ReturnLocks { inode: INODE, locks: Vec::new() }.into(), "ReturnLocks ino_42"),
         (CloseHandles { closed: Vec::new() }.into(), "CloseHandles"),
         (NoteReads { reads: Vec::new() }.into(), "NoteReads"),
         (AllocateBlocks { wanted: 1, targets: Vec::new() }.into(), "AllocateBlocks"),

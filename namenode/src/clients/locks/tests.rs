@@ -2,8 +2,8 @@
 
 use namespace::Effect;
 use namespace::command::{
-    CommandOrigin, ExpireSession, FileDestination, FileLayout, Format, OpenSession, OwnerAndMode, PathRef, PutInline,
-    ReleaseLocks, Reply, SetLock,
+    CommandOrigin, DelegateLocks, ExpireSession, FileDestination, FileLayout, Format, OpenSession, OwnerAndMode,
+    PathRef, PutInline, ReleaseLocks, Reply, ReturnLocks, SetLock,
 };
 use namespace::lock::LockRange;
 use namespace::memory::MemoryView;
@@ -281,4 +281,22 @@ fn waits_per_session_are_limited() {
     assert_eq!(fixture.run_until_idle(), refusal(limit, Code::NoLocks));
     fixture.set_lock(SESSION_A, 2, range_lock(1, (0, 0), None));
     assert_eq!(fixture.run_until_idle().len(), MAX_WAITS_PER_SESSION);
+}
+
+#[test]
+fn waits_for_delegated_locks_are_decided_after_their_return() {
+    let mut fixture = Fixture::new();
+    let inode = InodeId::new(2);
+    let lock = range_lock(1, (0, 9), WRITE);
+    fixture.apply(Some(SESSION_A), DelegateLocks { inode, is_contended: false }.into()).expect("delegated");
+    fixture.set_lock(SESSION_B, 3, lock);
+    fixture.acquire(1, (SESSION_A, 10), 3, lock);
+    fixture.acquire(2, (SESSION_B, 20), 2, lock);
+    fixture.acquire(3, (SESSION_B, 20), 2, range_lock(2, (10, 19), WRITE));
+    fixture.acquire(4, (SESSION_B, 20), 2, range_lock(3, (20, 29), WRITE));
+    assert_eq!(fixture.run_until_idle(), vec![]);
+    fixture.queue.cancel(LockOwner { session: SESSION_B, owner: 3 }, inode);
+    assert_eq!(fixture.run_until_idle(), refusal(4, Code::Interrupted));
+    fixture.apply(Some(SESSION_A), ReturnLocks { inode, locks: vec![lock] }.into()).expect("returned");
+    assert_eq!(fixture.run_until_idle(), [refusal(2, Code::Deadlock), grants(&[3])].concat());
 }

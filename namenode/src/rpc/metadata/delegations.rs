@@ -2,8 +2,11 @@
 
 use namespace::command::CommandOrigin;
 use namespace::delegation::Delegation;
+use namespace::lock::{self, HeldLock};
 use namespace::{Error, query};
 use proto::v1;
+use tracing::warn;
+use types::deferred::SILENCE;
 use types::{ClusterLevel, Code, InodeId, SessionId};
 
 use super::ClientStream;
@@ -41,6 +44,50 @@ impl ClientStream {
                 .leader
                 .recalls
                 .recall(&[Delegation { directory, session }], self.service.clients.sessions.clock.now());
+        }
+    }
+
+    /// Returns whether the locks of a file must stay with the cluster.
+    pub(super) fn are_locks_contended(&self, inode: InodeId) -> bool {
+        self.service.clients.locks.has_waiters(inode)
+            || self.service.leader.lock_recalls.is_paused(inode, self.service.clients.sessions.clock.now())
+    }
+
+    /// Recalls the lock delegation of a file that has waiters. It runs after a wait is queued and after a delegation is
+    /// applied, so the later of the two sees both.
+    pub(super) fn recall_awaited_locks(&self, inode: InodeId) {
+        match lock::delegate_of(&*self.service.state.store, inode) {
+            Ok(Some(holder)) if self.service.clients.locks.has_waiters(inode) => {
+                self.service.clients.watches.recall(holder, inode);
+            }
+            Ok(_) => {}
+            Err(error) => warn!(%inode, %error, "cannot read the locks of a file"),
+        }
+    }
+
+    /// Recalls a lock delegation, and returns the refusal of the request that it blocks: one that the client repeats, or
+    /// a conflict if the holder is overdue.
+    pub(super) fn recall_locks(&mut self, tag: u64, inode: InodeId, holder: SessionId) -> Error {
+        self.service.clients.watches.recall(holder, inode);
+        let now = self.service.clients.sessions.clock.now();
+        if self.identity.session != Some(holder) && self.service.leader.lock_recalls.record(inode, now) >= SILENCE {
+            return Error::LockConflict { inode, held: HeldLock::of_delegation(holder) };
+        }
+        // Only its last attempt is audited.
+        self.work.pending.remove(&tag);
+        self.service.metrics.record_refusal_kind("delegated", 1);
+        Error::LocksDelegated { inode, holder }
+    }
+
+    /// Applies [`Self::recall_locks`] to the reply of a `TestLock` that has found a delegation.
+    pub(super) fn recall_tested_locks(&mut self, reply: &mut v1::Reply) {
+        if let Some(v1::reply::Result::LockHolder(v1::LockHolder { held: Some(held), delegated_inode })) = &reply.result
+            && *delegated_inode != 0
+        {
+            let refusal = self.recall_locks(reply.tag, InodeId::new(*delegated_inode), SessionId::new(held.session));
+            if refusal.code() == Code::Busy {
+                reply.result = Some(v1::reply::Result::Error(wire::refusal(&refusal)));
+            }
         }
     }
 

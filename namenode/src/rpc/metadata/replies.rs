@@ -53,8 +53,12 @@ impl ClientStream {
                     .extend(results.blocked.into_iter().map(|(tag, delegations)| self.blocked_reply(tag, delegations)));
             }
             StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes }) } => {
-                for (tag, outcome) in tags.into_iter().zip(outcomes) {
+                for (tag, mut outcome) in tags.into_iter().zip(outcomes) {
                     match outcome {
+                        Ok(Reply::DelegatedLocks { inode, .. }) => self.recall_awaited_locks(inode),
+                        Err(Error::LocksDelegated { inode, holder }) => {
+                            outcome = Err(self.recall_locks(tag, inode, holder))
+                        }
                         Ok(Reply::Session { session }) => self.adopt(session),
                         Ok(Reply::Granted { ref grant }) => self.recall_if_watched(grant.attributes.inode),
                         Err(Error::Delegated { delegations }) => {
@@ -173,7 +177,8 @@ impl ClientStream {
         let mut batch = v1::ReplyBatch::default();
         let mut bytes = 0;
         let mut send_result = Ok(());
-        for reply in replies {
+        for mut reply in replies {
+            self.recall_tested_locks(&mut reply);
             self.record_reply(&reply);
             let size = reply.encoded_len();
             if bytes + size > BATCH_BYTES && !batch.replies.is_empty() {

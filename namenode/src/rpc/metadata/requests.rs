@@ -241,6 +241,7 @@ impl ClientStream {
             }
             ClientRequest::WaitForLock { inode, lock, kind } => {
                 self.wait_for_lock(tag, inode, lock, kind, self.require_principal(principal.as_ref())?.clone())?;
+                self.recall_awaited_locks(inode);
                 batch.lock_wait_count += 1;
             }
             ClientRequest::CancelLocks { inode, owner } => {
@@ -293,6 +294,7 @@ impl ClientStream {
                 match command {
                     Command::Delegate(Delegate { directory, .. }) => self.check_uncontended(directory, session)?,
                     Command::OpenJournal(OpenJournal { inode, .. }) => self.check_not_recalled(inode, origin)?,
+                    Command::DelegateLocks(ref mut locks) => locks.is_contended = self.are_locks_contended(locks.inode),
                     _ => {}
                 }
                 // A retry of a command that was applied before gets its result.
@@ -495,6 +497,8 @@ const fn is_allowed_in_safe_mode(command: &Command) -> bool {
         Command::CloseHandles(_)
         | Command::SetLock(_)
         | Command::ReleaseLocks(_)
+        | Command::DelegateLocks(_)
+        | Command::ReturnLocks(_)
         | Command::CommitDeferred(_)
         | Command::CloseJournal(_)
         | Command::AcceptJournalLoss(_) => true,

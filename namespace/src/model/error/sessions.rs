@@ -33,6 +33,13 @@ subject! {
         ("{inode} has reached the limit of {limit} locks"), remedy ("unlock some, or lock longer ranges");
     TooManyLocksHeld = 73 { 0 session: SessionId, 1 limit: u32 } => Code::NoLocks,
         ("{session} has reached the limit of {limit} locks"), remedy ("unlock some");
+    /// Never stored: the same operation is applied once the locks are returned.
+    LocksDelegated = 390 { 0 inode: InodeId, 1 holder: SessionId } => Code::Busy,
+        ("the locks of {inode} are delegated to {holder}"), remedy ("retry in a moment");
+    LocksNotDelegable = 391 { 0 inode: InodeId, 1 reason: String } => Code::NotSupported,
+        ("the locks of {inode} cannot be delegated: {reason}"), remedy ("request each lock separately");
+    LocksNotDelegated = 392 { 0 inode: InodeId } => Code::LeaseLost,
+        ("the locks of {inode} are not delegated to this session");
     TooManyOpen = 74 { 0 session: SessionId, 1 limit: u32 } => Code::TooManyOpen,
         ("{session} has reached the limit of {limit} open files"), remedy ("close some");
     NotOpen = 75 { 0 session: SessionId, 1 inode: InodeId } => Code::InvalidArgument,

@@ -1,10 +1,10 @@
 //! Parses the components of keys.
 
+use types::lock::{LockFamily, LockOwner};
 use types::{BlockId, GenStamp, InodeId, SessionId, StorageId, Timestamp, TrashId};
 
 use super::{GROUP_INDEX, show};
 use crate::model::arguments::DeletedReplica;
-use crate::model::lock::{LockFamily, LockOwner};
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 

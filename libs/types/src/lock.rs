@@ -8,7 +8,8 @@
 use std::fmt;
 
 use minicbor::{Decode, Encode};
-use types::SessionId;
+
+use crate::SessionId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
@@ -42,14 +43,14 @@ pub enum LockFamily {
 }
 
 impl LockFamily {
-    pub(crate) const fn number(self) -> u8 {
+    pub const fn number(self) -> u8 {
         match self {
             Self::Ranges => 0,
             Self::Whole => 1,
         }
     }
 
-    pub(crate) const fn from_number(number: u8) -> Option<Self> {
+    pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::Ranges),
             1 => Some(Self::Whole),
@@ -125,28 +126,38 @@ pub struct HeldLock {
     pub pid: u32,
 }
 
+impl HeldLock {
+    /// Returns the lock that stands for a delegation to `session`.
+    pub const fn of_delegation(session: SessionId) -> Self {
+        Self { owner: LockOwner { session, owner: u64::MAX }, range: LockRange::ALL, kind: LockKind::Write, pid: 0 }
+    }
+}
+
 /// One range that an owner holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct HeldRange {
+pub struct HeldRange {
     #[n(0)]
-    pub(crate) range: LockRange,
+    pub range: LockRange,
     #[n(1)]
-    pub(crate) kind: LockKind,
+    pub kind: LockKind,
 }
 
 /// The locks of one owner and family on one inode. A stored row is never empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
-pub(crate) struct LocksRow {
+pub struct LocksRow {
     #[n(0)]
-    pub(crate) pid: u32,
+    pub pid: u32,
     /// The ranges: sorted, disjoint and merged (invariant 2).
     #[n(1)]
-    pub(crate) held: Vec<HeldRange>,
+    pub held: Vec<HeldRange>,
+    /// Whether the row stands for a lock delegation. It is then the only row of its inode.
+    #[n(2)]
+    pub is_delegation: Option<bool>,
 }
 
 impl LocksRow {
     /// Locks a range, or unlocks it if `kind` is `None`. Returns whether any lock was released or downgraded.
-    pub(crate) fn set(&mut self, range: LockRange, kind: Option<LockKind>) -> bool {
+    pub fn set(&mut self, range: LockRange, kind: Option<LockKind>) -> bool {
         let mut ranges = Vec::with_capacity(self.held.len() + 2);
         let mut has_released_locks = false;
         for existing in self.held.drain(..) {
@@ -181,8 +192,75 @@ impl LocksRow {
         has_released_locks
     }
 
-    pub(crate) fn conflict(&self, range: LockRange, kind: LockKind) -> Option<HeldRange> {
+    /// Returns the requests that acquire the ranges of this row.
+    pub fn requests(&self, family: LockFamily, owner: u64) -> impl Iterator<Item = LockRequest> {
+        let pid = self.pid;
+        self.held.iter().map(move |held| LockRequest { owner, family, range: held.range, kind: Some(held.kind), pid })
+    }
+
+    fn conflict(&self, range: LockRange, kind: LockKind) -> Option<HeldRange> {
         let is_exclusive = |lock: &HeldRange| lock.kind == LockKind::Write || kind == LockKind::Write;
         self.held.iter().copied().find(|lock| lock.range.overlaps(range) && is_exclusive(lock))
+    }
+}
+
+/// Every lock of one family on one inode.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct LockTable {
+    rows: Vec<(LockOwner, LocksRow)>,
+}
+
+impl LockTable {
+    /// Returns the conflicting locks of other owners, at most one for each owner.
+    pub fn conflicts(
+        &self,
+        owner: LockOwner,
+        range: LockRange,
+        kind: LockKind,
+    ) -> impl Iterator<Item = HeldLock> + use<'_> {
+        self.rows.iter().filter(move |(holder, _)| *holder != owner).filter_map(move |(holder, row)| {
+            let HeldRange { range, kind } = row.conflict(range, kind)?;
+            Some(HeldLock { owner: *holder, range, kind, pid: row.pid })
+        })
+    }
+
+    /// Locks or unlocks a range without checking for conflicts. Returns whether any lock was released or downgraded.
+    pub fn set(&mut self, owner: LockOwner, request: &LockRequest) -> bool {
+        let index = match self.rows.iter().position(|(holder, _)| *holder == owner) {
+            Some(index) => index,
+            None => {
+                self.rows.push((owner, LocksRow::default()));
+                self.rows.len() - 1
+            }
+        };
+        let row = &mut self.rows[index].1;
+        // Linux supplies no pid with an unlock.
+        if request.kind.is_some() {
+            row.pid = request.pid;
+        }
+        let has_released_locks = row.set(request.range, request.kind);
+        if row.held.is_empty() {
+            self.rows.remove(index);
+        }
+        has_released_locks
+    }
+
+    /// Returns the number of locked ranges of all owners.
+    pub fn range_count(&self) -> usize {
+        self.rows.iter().map(|(_, row)| row.held.len()).sum()
+    }
+
+    pub fn rows(&self) -> &[(LockOwner, LocksRow)] {
+        &self.rows
+    }
+
+    pub fn row_of(&self, owner: LockOwner) -> Option<&LocksRow> {
+        self.rows.iter().find(|(holder, _)| *holder == owner).map(|(_, row)| row)
+    }
+}
+
+impl FromIterator<(LockOwner, LocksRow)> for LockTable {
+    fn from_iter<I: IntoIterator<Item = (LockOwner, LocksRow)>>(rows: I) -> Self {
+        Self { rows: rows.into_iter().collect() }
     }
 }
