@@ -14,7 +14,7 @@
 mod access_times;
 mod cache;
 mod changes;
-mod clock;
+pub(crate) mod clock;
 mod committer;
 mod directory;
 mod footprint;
@@ -259,6 +259,12 @@ impl Deferral {
                 Err(Fault::NoAnswer { after: timeout, reason: "earlier changes are not committed yet".to_owned() })
             }
         }
+    }
+
+    /// Commits all queued changes, and leaves their losses to [`Self::sync`].
+    pub(crate) async fn commit_queued(&self, metadata: &Metadata) -> Result<(), Fault> {
+        let last_queued = self.state().queue.last_change();
+        self.flush(metadata, last_queued).await
     }
 
     /// Commits all queued changes. Fails if a change of this inode was lost, or if any other loss has not been reported

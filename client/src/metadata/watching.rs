@@ -19,6 +19,7 @@ use tokio::sync::Notify;
 use types::InodeId;
 
 use super::journals::JournalRegistry;
+use super::locked_files::LockedFiles;
 
 /// The maximum number of inodes, names and children with pending changes for one watcher.
 const MAX_PENDING: usize = 4096;
@@ -68,6 +69,7 @@ pub(crate) struct ClientWatches {
     /// The delegations that the leader has recalled.
     pub(crate) recalled: LeaderRequests,
     pub(crate) journals: JournalRegistry,
+    pub(crate) locked_files: LockedFiles,
     /// The watches that keep a directory from being delegated to another client.
     pub(crate) wanted: LeaderRequests,
 }
@@ -244,6 +246,8 @@ impl ClientWatches {
 
     /// Records a new stream, which has no watches yet, and wakes all watchers.
     pub(crate) fn stream_began(&self) {
+        // A recall may have been lost with the previous stream.
+        self.locked_files.recall_all();
         let mut state = self.state();
         state.stream_count += 1;
         state.watchers.values().for_each(|entry| entry.wake.notify_one());
@@ -256,7 +260,11 @@ impl ClientWatches {
 
     /// Handles a message of the leader about changes and recalls.
     pub(crate) fn handle_changes(&self, mut changes: v1::Changes) {
-        changes.recalled.retain(|inode| !self.journals.recall(InodeId::new(*inode)));
+        changes.recalled.retain(|inode| {
+            let has_journal = self.journals.recall(InodeId::new(*inode));
+            let has_locks = self.locked_files.recall(InodeId::new(*inode));
+            !has_journal && !has_locks
+        });
         self.recalled.add(changes.recalled);
         self.wanted.add(changes.wanted);
         let mut state = self.state();

@@ -339,9 +339,10 @@ impl FileTable {
         if !is_unlock && self.outage.is_declared() {
             return Err(Errno::EIO.into());
         }
+        let file = self.buffered_file(inode);
         tokio::select! {
             biased;
-            result = self.locks.set(inode, (handle.0, &actor), request, is_blocking, self.outage.declared()) => result,
+            result = self.locks.set(inode, (handle.0, &actor), file, request, is_blocking, self.outage.declared()) => result,
             () = self.outage.declared(), if !is_unlock => {
                 self.locks.release_uncertain(inode, request.owner);
                 Err(Errno::EIO.into())

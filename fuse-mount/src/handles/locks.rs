@@ -9,14 +9,14 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::{Client, LockFamily, LockKind, LockRequest};
+use client::{Client, LockFamily, LockGrant, LockKind, LockRequest};
 use fuser::Errno;
 use futures::FutureExt as _;
 use nonpoison::{Mutex, MutexGuard};
 use rustix::time::{ClockId, clock_gettime};
 use tracing::{debug, warn};
 use types::{Code, InodeId, SessionId};
-use write_back::Actor;
+use write_back::{Actor, AttributeCache as _, BufferedFile};
 
 use crate::coherence::Coherence;
 use crate::model::errno::FuseError;
@@ -178,11 +178,12 @@ impl LockManager {
         self.lock().files.get(&inode).is_some_and(|owners| owners.contains_key(&owner))
     }
 
-    /// Locks or unlocks. `cancelled` ends the wait for a lock.
+    /// Locks or unlocks. `cancelled` ends the wait for a lock. An unlock must run to completion.
     pub(crate) async fn set(
         self: &Arc<Self>,
         inode: InodeId,
         (handle, actor): (u64, &Actor),
+        file: Option<Arc<BufferedFile>>,
         call: LockCall,
         is_blocking: bool,
         cancelled: impl Future<Output = ()>,
@@ -213,21 +214,40 @@ impl LockManager {
             }
         };
         let interruption = interruption.shared();
+        let mut last_grant = None;
         for (index, family) in families.iter().enumerate() {
             let request = call.request(*family)?;
-            if let Err(error) = self.acquire(inode, (handle, actor), request, is_blocking, interruption.clone()).await {
+            match self.acquire(inode, (handle, actor), request, is_blocking, interruption.clone()).await {
+                Ok(grant) => last_grant = Some(grant),
                 // The call must be flock(2): for fcntl(2), the kernel would have required a file that is open for
                 // writing.
-                if index == 0 && families == BOTH_FAMILIES && error.is_denied() {
-                    continue;
+                Err(error) if index == 0 && families == BOTH_FAMILIES && error.is_denied() => {}
+                Err(error) => {
+                    // If the owner already had a lock, the one that was just granted can stay: it is at least as strong.
+                    if index > 0 && !had_locks {
+                        self.unlock(inode, &LockCall { kind: libc::F_UNLCK, ..call }, families).await?;
+                    }
+                    return Err(error);
                 }
-                // If the owner already had a lock, the one that was just granted can stay: it is at least as strong.
-                if index > 0 && !had_locks {
-                    self.unlock(inode, &LockCall { kind: libc::F_UNLCK, ..call }, families).await?;
-                }
-                return Err(error);
             }
         }
+        let Some((grant, file)) = last_grant.zip(file) else { return Ok(()) };
+        grant
+            .refresh_caches(self.refresh(&file, actor))
+            .await
+            .inspect_err(|_| self.release_uncertain(inode, call.owner))
+    }
+
+    /// Makes the writes of the previous lock holder visible. Their notification may be late, or the file not watched.
+    async fn refresh(&self, file: &BufferedFile, actor: &Actor) -> Result<(), FuseError> {
+        match actor.client(&self.client).lstat(file.inode).await.map_err(FuseError::from) {
+            Ok(attributes) => drop(file.update_attributes(attributes)),
+            Err(error) if error.is_temporary() => return Err(error),
+            // The file is removed or inaccessible, which does not affect its locks.
+            Err(_) => {}
+        }
+        // The kernel requests them before the next read, and drops its pages if the file has changed.
+        self.coherence.invalidate_attributes(file.inode);
         Ok(())
     }
 
@@ -238,16 +258,18 @@ impl LockManager {
         request: LockRequest,
         is_blocking: bool,
         interruption: impl Future<Output = ()>,
-    ) -> Result<(), FuseError> {
+    ) -> Result<LockGrant, FuseError> {
         let requested_at = time_since_boot();
         let client = actor.client(&self.client);
-        let result = if is_blocking {
-            client.lock_wait(inode, request, interruption).await
-        } else {
-            client.lock(inode, request).await
-        };
+        let locker = client.locker(inode);
+        let result =
+            if is_blocking { locker.lock_wait(request, interruption).await } else { locker.lock(request).await };
         match result {
-            Ok(session) => self.record_grant(inode, handle, request, session, requested_at),
+            Ok(grant) => {
+                let confirmed_at = requested_at.saturating_sub(grant.confirmation_age);
+                self.record_grant(inode, handle, request, grant.session, confirmed_at)?;
+                Ok(grant)
+            }
             Err(error) => {
                 if matches!(error.code(), Code::TimedOut | Code::Unknown) {
                     self.release_uncertain(inode, request.owner);
@@ -279,10 +301,10 @@ impl LockManager {
         handle: u64,
         request: LockRequest,
         session: SessionId,
-        requested_at: Duration,
+        confirmed_at: Duration,
     ) -> Result<(), FuseError> {
         let mut state = self.lock();
-        if state.confirmation_times.insert(session, requested_at).is_none() {
+        if state.confirmation_times.insert(session, confirmed_at).is_none() {
             let locks = Arc::downgrade(self);
             let client = self.client.clone();
             // Programs that only read cached pages send no requests, so the pages have to be dropped at once.
@@ -328,16 +350,10 @@ impl LockManager {
                 state.forget(inode, call.owner);
             }
         }
-        let requests = families.iter().map(|family| call.request(*family)).collect::<Result<Vec<_>, _>>()?;
-        let release_client = self.release_client.clone();
-        // In a task, so that it also happens if the program stops waiting.
-        let unlock_task = tokio::spawn(async move {
-            for request in requests {
-                release_client.lock(inode, request).await?;
-            }
-            Ok::<_, client::Error>(())
-        });
-        Ok(unlock_task.await.expect("the unlock task panicked")?)
+        for family in families {
+            self.release_client.locker(inode).lock(call.request(*family)?).await?;
+        }
+        Ok(())
     }
 
     pub(crate) async fn test(
@@ -350,7 +366,7 @@ impl LockManager {
         if client::is_in_snapshot(inode) {
             return Ok(None);
         }
-        let conflict = actor.client(&self.client).test_lock(inode, request).await?;
+        let conflict = actor.client(&self.client).locker(inode).test(request).await?;
         Ok(conflict.map(|conflict| ConflictingLock {
             first: conflict.first,
             last: conflict.last.min(i64::MAX as u64),
@@ -391,8 +407,7 @@ impl LockManager {
     }
 
     async fn release(&self, inode: InodeId, owner: u64) {
-        // Boxed, so that the future of every close stays small.
-        if let Err(error) = Box::pin(self.release_client.release_locks(inode, owner)).await {
+        if let Err(error) = self.release_client.locker(inode).release(owner).await {
             // The session has expired, and the locks with it.
             debug!(%inode, owner, %error, "cannot release locks");
         }

@@ -11,6 +11,7 @@ mod groups;
 mod journal;
 mod kept_writes;
 mod life;
+mod lock_delegations;
 mod locks;
 mod mappings;
 mod old_files;
@@ -23,6 +24,7 @@ mod requests;
 mod scripts;
 mod shared;
 mod snapshots;
+mod sqlite;
 mod two_mounts;
 mod writers;
 

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 static ORIGIN: LazyLock<(Instant, Duration)> = LazyLock::new(|| (Instant::now(), since_boot()));
 
 /// Returns the current time, which includes the time spent in suspend.
-pub(super) fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     let (instant, booted) = *ORIGIN;
     instant + (since_boot() - booted)
 }

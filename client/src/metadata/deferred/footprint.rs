@@ -77,6 +77,7 @@ impl Footprint {
                 | Op::ReportBadReplica(_)
                 | Op::KeepAlive(_)
                 | Op::CancelLocks(_)
+                | Op::ReturnLocks(_)
                 | Op::ReadSnapshot(_)
                 | Op::Unwatch(_),
                 _,
@@ -88,7 +89,7 @@ impl Footprint {
             // A delegation above a directory with snapshots must end, because a removal in it can be refused.
             (Op::CreateSnapshot(_), _) => vec![Touch::Everything],
             (_, target) if scope == Scope::Read => return Self::Reads(target),
-            (Op::SetLock(_) | Op::ReleaseLocks(_), _) => Vec::new(),
+            (Op::SetLock(_) | Op::ReleaseLocks(_) | Op::DelegateLocks(_), _) => Vec::new(),
             (
                 Op::OpenJournal(v1::OpenJournal { inode, .. })
                 | Op::CheckpointJournal(v1::CheckpointJournal { block: Some(v1::BlockId { inode, .. }), .. })
