@@ -9,6 +9,7 @@ mod corruption;
 mod disks;
 mod history;
 mod journal;
+mod locks;
 mod relay;
 mod trouble;
 mod versions;
@@ -110,6 +111,7 @@ async fn thrash(
     let journal = JournalWorker::new(journal, Arc::clone(run_state), rng.child(u64::MAX - 1)).await?;
     let versions = Client::connect(superuser.clone()).await?;
     let versions = VersionWriter::new(versions, Arc::clone(run_state), rng.child(u64::MAX - 2)).await?;
+    let lockers = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
     let gateways = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
     let relay_writer = RelayedWriter::new(gateways, Arc::clone(run_state), rng.child(u64::MAX - 3)).await?;
     let history =
@@ -117,6 +119,7 @@ async fn thrash(
             .await?;
     let history = tokio::spawn(history.run());
     let journal = tokio::spawn(journal.run());
+    let locks = tokio::spawn(locks::run(lockers, Arc::clone(run_state)));
     let versions = tokio::spawn(versions.run());
     let relay_writer = tokio::spawn(relay_writer.run());
     let fault_result = trouble::inject_faults(cluster, run_state, plan(seed, duration), rng.child(u64::MAX)).await;
@@ -129,6 +132,7 @@ async fn thrash(
     let journal = tokio::time::timeout(JOIN_TIMEOUT, journal).await.context("the recovery of a journal hangs")???;
     let versions = tokio::time::timeout(JOIN_TIMEOUT, versions).await.context("a request for a version hangs")??;
     let relay_writer = tokio::time::timeout(JOIN_TIMEOUT, relay_writer).await.context("a relayed stream hangs")??;
+    tokio::time::timeout(JOIN_TIMEOUT, locks).await.context("a lock request hangs")???;
     cluster.until_healthy().await?;
     relay_writer.finish().await?;
     journal.finish().await?;
