@@ -1,6 +1,7 @@
 //! Writes a file sequentially. The handle buffers data, and a task sends it to the datanodes.
 
 mod append;
+mod background;
 mod file;
 mod journal;
 mod pipeline;
@@ -31,6 +32,7 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
+pub(crate) use background::BackgroundUpload;
 pub(crate) use file::ClosedFile;
 pub use file::StoredPart;
 pub use journal::FileJournal;

@@ -10,6 +10,7 @@
 //! 4. A delegation is returned after its changes.
 //! 5. If a change is refused, the later changes of its delegation are dropped too. The loss is logged, and reported by
 //!    [`Deferral::sync`].
+//! 6. A write may be queued before its block is stored. Neither it nor any later item is committed until then.
 
 mod access_times;
 mod cache;
@@ -22,6 +23,7 @@ mod queries;
 mod queue;
 mod reservation;
 mod state;
+mod uploads;
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -33,7 +35,7 @@ use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tracing::debug;
 use types::InodeId;
 
@@ -54,6 +56,8 @@ const LOOKUPS_PER_READ_AHEAD: u32 = 32;
 /// The maximum number of cache misses of one change. A rename needs the most: the delegation, queue space, and two each
 /// of directories, names and files.
 const MAX_MISSES: usize = 8;
+/// The maximum total length of unfinished uploads. A recall waits for them.
+const MAX_UPLOAD_BYTES: u32 = 8 << 20;
 
 /// The function that was passed to [`Client::set_inode_locator`](crate::Client::set_inode_locator).
 ///
@@ -78,6 +82,8 @@ pub(crate) struct Deferral {
     wake: Notify,
     /// The sequence number up to which all queued items are complete.
     completed: watch::Sender<u64>,
+    /// The unused part of [`MAX_UPLOAD_BYTES`].
+    upload_bytes: Arc<Semaphore>,
     lookups: AtomicU32,
     locator: OnceLock<InodeLocator>,
 }
@@ -90,6 +96,7 @@ impl Deferral {
             principal: Arc::new(principal),
             wake: Notify::new(),
             completed: watch::Sender::new(0),
+            upload_bytes: Arc::new(Semaphore::new(MAX_UPLOAD_BYTES as usize)),
             lookups: AtomicU32::new(1),
             locator: OnceLock::new(),
         }

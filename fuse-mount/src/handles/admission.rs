@@ -171,7 +171,9 @@ impl WriteAdmission {
     async fn sample(&self, limit: SpaceLimit) -> Option<BufferBudget> {
         match limit {
             SpaceLimit::Cluster => {
-                self.client.admin().writable(None).await.ok().map(|writable| BufferBudget::for_cluster(&writable))
+                let writable = self.client.admin().writable(None).await.ok()?;
+                self.write_back.observe_cluster(&writable);
+                Some(BufferBudget::for_cluster(&writable))
             }
             SpaceLimit::Quota(directory) => self
                 .coherence

@@ -4,6 +4,7 @@ mod block_map;
 mod coherence;
 mod cold_lookups;
 mod commit_limits;
+mod deferred_uploads;
 mod delegations;
 mod differential;
 mod executables;
