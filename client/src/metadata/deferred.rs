@@ -22,6 +22,7 @@ mod footprint;
 mod queries;
 mod queue;
 mod reservation;
+mod siblings;
 mod state;
 mod uploads;
 
@@ -29,8 +30,9 @@ use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
+use futures::future::join_all;
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -56,6 +58,8 @@ const LOOKUPS_PER_READ_AHEAD: u32 = 32;
 /// The maximum number of cache misses of one change. A rename needs the most: the delegation, queue space, and two each
 /// of directories, names and files.
 const MAX_MISSES: usize = 8;
+/// The longest wait for delegations that are requested ahead. Another client may be slow to return one.
+const AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
 /// The maximum total length of unfinished uploads. A recall waits for them.
 const MAX_UPLOAD_BYTES: u32 = 8 << 20;
 
@@ -145,8 +149,8 @@ impl Deferral {
                 }
                 _ if scope == Scope::Read => break,
                 CacheMiss::Unsupported => break,
-                CacheMiss::Location(inode) => Box::pin(self.acquire_for(metadata, *inode)).await?,
-                CacheMiss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory)).await?,
+                CacheMiss::Location(inode) => Box::pin(self.acquire_for(metadata, *inode, &op)).await?,
+                CacheMiss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory, &op)).await?,
                 CacheMiss::Attributes(target) => self.look_up(metadata, target).await?,
                 CacheMiss::Content(inode) => {
                     let place = CacheTarget::Inode(*inode).place();
@@ -215,20 +219,40 @@ impl Deferral {
     }
 
     /// Tries to get a delegation that covers an inode. The locator may be wrong: the cache learns only from namenodes.
-    async fn acquire_for(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+    async fn acquire_for(&self, metadata: &Metadata, inode: InodeId, change: &Op) -> Result<(), Fault> {
         let place = self.locator.get().and_then(|InodeLocator(AssertUnwindSafe(locate))| locate(inode));
         let Some(target) = place.and_then(|place| CacheTarget::from_place(&wire::place(&place))) else { return Ok(()) };
-        self.acquire(metadata, target.base()).await?;
+        self.acquire(metadata, target.base(), change).await?;
         if self.state().is_unknown_name(&target) {
             self.look_up(metadata, &target).await?;
         }
         Ok(())
     }
 
-    /// Tries to get the delegation of a directory.
-    async fn acquire(&self, metadata: &Metadata, directory: InodeId) -> Result<(), Fault> {
+    /// Tries to get the delegation of a directory for a change, and during a walk those of the next siblings too.
+    async fn acquire(&self, metadata: &Metadata, directory: InodeId, change: &Op) -> Result<(), Fault> {
+        let Some((siblings, start)) = self.state().begin_acquire(directory, change, clock::now()) else {
+            return Ok(());
+        };
+        let ahead = (!siblings.is_empty()).then(|| tokio::spawn(acquire_ahead(metadata.clone(), siblings, start)));
+        if self.request_delegation(metadata, directory, start).await? {
+            self.state().siblings.record_use(directory, clock::now());
+        }
+        // Changes in a directory whose grant is in flight would be committed one by one.
+        if let Some(ahead) = ahead {
+            drop(tokio::time::timeout(AHEAD_TIMEOUT, ahead).await);
+        }
+        Ok(())
+    }
+
+    /// Requests a delegation, and lists its directory if that is short. Returns whether it was granted.
+    async fn request_delegation(
+        &self,
+        metadata: &Metadata,
+        directory: InodeId,
+        (barrier, ticket): (u64, CommandTicket),
+    ) -> Result<bool, Fault> {
         let principal = self.principal_of(metadata);
-        let Some((barrier, ticket)) = self.state().begin_acquire(directory, clock::now()) else { return Ok(()) };
         self.flush(metadata, barrier).await?;
         let sent_at = clock::now();
         let delegate = Op::Delegate(v1::Delegate { directory: directory.get() });
@@ -238,7 +262,7 @@ impl Deferral {
             Err(fault @ Fault::NoAnswer { .. }) => return Err(fault),
             Err(fault) => {
                 debug!(%directory, %fault, "a directory is not delegated");
-                return Ok(());
+                return Ok(false);
             }
         };
         let entries =
@@ -248,7 +272,7 @@ impl Deferral {
         if (1..=PAGE_ENTRIES.into()).contains(&entries) {
             self.fetch(metadata, list_page_op(directory, Vec::new())).await?;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Waits until all queued items up to `number` are complete.
@@ -291,6 +315,16 @@ impl Deferral {
     pub(crate) fn uncommitted(&self) -> usize {
         self.state().queue.uncommitted()
     }
+}
+
+/// Requests delegations concurrently, so that they share a batch. A failure only leaves a directory undelegated.
+async fn acquire_ahead(metadata: Metadata, directories: Vec<InodeId>, start: (u64, CommandTicket)) {
+    let deferral = metadata.deferral().expect("deferral is never disabled");
+    let mut requests = Vec::new();
+    for directory in directories {
+        requests.push(deferral.request_delegation(&metadata, directory, start));
+    }
+    join_all(requests).await;
 }
 
 fn list_page_op(directory: InodeId, after: Vec<u8>) -> Op {

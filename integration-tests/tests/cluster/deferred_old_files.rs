@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use client::{AttrChange, Client, Code, CreateOptions, InodeId, MkdirOptions, Name, Place, User};
+use futures::FutureExt as _;
 use futures::future::try_join_all;
 use integration_tests::{ClusterOptions, TestCluster, until};
 
@@ -76,6 +77,40 @@ async fn access_times_leave_the_attributes_cached() -> Result<()> {
         let Ok(cached) = cached else { return Ok(false) };
         ensure!(cached.atime == changed && cached == direct.lstat(file).await?, "{cached:?}");
         Ok(true)
+    })
+    .await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn walk_delegates_and_lists_the_next_siblings() -> Result<()> {
+    let cluster = small_cluster().await?;
+    let direct = cluster.client().await?;
+    let (parent, _) = create_directory(&direct, 0).await?;
+    let mut directories = Vec::new();
+    for name in b'a'..=b's' {
+        let directory = direct.mkdir((parent, Name::new(&[name])?), MkdirOptions::default()).await?.inode;
+        direct.put((directory, Name::new(b"file")?), "content".into(), CreateOptions::default()).await?;
+        directories.push(directory);
+    }
+    let places: Vec<_> = directories.iter().map(|directory| (*directory, Place::from(*directory))).collect();
+    let mut mode = 0o700;
+    // A stalled machine may outlast the delegations.
+    until("the 16 directories after the second are cached", async || {
+        let holder = deferring_client(&cluster, places.clone()).await?;
+        holder.list_page(parent, &[]).await?;
+        mode ^= 0o070;
+        for directory in &directories[..2] {
+            holder.set_attr(*directory, chmod(mode)).await?;
+        }
+        let (entries, _) = holder.list_page(parent, &[]).await?;
+        ensure!(entries[1].attributes.mode == mode, "a listing must show the changes of its subdirectories");
+        let is_cached = |directory: &&InodeId| holder.list_page(**directory, &[]).now_or_never().is_some();
+        cluster.pause("nn1")?;
+        let cached_count = directories.iter().take_while(is_cached).count();
+        cluster.resume("nn1")?;
+        holder.close().await?;
+        Ok(cached_count == 18)
     })
     .await?;
     cluster.finish(&[]).await

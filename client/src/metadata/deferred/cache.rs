@@ -49,6 +49,8 @@ pub(super) struct Delegation {
     pub(super) expires: Instant,
     /// The approximate memory that is cached under the delegation, in bytes.
     pub(super) bytes: usize,
+    /// The sequence number of the latest change under the delegation, or 0.
+    pub(super) last_change: u64,
 }
 
 impl Delegation {
@@ -147,6 +149,16 @@ impl DelegationCache {
             .iter()
             .find(|(_, delegation)| delegation.grant.path.first().is_some_and(is_named))
             .map(|(root, _)| *root)
+    }
+
+    /// Returns the sequence number of the latest change that can affect a listing of `directory`: one under its own
+    /// delegation, or under that of a subdirectory.
+    pub(super) fn last_change_in(&self, directory: InodeId) -> u64 {
+        let own_root = self.nodes.get(&directory).map(|node| node.root);
+        let is_visible = |(root, delegation): &(&InodeId, &Delegation)| {
+            Some(**root) == own_root || delegation.grant.path.first().is_some_and(|entry| entry.base == directory.get())
+        };
+        self.delegations.iter().filter(is_visible).map(|(_, delegation)| delegation.last_change).max().unwrap_or(0)
     }
 
     pub(super) fn insert(&mut self, root: InodeId, attributes: v1::Attributes, body: CachedContent) {

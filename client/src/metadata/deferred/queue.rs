@@ -169,15 +169,14 @@ impl DeferredQueue {
         let is_ready = |entry: &&QueuedItem| entry.session == session && entry.upload.is_none();
         for entry in self.items.iter().take(BATCH_CHANGES).take_while(is_ready) {
             match &entry.item {
-                // A refusal would also undo the return.
-                DeferredItem::Change(_) if bytes >= BATCH_BYTES || !commit.returned.is_empty() => break,
+                DeferredItem::Change(_) if bytes >= BATCH_BYTES => break,
                 DeferredItem::Change(change) => {
                     bytes += change.0.encoded_len();
                     commit.changes.push(change.0.clone());
                 }
                 DeferredItem::Watch(..) => has_watches = true,
                 // Watches are sent after the commit, and must be active before other clients can change anything.
-                DeferredItem::Return(_) if has_watches => break,
+                DeferredItem::Return(directory) if has_watches && !self.removes(*directory) => break,
                 DeferredItem::Return(directory) => commit.returned.push(directory.get()),
             }
             items += 1;
@@ -185,19 +184,22 @@ impl DeferredQueue {
         Some(DeferredBatch { session, commit, items })
     }
 
-    /// Removes and returns up to `items` items, stopping at the first change that was not applied.
+    /// Removes and returns up to `items` items, stopping at the first change that was not applied. After such a
+    /// refusal the returns stay queued, because the leader has ignored them.
     pub(super) fn pop(&mut self, items: usize, applied: usize) -> Vec<DeferredItem> {
         let mut changes = self.items.iter().take(items).enumerate().filter(|(_, entry)| entry.change().is_some());
         let end = changes.nth(applied).map_or(items, |(index, _)| index);
-        let entries: Vec<_> = self.items.drain(..end).collect();
+        let is_ignored = |entry: &QueuedItem| end < items && matches!(entry.item, DeferredItem::Return(_));
+        let (returns, entries): (Vec<_>, Vec<_>) = self.items.drain(..end).partition(is_ignored);
+        returns.into_iter().rev().for_each(|entry| self.items.push_front(entry));
         entries.iter().for_each(|entry| self.release(entry));
         entries.into_iter().map(|entry| entry.item).collect()
     }
 
-    /// Drops the change at the front and all others of its delegation. Returns the directory and the number of lost
+    /// Drops the oldest change and all others of its delegation. Returns the directory and the number of lost
     /// changes.
     pub(super) fn fail(&mut self, fault: Fault) -> Option<(InodeId, usize)> {
-        let directory = self.items.front()?.change()?.0.directory;
+        let directory = self.items.iter().find_map(QueuedItem::change)?.0.directory;
         let is_lost = |entry: &QueuedItem| entry.change().is_some_and(|(change, _)| change.directory == directory);
         let (lost_items, remaining_items): (VecDeque<_>, _) = self.items.drain(..).partition(is_lost);
         self.items = remaining_items;
@@ -276,5 +278,19 @@ mod tests {
         assert!(!dropped.is_cancelled());
         queue.fail(Fault::SessionLost);
         assert!(dropped.is_cancelled() && !queue.finish_upload(sequence, None));
+    }
+
+    #[test]
+    fn return_shares_a_batch_with_later_changes_and_outlasts_their_refusal() {
+        let mut queue = DeferredQueue::default();
+        let change = || DeferredItem::Change(Box::default());
+        for item in [change(), DeferredItem::Return(InodeId::new(5)), change()] {
+            queue.push(SessionId::new(1), item);
+        }
+        assert_eq!(queue.batch(0).map(|batch| batch.items), Some(3));
+        assert_eq!(queue.pop(3, 1).len(), 1);
+        assert!(queue.fail(Fault::SessionLost).is_some());
+        let commit = queue.batch(0).expect("the return is queued").commit;
+        assert_eq!((commit.changes.len(), commit.returned, queue.completed()), (0, vec![5], 1));
     }
 }

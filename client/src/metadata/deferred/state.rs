@@ -20,6 +20,7 @@ use super::footprint::{CacheTarget, CommandLog, CommandTicket, Touch};
 use super::queries;
 use super::queue::{DeferredItem, DeferredQueue};
 use super::reservation::InodeReservation;
+use super::siblings::SiblingOrder;
 use crate::metadata::{Scope, SessionReply};
 use crate::model::error::Fault;
 
@@ -35,6 +36,7 @@ pub(super) struct DeferralState {
     cache: DelegationCache,
     pub(super) queue: DeferredQueue,
     pub(super) reservation: InodeReservation,
+    pub(super) siblings: SiblingOrder,
     commands: CommandLog,
     /// The number up to which queued items may concern inodes that are not cached.
     eviction_barrier: u64,
@@ -61,6 +63,10 @@ impl DeferralState {
         now: (Instant, Timestamp),
     ) -> Result<Result<SessionReply, Fault>, CacheMiss> {
         let (target, changes_name) = target_of(op).ok_or(CacheMiss::Unsupported)?;
+        // A delegation also keeps the path of its directory from changing.
+        let is_outer_lookup = matches!(op, Op::Stat(_)) && !self.cache.nodes.contains_key(&target.base());
+        let named_root = is_outer_lookup.then(|| self.cache.root_at(&target)).flatten();
+        let target = named_root.map_or(target, CacheTarget::Inode);
         let Some(root) = self.root_of(target.base(), now.0) else {
             return Err(match target {
                 _ if changes_name => CacheMiss::Delegation(target.base()),
@@ -125,6 +131,7 @@ impl DeferralState {
         for inode in &effects.changed {
             self.cache.nodes.entry(*inode).and_modify(|node| node.last_change = sequence);
         }
+        self.cache.delegations.entry(root).and_modify(|delegation| delegation.last_change = sequence);
         if effects.changes_rights {
             self.permission_barriers.retain(|_, sequence| *sequence > self.queue.completed());
             self.permission_barriers.insert(self.cache.delegations[&root].principal.uid, sequence);
@@ -148,6 +155,9 @@ impl DeferralState {
         let visibility_barrier = match target.map(|target| (target, self.cache.nodes.get(&target.base()))) {
             Some((CacheTarget::Inode(_), Some(node))) if !matches!(node.body, CachedContent::Directory(_)) => {
                 node.last_change
+            }
+            Some((CacheTarget::Inode(inode), _)) if matches!(query, Op::List(_)) && !self.queue.removes(*inode) => {
+                self.cache.last_change_in(*inode)
             }
             Some((target, _)) if !self.depends_on_queue(query, target) => 0,
             _ => self.queue.last(),
@@ -178,7 +188,7 @@ impl DeferralState {
         let base = target.base();
         let is_listing = matches!(query, Op::List(_));
         let is_visible = |entry: &v1::Where| match target {
-            CacheTarget::Inode(_) => is_listing && entry.base == base.get(),
+            CacheTarget::Inode(_) => false,
             CacheTarget::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,
         };
         let is_untouched = matches!((target, self.cache.directory(base)), (CacheTarget::Name(_, name), Some(directory))
@@ -196,6 +206,9 @@ impl DeferralState {
         target: &CacheTarget,
         result: &Result<SessionReply, Fault>,
     ) {
+        if let Ok((Reply::Listing(page), _)) = result {
+            self.siblings.record_page(page);
+        }
         let Some(node) = self.cache.nodes.get(&target.base()) else { return };
         if self.cache.delegations[&node.root].since > start_ticket {
             return;
@@ -300,8 +313,25 @@ impl DeferralState {
         self.commands.end(ticket);
     }
 
-    /// Starts a request for a delegation like [`Self::begin_query`]. Returns `None` if it should not be requested now.
-    pub(super) fn begin_acquire(&mut self, directory: InodeId, now: Instant) -> Option<(u64, CommandTicket)> {
+    /// Starts a request for a delegation like [`Self::begin_query`], and also returns the siblings to request with it.
+    /// Returns `None` if it should not be requested now.
+    pub(super) fn begin_acquire(
+        &mut self,
+        directory: InodeId,
+        change: &Op,
+        now: Instant,
+    ) -> Option<(Vec<InodeId>, (u64, CommandTicket))> {
+        if !self.admit_request(directory, now) {
+            return None;
+        }
+        let mut siblings = self.siblings.ahead_of(directory, change, now);
+        siblings.retain(|sibling| self.admit_request(*sibling, now));
+        // The ticket follows all their touches, or one grant would evict another.
+        Some((siblings, (self.eviction_barrier, self.commands.ticket())))
+    }
+
+    /// Records a request for a delegation, unless it is useless or too early.
+    fn admit_request(&mut self, directory: InodeId, now: Instant) -> bool {
         self.request_times.retain(|_, requested_at| now < *requested_at + RETRY_INTERVAL);
         let is_known = self.request_times.contains_key(&directory) || self.cache.nodes.contains_key(&directory);
         if directory == InodeId::ROOT
@@ -309,12 +339,12 @@ impl DeferralState {
             || self.queue.removes(directory)
             || self.request_times.len() >= MAX_DELEGATIONS
         {
-            return None;
+            return false;
         }
         self.request_times.insert(directory, now);
         // A late reply to an earlier request must be ignored.
         self.touch(Touch::Delegation(directory));
-        Some((self.eviction_barrier, self.commands.ticket()))
+        true
     }
 
     pub(super) fn record_grant(
@@ -337,7 +367,8 @@ impl DeferralState {
         let expires = round_trip.start + LIFETIME;
         self.reservation.update(grant.reservation.take(), round_trip);
         self.cache.end_delegations(|delegation| delegation.session != session);
-        let delegation = Delegation { session, principal, grant, since: self.commands.ticket(), expires, bytes: 0 };
+        let delegation =
+            Delegation { session, principal, grant, since: self.commands.ticket(), expires, bytes: 0, last_change: 0 };
         self.cache.delegations.insert(directory, delegation);
         let body = CachedContent::Directory(CachedDirectory::new(None, attributes.usage.map(|usage| usage.entries)));
         self.cache.insert(directory, attributes, body);
@@ -370,9 +401,10 @@ impl DeferralState {
             let is_too_large = self.cache.bytes() > CACHE_BYTES / 2;
             self.cache.end_delegations(|_| is_too_large);
         }
-        let expiries = self.cache.delegations.values().map(|delegation| delegation.expires);
-        let oldest = expiries.clone().min().filter(|_| expiries.len() > MAX_DELEGATIONS);
-        self.cache.end_delegations(|delegation| delegation.expires <= now || Some(delegation.expires) == oldest);
+        let mut expiries: Vec<_> = self.cache.delegations.values().map(|delegation| delegation.expires).collect();
+        let last_excess = expiries.len().checked_sub(MAX_DELEGATIONS + 1);
+        let cutoff = last_excess.map_or(now, |index| now.max(*expiries.select_nth_unstable(index).1));
+        self.cache.end_delegations(|delegation| delegation.expires <= cutoff);
         self.queue_returns();
         self.cache.delegations.values().map(|delegation| delegation.expires).min()
     }
