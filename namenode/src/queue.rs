@@ -1,66 +1,129 @@
 //! Channels between the threads of a namenode, with metrics for their depth and waiting time.
+//!
+//! A receiver parks as soon as its channel is empty. The blocking calls of `crossbeam_channel` first spin and yield,
+//! which takes several system calls for each message, and a whole time slice on a busy machine.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::thread::{self, Thread};
+use std::time::{Duration, Instant};
 
 use crossbeam_channel::{RecvError, RecvTimeoutError, SendError, TryRecvError, TrySendError};
+use nonpoison::Mutex;
 use telemetry::{QueueGauge, QueuedGuard};
 
 pub(crate) struct Sender<T> {
     channel: crossbeam_channel::Sender<(T, QueuedGuard)>,
     queue: Arc<QueueGauge>,
+    /// Declared after `channel`, so that the receivers which its drop wakes find the channel disconnected.
+    waker: Arc<ReceiverWaker>,
 }
 
-pub(crate) struct Receiver<T>(crossbeam_channel::Receiver<(T, QueuedGuard)>);
+pub(crate) struct Receiver<T> {
+    channel: crossbeam_channel::Receiver<(T, QueuedGuard)>,
+    parked: ParkedThreads,
+}
 
-/// Creates a channel that holds up to `capacity` messages.
+/// The threads that wait for a message, with the most recent one last.
+type ParkedThreads = Arc<Mutex<Vec<Thread>>>;
+
+/// Wakes one receiver for each message, and all of them when the last sender is dropped.
+struct ReceiverWaker(ParkedThreads);
+
+impl ReceiverWaker {
+    fn wake_one(&self) {
+        // Release the lock first, because the woken thread takes it.
+        let thread = self.0.lock().pop();
+        if let Some(thread) = thread {
+            thread.unpark();
+        }
+    }
+}
+
+impl Drop for ReceiverWaker {
+    fn drop(&mut self) {
+        self.0.lock().iter().for_each(Thread::unpark);
+    }
+}
+
+/// Creates a channel that holds up to `capacity` messages, at least one.
 pub(crate) fn bounded<T>(capacity: usize, queue: &Arc<QueueGauge>) -> (Sender<T>, Receiver<T>) {
-    let (channel, receiver) = crossbeam_channel::bounded(capacity);
-    (Sender { channel, queue: Arc::clone(queue) }, Receiver(receiver))
+    assert!(capacity > 0, "a receiver is only woken for a queued message");
+    channel(Some(capacity), queue)
 }
 
 /// Creates an unbounded channel. Its senders must limit the number of messages themselves.
 pub(crate) fn unbounded<T>(queue: &Arc<QueueGauge>) -> (Sender<T>, Receiver<T>) {
-    let (channel, receiver) = crossbeam_channel::unbounded();
-    (Sender { channel, queue: Arc::clone(queue) }, Receiver(receiver))
+    channel(None, queue)
+}
+
+fn channel<T>(capacity: Option<usize>, queue: &Arc<QueueGauge>) -> (Sender<T>, Receiver<T>) {
+    let (sender, receiver) = capacity.map_or_else(crossbeam_channel::unbounded, crossbeam_channel::bounded);
+    let parked = ParkedThreads::default();
+    let waker = Arc::new(ReceiverWaker(Arc::clone(&parked)));
+    (Sender { channel: sender, queue: Arc::clone(queue), waker }, Receiver { channel: receiver, parked })
 }
 
 impl<T> Sender<T> {
     pub(crate) fn send(&self, message: T) -> Result<(), SendError<T>> {
-        self.channel.send((message, self.queue.enter())).map_err(|SendError((message, _))| SendError(message))
+        self.channel.send((message, self.queue.enter())).map_err(|SendError((message, _))| SendError(message))?;
+        self.waker.wake_one();
+        Ok(())
     }
 
     pub(crate) fn try_send(&self, message: T) -> Result<(), TrySendError<T>> {
         self.channel.try_send((message, self.queue.enter())).map_err(|error| match error {
             TrySendError::Full((message, _)) => TrySendError::Full(message),
             TrySendError::Disconnected((message, _)) => TrySendError::Disconnected(message),
-        })
+        })?;
+        self.waker.wake_one();
+        Ok(())
     }
 }
 
 impl<T> Receiver<T> {
     pub(crate) fn recv(&self) -> Result<T, RecvError> {
-        self.0.recv().map(|(message, _)| message)
+        self.recv_until(None).map_err(|_| RecvError)
     }
 
     pub(crate) fn try_recv(&self) -> Result<T, TryRecvError> {
-        self.0.try_recv().map(|(message, _)| message)
+        self.channel.try_recv().map(|(message, _)| message)
     }
 
     pub(crate) fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
-        self.0.recv_timeout(timeout).map(|(message, _)| message)
+        self.recv_until(Instant::now().checked_add(timeout))
+    }
+
+    fn recv_until(&self, deadline: Option<Instant>) -> Result<T, RecvTimeoutError> {
+        // The channel is checked under the lock, so the sender of any later message finds this thread in the list.
+        let mut parked = self.parked.lock();
+        loop {
+            match self.try_recv() {
+                Ok(message) => return Ok(message),
+                Err(TryRecvError::Disconnected) => return Err(RecvTimeoutError::Disconnected),
+                Err(TryRecvError::Empty) => {}
+            }
+            let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+            if timeout == Some(Duration::ZERO) {
+                return Err(RecvTimeoutError::Timeout);
+            }
+            parked.push(thread::current());
+            drop(parked);
+            timeout.map_or_else(thread::park, thread::park_timeout);
+            parked = self.parked.lock();
+            parked.retain(|thread| thread.id() != thread::current().id());
+        }
     }
 }
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        Self { channel: self.channel.clone(), queue: Arc::clone(&self.queue) }
+        Self { channel: self.channel.clone(), queue: Arc::clone(&self.queue), waker: Arc::clone(&self.waker) }
     }
 }
 
 impl<T> Clone for Receiver<T> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { channel: self.channel.clone(), parked: Arc::clone(&self.parked) }
     }
 }
 
@@ -93,5 +156,30 @@ mod tests {
         sender.send(4).expect("the channel has capacity");
         drop((sender, receiver));
         assert_eq!(queue.depth(), 0, "a dropped channel is empty");
+    }
+
+    #[test]
+    fn each_message_wakes_one_receiver_and_disconnection_wakes_all() {
+        const DEADLINE: Duration = Duration::from_secs(60);
+        let (sender, receiver) = unbounded(&Arc::default());
+        let (result_sender, results) = crossbeam_channel::unbounded();
+        for _ in 0..4 {
+            let receiver = receiver.clone();
+            let result_sender = result_sender.clone();
+            thread::spawn(move || result_sender.send(receiver.recv()));
+        }
+        let start = Instant::now();
+        while receiver.parked.lock().len() < 4 {
+            assert!(start.elapsed() < DEADLINE, "the receivers do not park");
+            thread::yield_now();
+        }
+        // A receiver that has timed out must not use up a wake-up.
+        assert_eq!(receiver.recv_timeout(Duration::from_millis(1)), Err(RecvTimeoutError::Timeout));
+        let next_two = || [(); 2].map(|()| results.recv_timeout(DEADLINE).expect("a receiver is woken"));
+        sender.send(7).expect("the channel is open");
+        sender.try_send(7).expect("the channel is open");
+        assert_eq!(next_two(), [Ok(7); 2]);
+        drop(sender);
+        assert_eq!(next_two(), [Err(RecvError); 2]);
     }
 }
