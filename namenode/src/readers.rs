@@ -101,7 +101,7 @@ impl ReaderThread {
             let applied = self.progress.applied.get();
             let state = self.store.state();
             let store_snapshot = state.snapshot();
-            let snapshot = RowCache::new(&store_snapshot);
+            let snapshot = RowCache::new(&store_snapshot, 256);
             let classes = &*self.datanodes.classes();
             let mut results = QueryResults::default();
             let ancestry = AncestryCache::default();

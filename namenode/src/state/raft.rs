@@ -44,7 +44,7 @@ use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::{self, Receiver, Sender};
-use crate::state::store::{StateStore, StoreError};
+use crate::state::store::{RowCache, StateStore, StoreError};
 
 pub use consensus::LogError;
 pub(crate) use consensus::{ChangeError, Group, GroupMember, LogStore, MembershipChange};
@@ -433,7 +433,7 @@ impl RaftThreads {
         };
         let applier = apply::Applier {
             tasks: apply_receiver,
-            store: store.clone(),
+            store: RowCache::new(store.clone(), apply::CACHED_ROWS),
             progress: progress.clone(),
             metrics,
             wake: inbox.sender,

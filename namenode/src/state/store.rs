@@ -15,6 +15,7 @@ mod tests;
 mod view;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use consensus::AppliedState;
 use namespace::view::RowWrite;
@@ -171,6 +172,26 @@ impl StateStore {
         let mut options = FlushOptions::default();
         options.set_wait(true);
         state.db().flush_cfs_opt(&[&families[0], &families[1]], &options).map_err(rocks_error("flush"))
+    }
+}
+
+/// The store as the apply thread uses it. That thread is the only writer, so its cache stays valid across batches.
+impl RowCache<Arc<StateStore>> {
+    /// Calls [`StateStore::commit`], and updates the cache.
+    pub(crate) fn commit(&mut self, writes: &[RowWrite], applied: &AppliedState) -> Result<(), StoreError> {
+        self.view.commit(writes, applied)?;
+        self.update(writes);
+        Ok(())
+    }
+
+    /// Clears the cache, and calls [`StateStore::replace`].
+    pub(crate) fn replace<E: From<StoreError>>(&mut self, replace: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
+        self.clear();
+        self.view.replace(replace)
+    }
+
+    pub(crate) fn applied(&self) -> Result<Option<AppliedState>, StoreError> {
+        self.view.applied()
     }
 }
 

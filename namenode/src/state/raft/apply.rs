@@ -23,6 +23,8 @@ use crate::state::store::{RowCache, StateStore};
 
 /// The capacity of the apply queue. When it is full, the raft thread blocks.
 pub(super) const QUEUE_CAPACITY: usize = 1024;
+/// The number of rows that the apply thread caches.
+pub(super) const CACHED_ROWS: usize = 4096;
 /// The bytes of entries at which a batch of the store is closed.
 const BATCH_BYTES: usize = 4 << 20;
 
@@ -59,7 +61,7 @@ impl FlushTrigger {
 
 pub(super) struct Applier {
     pub(super) tasks: Receiver<ApplyTask>,
-    pub(super) store: Arc<StateStore>,
+    pub(super) store: RowCache<Arc<StateStore>>,
     pub(super) progress: Arc<RaftProgress>,
     pub(super) metrics: Arc<NamenodeMetrics>,
     pub(super) wake: Sender<RaftInput>,
@@ -109,8 +111,7 @@ impl Applier {
     /// Applies entries as one batch of the store, then runs their callbacks.
     fn apply(&mut self, entries: Vec<Committed<ProposalCallback>>) -> Result<(), String> {
         // Only this thread changes the store, and only after the batch.
-        let row_cache = RowCache::new(&*self.store);
-        let mut overlay = Overlay::new(&row_cache);
+        let mut overlay = Overlay::new(&self.store);
         // A watch that starts after this point gets its reply after this batch, which is already committed, so its
         // client reads these changes.
         let has_watches = self.observer.is_watched();
@@ -151,14 +152,14 @@ impl Applier {
             self.observer.membership_changed(&self.state.group);
         }
         if execution.nodes_changed {
-            let nodes = namespace::query::nodes(&*self.store).map_err(|error| error.to_string())?;
-            let keyed_nodes = namespace::query::keyed_nodes(&*self.store).map_err(|error| error.to_string())?;
+            let nodes = namespace::query::nodes(&self.store).map_err(|error| error.to_string())?;
+            let keyed_nodes = namespace::query::keyed_nodes(&self.store).map_err(|error| error.to_string())?;
             let draining_volumes =
-                namespace::query::draining_volumes(&*self.store).map_err(|error| error.to_string())?;
+                namespace::query::draining_volumes(&self.store).map_err(|error| error.to_string())?;
             self.observer.nodes_changed(nodes, keyed_nodes, draining_volumes);
         }
         if execution.keys_changed {
-            let keys = namespace::query::token_keys(&*self.store).map_err(|error| error.to_string())?;
+            let keys = namespace::query::token_keys(&self.store).map_err(|error| error.to_string())?;
             self.observer.keys_changed(keys);
         }
         for consensus::ProposalReplies { ticket, outcomes } in execution.replies {
@@ -194,12 +195,12 @@ impl Applier {
         }
         self.state = manifest.applied();
         self.flush.unflushed_bytes = 0;
-        let cluster = namespace::query::cluster(&*self.store).map_err(|error| text(&error))?;
-        let nodes = namespace::query::nodes(&*self.store).map_err(|error| text(&error))?;
-        let keyed_nodes = namespace::query::keyed_nodes(&*self.store).map_err(|error| text(&error))?;
-        let draining_volumes = namespace::query::draining_volumes(&*self.store).map_err(|error| text(&error))?;
-        let keys = namespace::query::token_keys(&*self.store).map_err(|error| text(&error))?;
-        self.observer.classes_changed(ClassTable::load(&*self.store).map_err(|error| text(&error))?);
+        let cluster = namespace::query::cluster(&self.store).map_err(|error| text(&error))?;
+        let nodes = namespace::query::nodes(&self.store).map_err(|error| text(&error))?;
+        let keyed_nodes = namespace::query::keyed_nodes(&self.store).map_err(|error| text(&error))?;
+        let draining_volumes = namespace::query::draining_volumes(&self.store).map_err(|error| text(&error))?;
+        let keys = namespace::query::token_keys(&self.store).map_err(|error| text(&error))?;
+        self.observer.classes_changed(ClassTable::load(&self.store).map_err(|error| text(&error))?);
         self.progress.formatted.store(cluster.is_some(), Ordering::Release);
         self.progress.level.raise(self.state.level);
         self.progress.persisted.raise(self.state.index);

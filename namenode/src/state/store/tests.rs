@@ -103,3 +103,21 @@ fn damaged_file_fails_the_scan() {
     let store = open(dir.path());
     assert!(matches!(store.scan(&[0], &[9], usize::MAX), Err(namespace::view::ViewError::Store(_))));
 }
+
+#[test]
+fn row_cache_follows_commits_and_replacement() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("state");
+    // With one slot, all keys collide.
+    let mut cache = RowCache::new(Arc::new(open(&path)), 1);
+    assert_eq!(cache.get(b"a"), Ok(None));
+    for (index, value) in (1..).zip([Some(vec![1]), Some(vec![2; 9000]), Some(vec![3]), None, Some(vec![4])]) {
+        let writes = [RowWrite { key: b"a".to_vec(), value: value.clone() }, put(b"b", b"other")];
+        cache.commit(&writes, &applied_at(index)).expect("stored");
+        assert_eq!(cache.get(b"a"), Ok(value));
+    }
+    cache
+        .replace(|| -> Result<(), Box<dyn std::error::Error>> { Ok(std::fs::remove_dir_all(&path)?) })
+        .expect("replaced");
+    assert_eq!(cache.get(b"a"), Ok(None));
+}
