@@ -20,7 +20,7 @@ use raft::{Config, RawNode, ReadOnlyOption, Ready, SnapshotStatus, StateRole};
 use tracing::{debug, info, warn};
 
 use crate::execute::Committed;
-use crate::lease::{ELECTION_TICKS, ReadLease};
+use crate::lease::{ELECTION_TICKS, ReadLease, ReadPermit};
 use crate::log::{LogError, LogStore};
 use crate::manifest::{AppliedState, Manifest};
 use crate::reads::PendingReads;
@@ -66,6 +66,8 @@ pub struct StageProgress {
 /// An action that the caller of the core must perform. Outputs are performed in order.
 #[derive(Debug)]
 pub enum CoreOutput<P, R> {
+    /// Replace or withdraw the permit with which other threads serve reads (invariant 10).
+    Permit(Option<ReadPermit>),
     /// Send these messages immediately.
     Send(Vec<Message>),
     /// Append and sync the write if required, report its number as `written`, and only then send its messages
@@ -135,6 +137,8 @@ pub struct Core<P, R> {
     reads: PendingReads<R>,
     forwarded_reads: Option<ForwardedReads>,
     lease: ReadLease,
+    /// The permit that was last output.
+    last_permit: Option<ReadPermit>,
     /// The time from which this member grants votes.
     votes_from: Duration,
     /// The time of the last message from each member. The library's own flag is reset at every quorum check.
@@ -217,6 +221,7 @@ impl<P, R> Core<P, R> {
             pending_entries: VecDeque::new(),
             pending_requests: 0,
             lease: ReadLease::default(),
+            last_permit: None,
             votes_from,
             last_contact: BTreeMap::new(),
             last_submitted: 0,
@@ -242,6 +247,7 @@ impl<P, R> Core<P, R> {
 
     /// Moves the pending outputs to the end of `outputs`.
     pub fn take_outputs(&mut self, outputs: &mut Vec<CoreOutput<P, R>>) {
+        outputs.extend(self.update_permit());
         outputs.append(&mut self.outputs);
     }
 

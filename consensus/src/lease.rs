@@ -13,7 +13,7 @@
 //!   for the rest of its term.
 //! - Other voters may form another majority. A membership change therefore ends the lease, and a round that began
 //!   before it grants none.
-//! - This member may have been paused. The lease is compared with the current time on every turn, using a clock that
+//! - This member may have been paused. The lease is compared with the current time for every read, using a clock that
 //!   keeps running while the machine is suspended.
 
 use std::time::Duration;
@@ -22,6 +22,23 @@ use std::time::Duration;
 pub(crate) const LEASE_TICKS: u32 = ELECTION_TICKS as u32 - PAUSE_TICKS - 2;
 /// The number of remaining ticks at which a read triggers a renewal.
 const RENEW_TICKS: u32 = LEASE_TICKS / 2;
+
+/// The right to serve reads under the lease without calling the core, on any thread.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadPermit {
+    /// The leader's commit index. No member has been given a later entry to apply.
+    pub index: u64,
+    /// The time at which the permit ends, on the clock of the core.
+    pub expiry: Duration,
+}
+
+impl ReadPermit {
+    /// Returns whether a read may use the state at `applied`, or any later one. The caller must obtain the permit and
+    /// `now` after the read has arrived. A pause after that is harmless.
+    pub fn allows(self, now: Duration, applied: u64) -> bool {
+        now < self.expiry && applied >= self.index
+    }
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct ReadLease {
@@ -59,6 +76,13 @@ impl ReadLease {
     /// Returns the expiry time, if a lease has been granted.
     pub(crate) fn expiry(&self) -> Option<Duration> {
         self.expiry
+    }
+
+    /// Returns the end of a [`ReadPermit`]. It ends when a renewal is due, so that the next read reaches the core and
+    /// starts one.
+    pub(crate) fn permit_expiry(&self, tick: Duration) -> Option<Duration> {
+        let is_renewing = self.round_start.is_some();
+        self.expiry.map(|expiry| if is_renewing { expiry } else { expiry - tick * RENEW_TICKS })
     }
 
     /// Revokes the lease and discards the round in progress, after a change of role or of the voters.

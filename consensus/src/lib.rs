@@ -19,6 +19,8 @@
 //! 9. A log that contains a membership change also records that the previous change is committed. A member applies all
 //!    known commits before it campaigns, so it counts votes by the latest configuration or its predecessor. The
 //!    majorities of an older one might not intersect the current ones.
+//! 10. A changed [`ReadPermit`] precedes all other outputs. It thus covers a commit before any member applies it, and
+//!     is withdrawn before a message lets another member lead.
 
 mod core;
 mod execute;
@@ -40,6 +42,7 @@ use namespace::command::Request;
 pub use crate::core::{Core, CoreOutput, CoreSettings, CoreStartError, StageProgress};
 pub use execute::{Committed, ExecuteError, Executed, ProposalReplies, Waiter, execute, execute_watched};
 pub use group::{ChangeError, Group, GroupMember, MembershipChange};
+pub use lease::ReadPermit;
 pub use log::{LogAppend, LogContents, LogError, LogStore};
 pub use manifest::{AppliedState, Manifest, ManifestFile};
 pub use storage::Snapshots;

@@ -1,4 +1,4 @@
-//! The wall clock for command timestamps, and the monotonic clock for peer timeouts.
+//! The wall clock for command timestamps, and the monotonic clocks for Raft and for peer timeouts.
 
 use std::sync::Weak;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -16,6 +16,12 @@ const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 pub(crate) fn wall_clock() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::EPOCH.saturating_add(since_epoch)
+}
+
+/// Returns the time since boot, including suspension, so that a leader that resumes knows how much time has passed.
+pub(crate) fn boot_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("nanoseconds fit in u32"))
 }
 
 /// A monotonic clock that stops while this process is suspended, and thus cannot receive heartbeats.

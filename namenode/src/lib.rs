@@ -3,7 +3,8 @@
 //! An update arrives on a client's stream (`rpc`), is decoded (`wire`), gets targets if it needs any (`datanodes`), and
 //! is proposed. The threads of `raft` replicate it and apply it to the state (`store`), and the reply returns the same
 //! way. A query (`queries`) waits until this member has confirmed its leadership or has reached the leader's read
-//! index, and then runs in `readers`. Background work is in `leader`.
+//! index, and then runs in `readers`. Under a read lease, the stream answers small queries itself.
+//! Background work is in `leader`.
 //!
 //! Invariants, cited by tests:
 //! 1. An acknowledged update is on the disks of a majority, and survives the loss of any minority.

@@ -72,6 +72,7 @@ pub(crate) struct NamenodeMetrics {
     pub(crate) installed_snapshots: Counter,
     pub(crate) losses: LossCounters,
     pub(crate) streams: Gauge,
+    pub(crate) direct_queries: Counter,
     requests: RequestMetrics,
     tasks: OrderCounters,
     pub(crate) leader: LeaderMetrics,
@@ -135,6 +136,7 @@ impl NamenodeMetrics {
             "Time from the arrival of a query to its reply",
             self.requests.queries.clone(),
         );
+        registry.register("direct_queries", "Queries answered without passing a queue", self.direct_queries.clone());
         registry.register("streams", "Open client streams", self.streams.clone());
         registry.register("refusals", "Operations that clients must retry, by reason", self.requests.refused.clone());
         registry.register("log_syncs", "Syncs of the Raft log", self.log.syncs.clone());

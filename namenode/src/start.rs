@@ -24,7 +24,7 @@ use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::{LocalMember, Roster};
 use crate::metrics::NamenodeMetrics;
-use crate::readers::ReaderPool;
+use crate::readers::{QueryExecutor, ReaderPool};
 use crate::rpc::parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
 use crate::rpc::{self, AccessControl, ServiceContext};
 use crate::state::raft::{
@@ -93,8 +93,13 @@ pub(crate) fn open(
 
     let progress = Arc::new(RaftProgress::with_counters(metrics.log.clone()));
     let watches = Arc::new(Watches::default());
-    let (readers, queries) =
-        ReaderPool::start(&store, &progress, &datanodes, &watches, &metrics.queues.readers, failures)?;
+    let executor = QueryExecutor {
+        store: store.clone(),
+        progress: progress.clone(),
+        datanodes: datanodes.clone(),
+        watches: watches.clone(),
+    };
+    let (readers, queries) = ReaderPool::start(&executor, &metrics.queues.readers, failures)?;
     let (locks, lock_thread) = LockQueue::new(&metrics.queues.locks);
     let (events, event_receiver) = leader::channel(&metrics.queues.duties);
 
@@ -160,7 +165,7 @@ pub(crate) fn open(
     let audit = Arc::new(audit);
     let service = Arc::new(ServiceContext {
         member,
-        state: ReplicatedState { raft: raft.handle(), store, progress, readers: queries, exports },
+        state: ReplicatedState { raft: raft.handle(), store, progress, executor, readers: queries, exports },
         clients: ConnectedClients {
             sessions,
             locks,

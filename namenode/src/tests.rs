@@ -8,6 +8,7 @@ mod cluster;
 mod coding;
 mod compaction;
 pub(crate) mod credentials;
+mod direct_queries;
 mod follower_reads;
 mod identities;
 mod inventories;

@@ -9,7 +9,7 @@ use tracing::debug;
 
 use super::{Core, CoreOutput};
 use crate::RaftRefusal;
-use crate::lease::ELECTION_TICKS;
+use crate::lease::{ELECTION_TICKS, ReadPermit};
 use crate::reads::Requesters;
 
 /// The number of ticks after which a follower repeats its read index request.
@@ -32,6 +32,14 @@ impl<P, R> Core<P, R> {
     /// Queues a read. Its ticket is returned in [`CoreOutput::Readable`] or [`CoreOutput::ReadRefused`].
     pub fn read(&mut self, ticket: R) {
         self.reads.add(ticket);
+    }
+
+    /// Returns the output that publishes the current permit, if it has changed.
+    pub(super) fn update_permit(&mut self) -> Option<CoreOutput<P, R>> {
+        // A lease implies a commit in this term, so the index covers those of earlier leaders.
+        let expiry = self.lease.permit_expiry(self.settings.tick).filter(|_| self.is_leader());
+        let permit = expiry.map(|expiry| ReadPermit { index: self.node.raft.raft_log.committed, expiry });
+        (std::mem::replace(&mut self.last_permit, permit) != permit).then_some(CoreOutput::Permit(permit))
     }
 
     pub(super) fn begin_reads(&mut self) {

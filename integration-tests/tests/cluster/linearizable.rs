@@ -15,6 +15,8 @@ use integration_tests::linearizability::{RegisterAction, RegisterOperation, Regi
 use integration_tests::{ClusterOptions, Pattern, TestCluster, until};
 use types::{Code, ErrorKind, Path};
 
+use crate::erasure_coding::ScrapedMetrics;
+
 /// The number of clients with the default timeout, which must never see an error.
 const NORMAL_CLIENTS: usize = 5;
 /// The number of clients with a short timeout, whose operations may have unknown outcomes.
@@ -273,10 +275,13 @@ async fn wait_for_progress(run: &RunProgress, phase: &str) -> Result<()> {
 /// Suspends the leader, suspends a follower, kills the leader and transfers leadership in turn, at least once each,
 /// until `duration` has passed.
 pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, duration: Duration) -> Result<()> {
+    let mut has_direct_queries = false;
+    wait_for_progress(run, "before the first fault").await?;
     for round in 0.. {
         if round >= 4 && run.start.elapsed() >= duration {
             break;
         }
+        has_direct_queries |= ScrapedMetrics::scrape(cluster).await?.get("direct_queries_total") > 0;
         let leader = cluster.leader().await?;
         match round % 4 {
             0 => {
@@ -309,6 +314,7 @@ pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, 
         }
         wait_for_progress(run, "afterwards").await?;
     }
+    ensure!(has_direct_queries, "no leader answered a query without its Raft thread");
     Ok(())
 }
 

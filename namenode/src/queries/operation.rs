@@ -7,7 +7,6 @@ use namespace::{AccessContext, QueryError};
 use proto::v1;
 use types::SessionId;
 
-use crate::clients::watches::Watches;
 use crate::datanodes::DatanodeRegistry;
 
 pub(crate) type ReplyResult = v1::reply::Result;
@@ -19,13 +18,10 @@ pub(crate) struct QueryInputs<'a, V> {
     /// The same state, for reads that need not wait for delegations.
     pub(crate) committed: &'a dyn View,
     pub(crate) caller: AccessContext<'a>,
-    /// The id of the client's stream.
-    pub(crate) stream: u64,
     pub(crate) session: Option<SessionId>,
     pub(crate) datanodes: &'a DatanodeRegistry,
     /// The storage classes, which are at least as new as `state`.
     pub(crate) classes: &'a ClassTable,
-    pub(crate) watches: &'a Watches,
 }
 
 /// A client query. It is decoded from its message by `TryFrom`, which validates every field.
@@ -38,6 +34,7 @@ pub(crate) trait QueryHandler {
     /// Describes the query for the audit log and the metrics.
     fn audit(&self) -> AuditedOperation;
 
+    /// Computes the reply. It must have no side effects, because the result may be discarded and the query run again.
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError>;
 }
 

@@ -9,7 +9,7 @@ use crate::wire;
 use crate::wire::fields::inode;
 
 /// Checks that the client may watch an inode. The stream registers the watch before this query runs, so that no change
-/// is missed.
+/// is missed. A refusal removes it again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Watch {
     pub(crate) inode: InodeId,
@@ -33,10 +33,6 @@ impl QueryHandler for Watch {
     }
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let result = query::may_watch(ctx.state, ctx.caller, self.inode);
-        if result.is_err() {
-            ctx.watches.unwatch(ctx.stream, self.inode);
-        }
-        result.map(|()| wire::empty_reply())
+        query::may_watch(ctx.state, ctx.caller, self.inode).map(|()| wire::empty_reply())
     }
 }

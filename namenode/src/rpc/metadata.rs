@@ -35,7 +35,7 @@ use super::ServiceContext;
 use super::access::Requester;
 use crate::audit::{AuditRecord, AuditSource};
 use crate::queries::ClientQuery;
-use crate::readers::{QueryResults, ReaderJob};
+use crate::readers::{QueryBatch, QueryResults, ReaderJob};
 use crate::rpc::peer::RpcPeer;
 use crate::state::raft::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ProposalResults, RaftRefusal};
 use crate::wire::{self, AuditedChange, RequestRefusal};
@@ -374,24 +374,39 @@ impl ClientStream {
         );
     }
 
-    fn read(&self, queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>) {
+    /// Answers queries on this task if possible. Otherwise their results arrive as a completion.
+    ///
+    /// Their watches must be registered already. The state that is read then includes every entry which the apply
+    /// thread has executed without seeing them.
+    fn read(&self, queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>) -> Option<QueryResults> {
         if queries.is_empty() {
-            return;
+            return None;
+        }
+        let state = &self.service.state;
+        let batch = QueryBatch { queries, stream: self.stream_id, session: self.identity.session };
+        let is_permitted = state.raft.permits_read();
+        if is_permitted && let Some(results) = state.executor.try_execute(&batch) {
+            self.service.metrics.direct_queries.inc_by(batch.queries.len() as u64);
+            return Some(results);
         }
         let completion_tx = self.channel.completion_tx.clone();
-        let jobs = self.service.state.readers.clone();
-        let stream = self.stream_id;
-        let session = self.identity.session;
-        self.service.state.raft.read(Box::new(move |result| match result {
-            Ok(_) => {
+        let jobs = state.readers.clone();
+        let submit = move |confirmation| match confirmation {
+            Ok(()) => {
                 let on_complete = Box::new(move |results| drop(completion_tx.send(StreamCompletion::Reads(results))));
                 // The readers outlive all streams.
-                let _ = jobs.send(ReaderJob::Queries { queries, stream, session, on_complete });
+                let _ = jobs.send(ReaderJob::Queries { batch, on_complete });
             }
             Err(refusal) => {
-                let tags = queries.into_iter().map(|(tag, _, _)| tag).collect();
+                let tags = batch.queries.into_iter().map(|(tag, _, _)| tag).collect();
                 let _ = completion_tx.send(StreamCompletion::ReadsRefused { tags, refusal });
             }
-        }));
+        };
+        if is_permitted {
+            submit(Ok(()));
+        } else {
+            state.raft.read(Box::new(move |result| submit(result.map(drop))));
+        }
+        None
     }
 }

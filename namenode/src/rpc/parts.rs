@@ -21,7 +21,7 @@ use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
 use crate::queue::Sender;
-use crate::readers::ReaderJob;
+use crate::readers::{QueryExecutor, ReaderJob};
 use crate::rpc::access::AccessControl;
 use crate::settings::NamenodeConfig;
 use crate::state::raft::{RaftHandle, SnapshotExports};
@@ -57,6 +57,7 @@ pub(crate) struct ReplicatedState {
     pub(crate) raft: RaftHandle,
     pub(crate) store: Arc<StateStore>,
     pub(crate) progress: Arc<RaftProgress>,
+    pub(crate) executor: QueryExecutor,
     /// The queue of the threads that answer queries.
     pub(crate) readers: Sender<ReaderJob>,
     pub(crate) exports: Arc<SnapshotExports>,

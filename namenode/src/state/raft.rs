@@ -30,14 +30,16 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use consensus::{AppliedState, CoreStartError};
+use consensus::{AppliedState, CoreStartError, ReadPermit};
 use crossbeam_channel::{Sender as SignalSender, TrySendError};
 use namespace::command::{Reply, Request};
 use namespace::view::{RowWrite, ViewError};
+use nonpoison::Mutex;
 use telemetry::QueueGauge as QueueMetrics;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
 
+use crate::clock::boot_time;
 use crate::member::failure::FailureReporter;
 use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
@@ -153,6 +155,8 @@ pub(crate) struct RaftHandle {
     disk: Arc<DiskActivity>,
     progress: Arc<RaftProgress>,
     leadership: watch::Receiver<Leadership>,
+    /// The raft thread's latest permit, whose expiry is a time since boot.
+    permit: Arc<Mutex<Option<ReadPermit>>>,
 }
 
 impl std::fmt::Debug for RaftHandle {
@@ -190,6 +194,12 @@ impl RaftHandle {
             }
             Err(_) => unreachable!("the channel returns the input that was sent"),
         }
+    }
+
+    /// Returns whether the reads that have arrived so far may use the local state, without a call of [`Self::read`].
+    pub(crate) fn permits_read(&self) -> bool {
+        let permit = *self.permit.lock();
+        permit.is_some_and(|permit| permit.allows(boot_time(), self.progress.applied.get()))
     }
 
     /// Requests a linearizable read. The callback runs once the local state is recent enough.
@@ -391,8 +401,13 @@ impl RaftThreads {
         let (flush_sender, flush_receiver) = crossbeam_channel::bounded(1);
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
         let disk = Arc::new(DiskActivity::default());
-        let handle =
-            RaftHandle { inputs: inbox.sender.clone(), disk: disk.clone(), progress: progress.clone(), leadership };
+        let handle = RaftHandle {
+            inputs: inbox.sender.clone(),
+            disk: disk.clone(),
+            progress: progress.clone(),
+            leadership,
+            permit: Arc::default(),
+        };
 
         let driver = driver::RaftDriver::new(
             &config,
@@ -405,6 +420,7 @@ impl RaftThreads {
                 apply: apply_sender,
                 outbox: outbox.clone(),
                 leadership: leadership_sender,
+                permit: handle.permit.clone(),
                 fetches,
                 roster,
                 disk: disk.clone(),

@@ -9,6 +9,7 @@
 //! 5. The status of every iterator is checked at its end. It stops at a damaged file, which would silently truncate a
 //!    listing.
 
+mod bounded;
 mod recent;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ use rocksdb::{
 use types::ByteSize;
 
 use crate::machine;
+use bounded::BoundedSnapshot;
 pub(crate) use recent::RowCache;
 pub(crate) use view::StoreSnapshot;
 
@@ -81,6 +83,11 @@ impl StoreGuard<'_> {
     /// Like [`Self::snapshot`], but for background scans, whose pages must not evict cached rows.
     pub(crate) fn snapshot_for_scan(&self) -> StoreSnapshot<'_> {
         StoreSnapshot { caches_ranges: false, ..self.snapshot() }
+    }
+
+    /// Like [`Self::snapshot`], but for threads that must not block.
+    pub(crate) fn bounded_snapshot(&self) -> BoundedSnapshot<'_> {
+        BoundedSnapshot::new(self.db().snapshot())
     }
 
     fn db(&self) -> &DB {

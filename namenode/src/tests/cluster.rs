@@ -1,5 +1,6 @@
 //! A test cluster whose members use temporary directories and free ports.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ pub(crate) struct NamenodeCluster {
     dirs: Vec<TempDir>,
     ports: Vec<ReservedPort>,
     members: Vec<Option<Namenode>>,
+    registries: BTreeMap<u64, Registry>,
     settings: NamenodeSettings,
     credentials: Option<Credentials>,
 }
@@ -93,8 +95,15 @@ impl NamenodeCluster {
         let paths: Vec<_> = dirs.iter().map(|dir| dir.path().to_owned()).collect();
         found(&paths, id).expect("empty directories");
         let ports = (0..members).map(|_| ReservedPort::new().expect("a free port")).collect();
-        let mut cluster =
-            Self { id, dirs, ports, members: (0..members).map(|_| None).collect(), settings, credentials };
+        let mut cluster = Self {
+            id,
+            dirs,
+            ports,
+            members: (0..members).map(|_| None).collect(),
+            registries: BTreeMap::new(),
+            settings,
+            credentials,
+        };
         for node in 1..=members as u64 {
             cluster.start_member(node).await;
         }
@@ -118,8 +127,17 @@ impl NamenodeCluster {
                 settings.member.dir = dir;
             }),
         };
-        self.members[index] = Some(Namenode::start(config, &mut Registry::default()).await?);
+        let mut registry = Registry::default();
+        self.members[index] = Some(Namenode::start(config, &mut registry).await?);
+        self.registries.insert(node, registry);
         Ok(())
+    }
+
+    /// Returns the value of a member's counter that has no labels.
+    pub(crate) fn counter(&self, node: u64, name: &str) -> u64 {
+        let text = telemetry::text(&self.registries[&node]);
+        let prefix = format!("ashlar_namenode_{name}_total ");
+        text.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok()).expect("the counter is exported")
     }
 
     /// Starts a namenode that is not a member yet, and returns its node id.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use consensus::{
     Committed, Core, CoreOutput, CoreSettings, LogStore, LogWrite, LogWriteBatch, Manifest, MembershipChange,
-    Snapshots, StageProgress,
+    ReadPermit, Snapshots, StageProgress,
 };
 use namespace::query;
 use types::Timestamp;
@@ -20,7 +20,7 @@ use crate::state::{SimSnapshot, StateStore};
 /// The initial value of the wall clocks, in nanoseconds since the Unix epoch.
 const EPOCH: u64 = 1_700_000_000_000_000_000;
 
-/// A read, with the highest index that had been acknowledged to a client when it was submitted.
+/// A read, with the highest index that had been acknowledged to or read by a client when it was submitted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SimRead {
     pub(crate) call: SimCall,
@@ -74,6 +74,8 @@ pub(crate) struct Installation {
 pub(crate) struct MemberProcess {
     pub(crate) core: Core<SimCall, SimRead>,
     pub(crate) progress: StageProgress,
+    /// The permit that the Raft thread has published.
+    pub(crate) permit: Option<ReadPermit>,
     pub(crate) exports: Arc<SimExports>,
     pub(crate) inbox: VecDeque<RaftThreadInput>,
     /// The time of the next turn of the Raft thread.
@@ -160,6 +162,13 @@ impl SimMember {
         expiry.is_some_and(|expiry| expiry > now)
     }
 
+    /// Returns the applied index at which the member would serve a read without its Raft thread, if it would.
+    pub(crate) fn permitted_index(&self, now: Duration) -> Option<u64> {
+        let process = self.running.as_ref()?;
+        let applied = process.progress.applied;
+        process.permit?.allows(now, applied).then_some(applied)
+    }
+
     pub(crate) fn wall_clock(&self, now: Duration) -> Timestamp {
         let nanos = EPOCH.saturating_add_signed(self.wall_offset) + now.as_nanos() as u64;
         Timestamp::from_nanos(nanos)
@@ -217,6 +226,7 @@ impl SimMember {
                 formatted: self.formatted(),
                 ..StageProgress::default()
             },
+            permit: None,
             exports,
             inbox: VecDeque::new(),
             turn_at: None,

@@ -9,8 +9,9 @@
 //! 5. The reference state is consistent: counters match their sums, and no row is leaked or orphaned.
 //! 6. An operation of a session is applied once, and all its replies are equal.
 //! 7. No two members have a lease at one time.
-//! 8. On any member, a read sees everything that was acknowledged before it was submitted.
+//! 8. On any member, a read sees everything that was acknowledged or read before it was submitted.
 //! 9. All members agree on the membership at each index.
+//! 10. A permit allows only reads that see every entry which any member has begun to apply. Watches rely on this.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -220,10 +221,16 @@ impl RaftOracle {
     }
 
     /// Checks that a read is not stale (invariant 8).
-    pub(crate) fn check_read(&self, min_index: u64, applied_index: u64) {
+    pub(crate) fn check_read(&mut self, min_index: u64, applied_index: u64) {
         assert!(
             min_index <= applied_index,
             "stale read: index {min_index} was acknowledged, but the state is at {applied_index}"
         );
+        self.acknowledged = self.acknowledged.max(applied_index);
+    }
+
+    /// Checks the applied index at which a permit allows reads (invariant 10).
+    pub(crate) fn check_permit(&self, applied_index: u64) {
+        assert_eq!(applied_index, self.committed(), "a permit allows a read behind the commit index");
     }
 }

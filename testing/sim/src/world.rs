@@ -59,6 +59,8 @@ pub struct RunStatistics {
     pub repeated: u64,
     pub acknowledged: u64,
     pub reads: u64,
+    /// The number of reads that were served without the Raft thread.
+    pub permitted_reads: u64,
     pub terms: u64,
     pub crashes: u64,
     pub snapshots: u64,
@@ -80,6 +82,7 @@ impl RunStatistics {
         self.repeated += other.repeated;
         self.acknowledged += other.acknowledged;
         self.reads += other.reads;
+        self.permitted_reads += other.permitted_reads;
         self.terms += other.terms;
         self.crashes += other.crashes;
         self.snapshots += other.snapshots;
@@ -91,15 +94,13 @@ impl RunStatistics {
 impl std::fmt::Display for RunStatistics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { members, events, entries, commands, repeated, acknowledged, .. } = self;
-        let Self { reads, terms, crashes, snapshots, joined, retired, .. } = self;
+        let Self { reads, permitted_reads, terms, crashes, snapshots, joined, retired, .. } = self;
         write!(
             f,
             "{members} members, {events} events, {entries} entries, {commands} commands of which {repeated} again, "
         )?;
-        write!(
-            f,
-            "{acknowledged} answers, {reads} reads, {terms} terms, {crashes} crashes, {snapshots} snapshots installed, "
-        )?;
+        write!(f, "{acknowledged} answers, {reads} reads, {permitted_reads} with a permit, ")?;
+        write!(f, "{terms} terms, {crashes} crashes, {snapshots} snapshots installed, ")?;
         write!(f, "{joined} members came and {retired} went")
     }
 }

@@ -21,7 +21,7 @@ fn run_seeds(seeds: impl Iterator<Item = u64>) -> sim::RunStatistics {
 fn run_with_coverage(seeds: Range<u64>) -> sim::RunStatistics {
     let totals = run_seeds(seeds);
     // A run in which nothing happened would prove nothing.
-    assert!(totals.acknowledged > 5_000 && totals.reads > 1_000, "{totals}");
+    assert!(totals.acknowledged > 5_000 && totals.reads > 1_000 && totals.permitted_reads > 500, "{totals}");
     assert!(totals.crashes > 100 && totals.repeated > 100 && totals.terms > 100, "{totals}");
     assert!(totals.snapshots > 5 && totals.joined > 20 && totals.retired > 20, "{totals}");
     totals

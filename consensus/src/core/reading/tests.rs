@@ -163,3 +163,46 @@ fn leader_awaits_apply_until_it_serves() {
     fixture.advance();
     assert!(!fixture.core.awaits_apply());
 }
+
+/// Returns a leader at index 1 whose lease has just begun.
+fn leader_with_lease() -> CoreFixture {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.become_leader();
+    fixture.read(5);
+    assert_eq!(published_permit(&mut fixture), None);
+    fixture.confirm_round();
+    fixture
+}
+
+fn published_permit(fixture: &mut CoreFixture) -> Option<ReadPermit> {
+    let mut permits = fixture.extract(|output| match output {
+        CoreOutput::Permit(permit) => Some(vec![*permit]),
+        _ => None,
+    });
+    permits.pop().flatten()
+}
+
+#[test]
+fn permit_covers_second_half_of_lease_only_during_renewal() {
+    let mut fixture = leader_with_lease();
+    let start = fixture.now;
+    let tick = fixture.core.settings.tick;
+    let permit = published_permit(&mut fixture).expect("the lease gives a permit");
+    assert!(permit.allows(start + tick * 2, 1));
+    assert!(!permit.allows(start + tick * 2, 0));
+    assert!(!permit.allows(start + tick * 3, 1));
+    fixture.now = start + tick * 3;
+    fixture.read(6);
+    assert_eq!(published_permit(&mut fixture), Some(ReadPermit { index: 1, expiry: start + tick * 6 }));
+}
+
+/// Checks invariant 10.
+#[test]
+fn permit_is_withdrawn_before_a_transfer_is_sent() {
+    let mut fixture = leader_with_lease();
+    fixture.core.transfer(fixture.now, None);
+    fixture.core.advance(fixture.now, fixture.progress, |_| 0);
+    let mut outputs = Vec::new();
+    fixture.core.take_outputs(&mut outputs);
+    assert!(matches!(outputs[..], [CoreOutput::Permit(None), CoreOutput::Send(_)]), "{outputs:?}");
+}

@@ -108,8 +108,12 @@ impl ClientStream {
         }));
         self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.lock_wait_count;
         self.propose(batch.updates);
-        self.read(batch.reads);
-        self.reply(batch.replies).await
+        let direct_results = self.read(batch.reads);
+        self.reply(batch.replies).await?;
+        match direct_results {
+            Some(results) => self.handle_completions(StreamCompletion::Reads(results)).await,
+            None => Ok(()),
+        }
     }
 
     fn decode(

@@ -4,9 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{AppliedState, Core, CoreOutput, LogStore, Manifest, MembershipChange, Proposal, StageProgress};
+use consensus::{
+    AppliedState, Core, CoreOutput, LogStore, Manifest, MembershipChange, Proposal, ReadPermit, StageProgress,
+};
 use crossbeam_channel::RecvTimeoutError;
 use namespace::command::{Command, Format, Request, SetLevel};
+use nonpoison::Mutex;
 use protobuf::Message as _;
 use raft::eraftpb::Message;
 use tokio::sync::watch;
@@ -21,7 +24,7 @@ use super::{
     ChangeCallback, ChangeFailure, Leadership, Outbox, ProposalCallback, RaftError, RaftInput, RaftMemberConfig,
     ReadCallback,
 };
-use crate::clock::wall_clock;
+use crate::clock::{boot_time, wall_clock};
 use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
@@ -41,6 +44,7 @@ pub(super) struct DriverChannels {
     pub(super) apply: Sender<ApplyTask>,
     pub(super) outbox: Arc<Outbox>,
     pub(super) leadership: watch::Sender<Leadership>,
+    pub(super) permit: Arc<Mutex<Option<ReadPermit>>>,
     pub(super) fetches: watch::Sender<Option<SnapshotFetch>>,
     pub(super) roster: Arc<Roster>,
     pub(super) disk: Arc<DiskActivity>,
@@ -74,12 +78,6 @@ impl BootClock {
     fn now(&self) -> Duration {
         boot_time() - self.started
     }
-}
-
-/// Returns the time since boot, including suspension, so that a leader that resumes knows how much time has passed.
-fn boot_time() -> Duration {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
-    Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("nanoseconds fit in u32"))
 }
 
 impl RaftDriver {
@@ -120,6 +118,7 @@ impl RaftDriver {
         self.core.refuse_all();
         // This delivers the refusals. An error only means that another thread has stopped.
         let _ = self.dispatch_outputs();
+        self.publish_permit(None);
         self.channels.leadership.send_replace(Leadership::default());
         result
     }
@@ -266,6 +265,7 @@ impl RaftDriver {
 
     fn dispatch(&mut self, output: CoreOutput<ProposalCallback, ReadCallback>) -> Result<(), String> {
         match output {
+            CoreOutput::Permit(permit) => self.publish_permit(permit),
             CoreOutput::Send(messages) => self.channels.outbox.send(messages),
             CoreOutput::Write(write) => self.send_to_log(LogTask::Write(write))?,
             CoreOutput::Truncate { index, term } => self.send_to_log(LogTask::Truncate { index, term })?,
@@ -307,6 +307,12 @@ impl RaftDriver {
         installed_rx.recv().map_err(|_| "the apply thread has ended")?;
         self.core.installed();
         Ok(())
+    }
+
+    /// Publishes a permit, with its expiry converted to the time since boot.
+    fn publish_permit(&self, permit: Option<ReadPermit>) {
+        *self.channels.permit.lock() =
+            permit.map(|permit| ReadPermit { expiry: self.clock.started + permit.expiry, ..permit });
     }
 
     fn publish_leadership(&self) {

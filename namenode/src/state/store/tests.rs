@@ -121,3 +121,64 @@ fn row_cache_follows_commits_and_replacement() {
         .expect("replaced");
     assert_eq!(cache.get(b"a"), Ok(None));
 }
+
+/// A block that is not cached must not make a row look absent, or uncover its older value.
+#[test]
+fn bounded_snapshot_is_exact_or_fails_on_a_partly_cached_store() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = StateStore::open(dir.path(), ByteSize::kib(512)).expect("opened");
+    for layer in 1..=4_u8 {
+        let row = |n: u32| RowWrite { key: n.to_be_bytes().to_vec(), value: (layer != 3).then(|| vec![layer; 100]) };
+        let rows: Vec<RowWrite> = (0..20_000).step_by(layer.into()).map(row).collect();
+        store.flush().expect("flushed");
+        if layer == 2 {
+            // Indexes and filters are only evicted below level 0.
+            store.state().db().compact_range(None::<&[u8]>, None::<&[u8]>);
+        }
+        store.commit(&rows, &applied_at(layer.into())).expect("stored");
+    }
+    let state = store.state();
+    let mut failures = [0; 3];
+    for round in 0..3000_u32 {
+        let start = round.pow(2) % 19_997;
+        let [from, to] = [start, start + 20].map(u32::to_be_bytes);
+        let kind = round as usize % 3;
+        let read = |view: &dyn View| match kind {
+            0 => view.get(&from).map(|value| Vec::from_iter(value.map(|value| (from.to_vec(), value)))),
+            1 => view.scan(&from, &to, 10),
+            _ => view.last(&from, &to).map(Vec::from_iter),
+        };
+        let snapshot = state.bounded_snapshot();
+        let result = read(&snapshot);
+        let expected = read(&state.snapshot());
+        assert_eq!(snapshot.has_failed(), result.is_err());
+        assert!(result.is_err() || result == expected, "round {round}: {result:?}");
+        failures[kind] += usize::from(result.is_err());
+    }
+    assert!(failures.iter().all(|count| (1..1000).contains(count)), "{failures:?}");
+}
+
+#[test]
+fn bounded_snapshot_limits_steps_bytes_and_skipped_rows() {
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = open(dir.path());
+    let mut rows: Vec<RowWrite> = (0..=u8::MAX).map(|n| put(&[b'a', n], b"")).collect();
+    rows.push(put(b"b", &vec![0; bounded::MAX_BYTES]));
+    rows.extend((0..2 * bounded::MAX_SKIPPED_ROWS).map(|n| RowWrite { key: vec![b'c', n as u8], value: None }));
+    store.commit(&rows, &applied_at(1)).expect("stored");
+    let state = store.state();
+
+    let snapshot = state.bounded_snapshot();
+    assert!(snapshot.scan(b"a", b"b", bounded::MAX_STEPS - 1).is_ok());
+    assert!(snapshot.get(b"absent").is_err());
+    assert!(state.bounded_snapshot().scan(b"a", b"b", bounded::MAX_STEPS).is_err());
+
+    let snapshot = state.bounded_snapshot();
+    assert!(snapshot.get(b"b").is_ok());
+    assert!(snapshot.last(b"b", b"c").is_err());
+
+    let snapshot = state.bounded_snapshot();
+    assert!(snapshot.scan(b"c", b"d", 1).is_err());
+    assert_eq!(snapshot.get(b"absent"), Ok(None));
+    assert!(snapshot.has_failed());
+}

@@ -17,7 +17,7 @@ impl std::fmt::Debug for StoreSnapshot<'_> {
     }
 }
 
-fn view_error(error: rocksdb::Error) -> ViewError {
+pub(super) fn view_error(error: rocksdb::Error) -> ViewError {
     ViewError::Store(error.into_string())
 }
 
@@ -29,7 +29,7 @@ impl View for StateStore {
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
         let state = self.state();
-        page(from, to, limit, |options| state.db().raw_iterator_opt(options))
+        page(from, to, limit, |_| Ok(()), |options| state.db().raw_iterator_opt(options))
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
@@ -44,10 +44,16 @@ impl View for StoreSnapshot<'_> {
     }
 
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError> {
-        page(from, to, limit, |mut options| {
-            options.fill_cache(self.caches_ranges);
-            self.rows.raw_iterator_opt(options)
-        })
+        page(
+            from,
+            to,
+            limit,
+            |_| Ok(()),
+            |mut options| {
+                options.fill_cache(self.caches_ranges);
+                self.rows.raw_iterator_opt(options)
+            },
+        )
     }
 
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError> {
@@ -55,12 +61,13 @@ impl View for StoreSnapshot<'_> {
     }
 }
 
-/// Returns up to `limit` rows of a range. This function and [`last`] are the only users of iterators, and both check
-/// the final status (invariant 5).
-fn page<'a>(
+/// Returns up to `limit` rows of a range, or the error with which `admit` rejects a value. This function and [`last`]
+/// are the only users of iterators, and both check the final status (invariant 5).
+pub(super) fn page<'a>(
     from: &[u8],
     to: &[u8],
     limit: usize,
+    mut admit: impl FnMut(&[u8]) -> Result<(), ViewError>,
     open: impl FnOnce(ReadOptions) -> DBRawIteratorWithThreadMode<'a, DB>,
 ) -> Result<Page, ViewError> {
     if from >= to || limit == 0 {
@@ -73,6 +80,7 @@ fn page<'a>(
     iterator.seek(from);
     while rows.len() < limit {
         let Some((key, value)) = iterator.item() else { break };
+        admit(value)?;
         rows.push((key.to_vec(), value.to_vec()));
         iterator.next();
     }
@@ -80,7 +88,7 @@ fn page<'a>(
     Ok(rows)
 }
 
-fn last<'a>(
+pub(super) fn last<'a>(
     from: &[u8],
     to: &[u8],
     open: impl FnOnce(ReadOptions) -> DBRawIteratorWithThreadMode<'a, DB>,

@@ -64,10 +64,22 @@ impl Simulation {
                 match payload {
                     NetworkMessage::Pull { position, file } => self.serve_file(member, from, position, file),
                     NetworkMessage::File { position, file, bytes } => self.receive_file(member, position, file, bytes),
+                    NetworkMessage::Read { call } => self.receive_read(member, from, call),
                     payload => self.input(member, RaftThreadInput::NetworkMessage(from, Box::new(payload))),
                 }
             }
         }
+    }
+
+    /// Serves a read on its arrival if the permit allows it, and otherwise passes it to the Raft thread.
+    fn receive_read(&mut self, member: u64, from: SimAddress, call: SimCall) {
+        let now = self.now;
+        let Some(applied_index) = self.member(member).permitted_index(now) else {
+            return self.input(member, RaftThreadInput::NetworkMessage(from, Box::new(NetworkMessage::Read { call })));
+        };
+        self.oracle.check_read(self.oracle.acknowledged(), applied_index);
+        self.stats.permitted_reads += 1;
+        self.send_reply(member, call, SimReply::Read);
     }
 
     pub(super) fn input(&mut self, member: u64, input: RaftThreadInput) {
@@ -188,11 +200,16 @@ impl Simulation {
         self.oracle.check_leases(self.members.iter().filter(|member| member.has_lease(self.now)).count());
         for output in outputs {
             self.perform_output(member, output);
+            // A read may arrive at any member between two outputs.
+            for applied_index in self.members.iter().filter_map(|member| member.permitted_index(self.now)) {
+                self.oracle.check_permit(applied_index);
+            }
         }
     }
 
     fn perform_output(&mut self, member: u64, output: MemberOutput) {
         match output {
+            CoreOutput::Permit(permit) => self.member(member).running().permit = permit,
             CoreOutput::Send(messages) => self.send_messages(member, messages),
             CoreOutput::Write(write) => self.submit_to_log(member, SimLogTask::Write(write)),
             CoreOutput::Truncate { index, term } => self.submit_to_log(member, SimLogTask::Truncate { index, term }),

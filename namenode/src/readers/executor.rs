@@ -1,0 +1,130 @@
+//! Runs a batch of queries against one snapshot. The caller has established that the state is recent enough.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+use namespace::ancestry::AncestryCache;
+use namespace::command::Principal;
+use namespace::delegation::{Delegation, DelegationGuard};
+use namespace::view::{CachingView, View, ViewError};
+use namespace::{AccessContext, QueryError};
+use proto::v1;
+use types::{InodeId, SessionId};
+
+use crate::clients::watches::Watches;
+use crate::datanodes::DatanodeRegistry;
+use crate::member::progress::RaftProgress;
+use crate::queries::{ClientQuery, QueryInputs};
+use crate::state::store::{RowCache, StateStore};
+use crate::wire;
+
+/// The largest batch that an RPC task answers itself. The queries of a larger one share the cost of a hand-off.
+const MAX_DIRECT_QUERIES: usize = 16;
+/// The size of the row cache on an RPC task.
+const DIRECT_CACHED_ROWS: usize = 32;
+/// The size of the row cache on a reader thread.
+const READER_CACHED_ROWS: usize = 256;
+
+/// The queries that a client has sent in one message.
+pub(crate) struct QueryBatch {
+    /// Each query with its reply tag and its principal.
+    pub(crate) queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
+    /// The id of the client's stream.
+    pub(crate) stream: u64,
+    pub(crate) session: Option<SessionId>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct QueryResults {
+    pub(crate) replies: Vec<v1::Reply>,
+    /// The tags of the blocked queries, each with the delegations that block it.
+    pub(crate) blocked: Vec<(u64, Vec<Delegation>)>,
+}
+
+/// The outcome of a batch, which has had no effect yet and may be discarded.
+#[derive(Default)]
+struct EvaluatedQueries {
+    results: QueryResults,
+    refused_watches: Vec<InodeId>,
+}
+
+/// Answers queries, on a reader thread or an RPC task.
+#[derive(Debug, Clone)]
+pub(crate) struct QueryExecutor {
+    pub(crate) store: Arc<StateStore>,
+    pub(crate) progress: Arc<RaftProgress>,
+    pub(crate) datanodes: Arc<DatanodeRegistry>,
+    pub(crate) watches: Arc<Watches>,
+}
+
+impl QueryExecutor {
+    /// Answers a batch, and waits for the disk if necessary.
+    pub(super) fn execute(&self, batch: &QueryBatch) -> Result<QueryResults, ViewError> {
+        let applied = self.progress.applied.get();
+        let state = self.store.state();
+        let evaluated = self.evaluate(batch, applied, &state.snapshot(), READER_CACHED_ROWS)?;
+        Ok(self.finish(batch, evaluated))
+    }
+
+    /// Answers a small batch from memory. Returns `None`, without any effect, if a reader thread must answer it.
+    pub(crate) fn try_execute(&self, batch: &QueryBatch) -> Option<QueryResults> {
+        if batch.queries.len() > MAX_DIRECT_QUERIES {
+            return None;
+        }
+        let applied = self.progress.applied.get();
+        let state = self.store.state();
+        let snapshot = state.bounded_snapshot();
+        // A damaged row or a panic recurs on the reader thread, which reports it as a failure of this member.
+        match catch_unwind(AssertUnwindSafe(|| self.evaluate(batch, applied, &snapshot, DIRECT_CACHED_ROWS))) {
+            Ok(Ok(evaluated)) if !snapshot.has_failed() => Some(self.finish(batch, evaluated)),
+            _ => None,
+        }
+    }
+
+    /// Computes the replies. `applied` must be read before the snapshot is taken, which then includes that index.
+    fn evaluate(
+        &self,
+        batch: &QueryBatch,
+        applied: u64,
+        snapshot: &dyn View,
+        cached_rows: usize,
+    ) -> Result<EvaluatedQueries, ViewError> {
+        let committed = &RowCache::new(snapshot, cached_rows);
+        let session = batch.session;
+        let datanodes = &*self.datanodes;
+        let classes = &*datanodes.classes();
+        let ancestry = AncestryCache::default();
+        let mut evaluated = EvaluatedQueries::default();
+        for (tag, query, principal) in &batch.queries {
+            let caller = AccessContext::of_query(committed, principal.as_deref())?;
+            let guard = DelegationGuard::new(committed)?;
+            let state = &CachingView { view: &guard, ancestry: &ancestry };
+            let result = match query.execute(&QueryInputs { state, committed, caller, session, datanodes, classes }) {
+                Ok(reply) => reply,
+                Err(QueryError::Refused(error)) => {
+                    if let ClientQuery::Watch(watch) = query {
+                        evaluated.refused_watches.push(watch.inode);
+                    }
+                    v1::reply::Result::Error(wire::refusal(&error))
+                }
+                Err(QueryError::View(error)) => return Err(error),
+            };
+            let delegations = guard.conflicts(session, &[])?;
+            if delegations.is_empty() {
+                evaluated.results.replies.push(v1::Reply { tag: *tag, applied, result: Some(result) });
+            } else {
+                // The next query must read these directories again to find the conflict.
+                ancestry.clear();
+                evaluated.results.blocked.push((*tag, delegations));
+            }
+        }
+        Ok(evaluated)
+    }
+
+    fn finish(&self, batch: &QueryBatch, evaluated: EvaluatedQueries) -> QueryResults {
+        for inode in evaluated.refused_watches {
+            self.watches.unwatch(batch.stream, inode);
+        }
+        evaluated.results
+    }
+}
