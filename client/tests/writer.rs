@@ -82,7 +82,8 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, hop_sta
         let bytes = hop_state.blocks.entry(block).or_default();
         bytes.truncate(setup.resume.map_or(0, |resume| resume.offset.get() as usize));
     }
-    if scenario == PipelineScenario::SetupFails && block.number() == 0 {
+    let includes_second = setup.storage == storage(2) || setup.downstream.iter().any(|hop| hop.storage == storage(2));
+    if scenario == PipelineScenario::SetupFails && block.number() == 0 && includes_second {
         return peer.send_control(Control::Failed(Failed::new(storage(2), Code::NoSpace, "no room"))).await;
     }
     if scenario == PipelineScenario::LateStart && block.number() < 20 {
@@ -570,6 +571,18 @@ async fn put_with_preallocated_block_takes_one_operation() {
     let [block] = &put.blocks[..] else { panic!("{put:?}") };
     assert_eq!((block.length, &block.replicas), (100_000, &replicas(&[1, 2, 3])));
     assert_eq!(cluster.bytes(), [&content[..]; 4].concat());
+}
+
+#[tokio::test]
+async fn only_short_blocks_go_to_each_replica_directly() {
+    for (length, expected) in [(256 << 10, &[0, 0, 0][..]), ((256 << 10) + 1, &[2])] {
+        let cluster = WriterFixture::start(PipelineScenario::Healthy).await;
+        cluster.put(&content(length)).await.expect("the file is stored");
+        let downstream_hops: Vec<usize> =
+            cluster.hop_state.lock().setups.iter().map(|setup| setup.downstream.len()).collect();
+        assert_eq!(downstream_hops, expected);
+        assert_eq!(cluster.bytes(), content(length));
+    }
 }
 
 #[tokio::test]

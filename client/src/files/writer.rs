@@ -2,6 +2,7 @@
 
 mod append;
 mod background;
+mod fan_out;
 mod file;
 mod journal;
 mod pipeline;

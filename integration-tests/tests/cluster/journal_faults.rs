@@ -1,12 +1,15 @@
-//! Write journals under power cuts, damaged replicas, a drain and a restore.
+//! Write journals under power cuts, damaged, lagging and slow replicas, a drain and a restore.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use client::{Client, ContentOptions, CreateOptions, Edit, FileJournal};
-use integration_tests::{ClusterOptions, Pattern, TestCluster, journal_counts, no_disks_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, SyscallFault, TestCluster, journal_counts, no_disks_here, no_strace_here, skipped, until,
+};
 use types::{Path, Timestamp};
 
 const LENGTH: usize = 64 << 10;
@@ -142,6 +145,70 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
         files.iter().try_for_each(|file| file.check(&cluster))?;
     }
     ensure!(journal_counts(&cluster).await? == (0, 0));
+    cluster.finish(&[]).await
+}
+
+/// Waits until a file of a datanode contains `text`.
+async fn until_stored(cluster: &TestCluster, datanode: &str, text: &str) -> Result<()> {
+    let search = format!("grep -rqF '{text}' {}", cluster.root().join(datanode).display());
+    until(&format!("{datanode} has the {text}"), async || Ok(cluster.shell(&search).is_ok())).await
+}
+
+/// Suspends a datanode, and waits until the signal has taken effect.
+async fn suspend(cluster: &TestCluster, datanode: &str) -> Result<()> {
+    cluster.pause(datanode)?;
+    let status = format!("/proc/{}/status", cluster.pid(datanode)?);
+    until("the datanode is suspended", async || Ok(fs::read_to_string(&status)?.contains("(stopped)"))).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_replica_can_miss_the_last_record() -> Result<()> {
+    let mut cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
+    let datanodes = &NODES[1..];
+    for lagging in datanodes {
+        let mut file = JournaledFile::create(&cluster.client().await?, lagging).await?;
+        file.advance_to(JournalStep::Synced).await?;
+        suspend(&cluster, lagging).await?;
+        let text = format!("record that {lagging} misses");
+        let end = file.journal.append(&[(0, text.clone().into())], Timestamp::EPOCH).context("the journal is full")?;
+        for other in datanodes.iter().filter(|name| *name != lagging) {
+            until_stored(&cluster, other, &text).await?;
+        }
+        cluster.kill(lagging)?;
+        ensure!(!file.journal.wait_until_durable(end).await, "two of three replicas have acknowledged a record");
+        cluster.spawn(lagging)?;
+        file.journal.hand_over().await?;
+        // The record is replayed if the restarted datanode is too late for the recovery.
+        if cluster.ashlar_raw(&["fs", "cat", &file.path.to_string()]).stdout.starts_with(text.as_bytes()) {
+            file.content[..text.len()].copy_from_slice(text.as_bytes());
+        }
+        file.check(&cluster)?;
+        cluster.until_healthy().await?;
+    }
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_disk_ends_a_journal() -> Result<()> {
+    if skipped("slow_disk_ends_a_journal", &[no_strace_here()]) {
+        return Ok(());
+    }
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
+    let mut config = cluster.client_config()?;
+    config.slow_hop_after = Duration::from_secs(1);
+    let mut file = JournaledFile::create(&Client::connect(config).await?, "file").await?;
+    file.advance_to(JournalStep::Synced).await?;
+    // The delay is shorter than the timeout for a silent datanode.
+    let injection = SyscallFault::inject(cluster.pid("dn2")?, "fdatasync", "delay_enter=3s", None).await?;
+    let unchanged = [(0, Bytes::copy_from_slice(&file.content[..RECORD]))];
+    until("the journal ends", async || {
+        let end = file.journal.append(&unchanged, Timestamp::EPOCH).context("the journal is full")?;
+        Ok(!file.journal.wait_until_durable(end).await)
+    })
+    .await?;
+    drop(injection);
+    file.journal.hand_over().await?;
+    file.check(&cluster)?;
     cluster.finish(&[]).await
 }
 

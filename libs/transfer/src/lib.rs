@@ -19,6 +19,7 @@ mod reader;
 mod relay;
 mod salvage;
 mod slow_hop;
+mod straggler;
 mod writer;
 
 pub use buffer::{Buffer, Buffers};
@@ -30,6 +31,7 @@ pub use reader::{ReadError, ReadMachine};
 pub use relay::{Extent, RelayMachine};
 pub use salvage::DamagedChunks;
 pub use slow_hop::SlowHop;
+pub use straggler::StragglerDetector;
 pub use writer::{WriteMachine, WriterOptions};
 
 /// The inputs and outputs of the state machines.

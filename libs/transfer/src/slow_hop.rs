@@ -7,7 +7,9 @@
 
 use std::time::Duration;
 
-use types::StorageId;
+use types::{Code, StorageId};
+
+use crate::Failed;
 
 /// The factor by which the store time of a slow hop exceeds that of every other hop.
 const SLOW_FACTOR: u32 = 10;
@@ -85,6 +87,12 @@ impl SlowHopDetector {
         self.period = Some(SlowPeriod { hop, first_report, last_report: now });
         self.slow_hop().filter(|slow_hop| slow_hop.duration >= self.evict_after).map(|_| (hop, time, others_time))
     }
+}
+
+/// Returns the failure for a hop that [`SlowHopDetector::report`] has selected.
+pub(crate) fn slow_hop_failure((storage, time, others_time): (StorageId, Duration, Duration)) -> Failed {
+    let reason = format!("it is slow: {time:?} per packet, against at most {others_time:?} on the other hops");
+    Failed::new(storage, Code::TimedOut, reason)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp, StorageId};
 
 use crate::frame::MAX_DATA;
 use crate::message::{Ack, Alive};
-use crate::slow_hop::{SlowHop, SlowHopDetector};
+use crate::slow_hop::{SlowHop, SlowHopDetector, slow_hop_failure};
 use crate::{
     Buffer, Buffers, Control, DurabilityLevel, Failed, Flags, Frame, Hop, Packet, Resume, STALLED_AFTER, Setup,
 };
@@ -376,9 +376,8 @@ impl WriteMachine {
         }
         let times: Vec<_> = alive.store_times.iter().map(|time| Duration::from_micros((*time).into())).collect();
         let outlier = self.slow_hops.report(now, self.hops.iter().map(|hop| hop.storage), &times);
-        if let Some((storage, time, others_time)) = outlier {
-            let reason = format!("it is slow: {time:?} per packet, against at most {others_time:?} on the other hops");
-            self.fail_pipeline(Failed::new(storage, Code::TimedOut, reason), out);
+        if let Some(outlier) = outlier {
+            self.fail_pipeline(slow_hop_failure(outlier), out);
         }
     }
 

@@ -1,6 +1,6 @@
-//! The write journal of a file: a block whose pipeline stays open, so that a small write becomes durable without a namenode.
+//! The write journal of a file: a block whose replicas stay open, so that a small write becomes durable without a namenode.
 //!
-//! 1. A record is acknowledged when every hop has synced it. The journal ends with its first lost hop.
+//! 1. A record is acknowledged when every replica has synced it. The journal ends with its first lost replica.
 //! 2. The leader replays the records behind the checkpoint unless the journal is closed with [`FileJournal::close`].
 
 use std::time::Duration;
@@ -18,7 +18,8 @@ use types::journal::{MAX_LENGTH, PREAMBLE, RecordHeader, is_valid_range};
 use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
 
 use super::StoredBlock;
-use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
+use super::fan_out::FanOut;
+use super::pipeline::{PipelineError, PipelineSettings};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
@@ -47,7 +48,7 @@ pub struct FileJournal {
     session: SessionId,
     capacity: u64,
     sender: Mutex<RecordSender>,
-    /// The length that every hop has synced. The channel closes with the pipeline.
+    /// The length that every replica has synced. The channel closes when the journal ends.
     durable: watch::Receiver<u64>,
     registration: JournalRegistration,
     _task: AbortOnDropHandle<()>,
@@ -136,15 +137,14 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
             let failed = Failed::new(hop.storage, Code::Io, "it has failed recently");
             return Err(PipelineError::Setup { node: Some(hop.node), failed });
         }
-        let mut pipeline = Pipeline::start(client.clone(), settings, new)?;
-        pipeline.ready().await?;
-        pipeline.write(Bytes::from_static(&PREAMBLE))?;
-        pipeline.flush(true).await?;
+        let mut replicas = FanOut::start(client, &settings, &new)?;
+        replicas.write(&Bytes::from_static(&PREAMBLE))?;
+        replicas.sync().await?;
         checkpoint(metadata, (block, session), start, None).await?;
-        Ok::<_, PipelineError>(pipeline)
+        Ok::<_, PipelineError>(replicas)
     };
-    let pipeline = match started.await {
-        Ok(pipeline) => pipeline,
+    let replicas = match started.await {
+        Ok(replicas) => replicas,
         Err(error) => {
             return Err(close(metadata, (block, session), false).await.err().map_or(error, PipelineError::Fault));
         }
@@ -153,8 +153,8 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
     let (queue, records) = mpsc::unbounded_channel();
     let (report, durable) = watch::channel(start);
     let task = tokio::spawn(async move {
-        if let Err(error) = send_records(pipeline, records, &report).await {
-            info!(%block, ?error, "a write journal lost its pipeline");
+        if let Err(error) = send_records(replicas, records, &report).await {
+            info!(%block, ?error, "a write journal lost a replica");
         }
     });
     Ok(FileJournal {
@@ -172,7 +172,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
 /// Syncs the queued records until the queue is closed. Records that arrive during a sync share the next one.
 #[boxed]
 async fn send_records(
-    mut pipeline: Pipeline,
+    mut replicas: FanOut,
     mut records: mpsc::UnboundedReceiver<Bytes>,
     durable: &watch::Sender<u64>,
 ) -> Result<(), PipelineError> {
@@ -180,15 +180,15 @@ async fn send_records(
         tokio::select! {
             biased;
             next = records.recv() => {
-                let Some(first) = next else { return pipeline.finish().await.map(drop) };
-                pipeline.write(first)?;
-                while pipeline.has_capacity() && let Ok(next) = records.try_recv() {
-                    pipeline.write(next)?;
+                let Some(first) = next else { return replicas.finish().await.map(drop) };
+                replicas.write(&first)?;
+                while replicas.has_capacity() && let Ok(next) = records.try_recv() {
+                    replicas.write(&next)?;
                 }
-                pipeline.flush(true).await?;
-                durable.send_replace(pipeline.length().get());
+                replicas.sync().await?;
+                durable.send_replace(replicas.length().get());
             }
-            stepped = pipeline.step() => stepped?,
+            error = replicas.failure() => return Err(error),
         }
     }
 }
@@ -237,7 +237,7 @@ impl FileJournal {
         self.durable.clone().wait_for(|durable| *durable >= length).await.is_ok()
     }
 
-    /// Resolves when the holder should close the journal: another client needs the file, or the pipeline or the session is lost.
+    /// Resolves when the holder should close the journal: another client needs the file, or a replica or the session is lost.
     pub async fn interrupted(&self) {
         tokio::select! {
             () = self.registration.recalled() => {}

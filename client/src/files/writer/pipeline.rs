@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::Duration;
 
@@ -79,7 +80,7 @@ pub(super) struct FinishedBlock {
 /// The client's end of the pipeline of one block.
 pub(super) struct Pipeline {
     client: Client,
-    memory: MemoryShare,
+    memory: Arc<MemoryShare>,
     settings: PipelineSettings,
     block: BlockId,
     hops: Vec<Hop>,
@@ -106,6 +107,8 @@ pub(super) struct Pipeline {
     ready: bool,
     /// The time of the first failure of the last hop since it acknowledged a packet.
     last_hop_failed_at: Option<Instant>,
+    /// The latest store time that the first hop has reported, until it is taken.
+    store_time: Option<Duration>,
     next_ticket: u64,
     flushed_ticket: Option<u64>,
     finished_block: Option<(ByteSize, Vec<StorageId>)>,
@@ -118,14 +121,21 @@ impl Pipeline {
         settings: PipelineSettings,
         new_block: NewBlock,
     ) -> Result<Self, PipelineError> {
+        warn_if_too_few_targets(&settings, &new_block);
+        let memory = Arc::new(client.0.write_memory.join());
+        Self::start_with_memory(client, settings, new_block, memory)
+    }
+
+    /// Starts a pipeline that may share `memory` with other pipelines of its block.
+    pub(super) fn start_with_memory(
+        client: Client,
+        settings: PipelineSettings,
+        new_block: NewBlock,
+        memory: Arc<MemoryShare>,
+    ) -> Result<Self, PipelineError> {
         let NewBlock { block, generation, targets, token, .. } = new_block;
-        let memory = client.0.write_memory.join();
         let packet = memory.piece();
-        let wanted = settings.replicas;
         let min_hops = settings.min_replicas;
-        if targets.len() < wanted {
-            warn!(%block, replicas = targets.len(), wanted, "starting a block on fewer datanodes than the file's replication");
-        }
         let slow_hop_after = client.0.config.slow_hop_after;
         let defaults = WriterOptions::new(block, settings.level, settings.block_size);
         let slow_before = settings.slow_hop;
@@ -161,6 +171,7 @@ impl Pipeline {
             lost_nodes: Vec::new(),
             ready: false,
             last_hop_failed_at: None,
+            store_time: None,
             next_ticket: 0,
             flushed_ticket: None,
             finished_block: None,
@@ -219,6 +230,16 @@ impl Pipeline {
         self.machine.is_idle() || self.machine.outstanding() < window(&self.client, &self.memory)
     }
 
+    /// Returns whether all packets are acknowledged, including that of a started sync or finish.
+    pub(super) fn is_acknowledged(&self) -> bool {
+        self.machine.is_idle()
+    }
+
+    /// Returns the store time that the first hop has reported since the last call.
+    pub(super) fn take_store_time(&mut self) -> Option<Duration> {
+        self.store_time.take()
+    }
+
     /// Waits until the first setup has succeeded.
     pub(super) async fn ready(&mut self) -> Result<(), PipelineError> {
         while !self.ready {
@@ -233,20 +254,31 @@ impl Pipeline {
         self.handle_input(Input::Write(bytes))
     }
 
-    /// Waits until every byte so far is acknowledged by every hop, on disk if `sync`.
-    pub(super) async fn flush(&mut self, sync: bool) -> Result<(), PipelineError> {
+    /// Queues a flush and returns its ticket.
+    pub(super) fn start_flush(&mut self, sync: bool) -> Result<u64, PipelineError> {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         self.handle_input(Input::Flush { ticket, sync })?;
+        Ok(ticket)
+    }
+
+    /// Waits until every byte so far is acknowledged by every hop, on disk if `sync`.
+    pub(super) async fn flush(&mut self, sync: bool) -> Result<(), PipelineError> {
+        let ticket = self.start_flush(sync)?;
         while self.flushed_ticket != Some(ticket) {
             self.step().await?;
         }
         Ok(())
     }
 
+    /// Queues the end of the block.
+    pub(super) fn start_finish(&mut self) -> Result<(), PipelineError> {
+        self.handle_input(Input::Finish)
+    }
+
     /// Ends the block and waits until it is complete on every hop.
     pub(super) async fn finish(&mut self) -> Result<FinishedBlock, PipelineError> {
-        self.handle_input(Input::Finish)?;
+        self.start_finish()?;
         loop {
             if let Some((length, replicas)) = self.finished_block.take() {
                 return Ok(FinishedBlock { block: self.block, generation: self.generation(), length, replicas });
@@ -320,6 +352,9 @@ impl Pipeline {
                 Ok(None) => break,
                 Ok(Some(Frame::Control(control))) => {
                     self.ready |= control == Control::Ready;
+                    if let Control::Alive(alive) = &control {
+                        self.store_time = alive.store_times.first().map(|time| Duration::from_micros((*time).into()));
+                    }
                     self.handle_input(Input::Frame(control))?;
                 }
                 Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => {
@@ -484,11 +519,19 @@ impl Pipeline {
     }
 
     /// Marks the failed hop as suspect, so that reads prefer others. Returns its node, if it is in the pipeline.
-    fn suspect(&self, failure: &Failed) -> Option<NodeId> {
+    pub(super) fn suspect(&self, failure: &Failed) -> Option<NodeId> {
         let hop = self.hops.iter().find(|hop| hop.storage == failure.storage)?;
         info!(block = %self.block, node = %hop.node, reason = %failure, "a datanode failed in a pipeline");
         self.client.0.datanodes.suspect(hop.address);
         Some(hop.node)
+    }
+}
+
+/// Logs a warning if a new block has fewer datanodes than its file should have replicas.
+pub(super) fn warn_if_too_few_targets(settings: &PipelineSettings, NewBlock { block, targets, .. }: &NewBlock) {
+    let wanted = settings.replicas;
+    if targets.len() < wanted {
+        warn!(%block, replicas = targets.len(), wanted, "starting a block on fewer datanodes than the file's replication");
     }
 }
 

@@ -9,6 +9,7 @@ use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, NodeId, Rejection};
 
+use super::fan_out::FanOut;
 use super::file::{PLACEMENT_RETRY_INTERVAL, SETUPS_BEFORE_BACKOFF, setup_timeout};
 use super::pipeline::{FinishedBlock, Pipeline, PipelineError, PipelineSettings};
 use super::spares::{AllocatedBlock, allocate_one};
@@ -19,6 +20,9 @@ use crate::model::error::Fault;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
+/// The longest block that is sent to each replica directly. For longer ones, the bandwidth of the client matters more
+/// than round trips.
+const MAX_FAN_OUT_LENGTH: usize = 256 << 10;
 /// The length of a test block. It spans many network packets and needs its own file on the datanode.
 const PROBE_LENGTH: usize = 256 << 10;
 const PROBE_BYTE: u8 = 0xa5;
@@ -92,7 +96,7 @@ pub(super) async fn store_in(
         };
         let block = allocation.new.block;
         let target_count = allocation.new.targets.len();
-        match write(Pipeline::start(client.clone(), settings, allocation.new.clone()), data.clone()).await {
+        match write(client, settings, &allocation.new, &data).await {
             Ok(finished) => return Ok(StoredBlock { allocation, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
             Err(PipelineError::Setup { node, failed: failure }) => {
@@ -139,12 +143,7 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
         single_generation: true,
         slow_hop: None,
     };
-    match write(
-        Pipeline::start(client.clone(), settings, allocation.new.clone()),
-        vec![vec![PROBE_BYTE; PROBE_LENGTH].into()],
-    )
-    .await
-    {
+    match write(client, settings, &allocation.new, &[vec![PROBE_BYTE; PROBE_LENGTH].into()]).await {
         Ok(_) => read_back(client, &allocation.new)
             .await
             .map_err(|reason| Rejection::new(Code::Io, format!("it cannot be read back: {reason}"))),
@@ -177,9 +176,19 @@ async fn read_back(client: &Client, new_block: &wire::NewBlock) -> Result<(), St
     if content == vec![PROBE_BYTE; PROBE_LENGTH] { Ok(()) } else { Err("its content differs".to_owned()) }
 }
 
-async fn write(pipeline: Result<Pipeline, PipelineError>, chunks: Vec<Bytes>) -> Result<FinishedBlock, PipelineError> {
-    let mut pipeline = pipeline?;
-    for mut data in chunks {
+async fn write(
+    client: &Client,
+    settings: PipelineSettings,
+    block: &wire::NewBlock,
+    chunks: &[Bytes],
+) -> Result<FinishedBlock, PipelineError> {
+    if chunks.iter().map(Bytes::len).sum::<usize>() <= MAX_FAN_OUT_LENGTH {
+        let mut replicas = FanOut::start(client, &settings, block)?;
+        chunks.iter().try_for_each(|data| replicas.write(data))?;
+        return replicas.finish().await;
+    }
+    let mut pipeline = Pipeline::start(client.clone(), settings, block.clone())?;
+    for mut data in chunks.iter().cloned() {
         while !data.is_empty() {
             while !pipeline.has_capacity() {
                 pipeline.step().await?;
