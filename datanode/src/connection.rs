@@ -2,14 +2,16 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes};
 use tls::{AcceptError, ConnectError, Connector, DataStream, PublicKey};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, Empty, ReadHalf, WriteHalf, empty};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::either::Either;
 use transfer::frame::{self, FrameKind, HEADER, Header};
@@ -85,25 +87,52 @@ impl TransferConnection {
         let keepalive =
             socket2::TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(10));
         socket2::SockRef::from(socket).set_tcp_keepalive(&keepalive)?;
-        let (reader, writer) = match stream {
-            Either::Left(tls_stream) => {
-                let (reader, writer) = tokio::io::split(tls_stream);
-                (Either::Left(reader), Either::Left(writer))
-            }
-            Either::Right(tcp_stream) => {
-                let (reader, writer) = tcp_stream.into_split();
-                (Either::Right(reader), Either::Right(writer))
-            }
-        };
+        let (reader, writer) = split(stream);
+        Ok(Self::from_halves(BufReader::with_capacity(READ_AHEAD, reader), writer, buffers))
+    }
+
+    fn from_halves(reader: BufReader<StreamReader>, writer: StreamWriter, buffers: &Buffers) -> Self {
         let reader = FrameReader {
-            stream: BufReader::with_capacity(READ_AHEAD, reader),
+            stream: reader,
             buffers: buffers.clone(),
             head: [0; HEADER],
             head_filled: 0,
             body: None,
             frame_started: None,
         };
-        Ok(Self { reader, writer: FrameWriter { stream: writer } })
+        Self { reader, writer: FrameWriter { stream: writer } }
+    }
+
+    /// Takes the connection, and leaves a closed one in its place.
+    pub(crate) fn take(&mut self) -> Self {
+        let closed = Self::from_halves(BufReader::with_capacity(1, Either::Right(empty())), None, &self.reader.buffers);
+        std::mem::replace(self, closed)
+    }
+
+    /// Lets `runtime` poll the socket from now on. Buffered bytes are kept, and an error changes nothing.
+    pub(crate) fn move_to(&mut self, runtime: &Handle) -> io::Result<()> {
+        let Some(mut stream) = self.take_stream() else { return Ok(()) };
+        let socket = match &mut stream {
+            Either::Left(tls_stream) => tls_stream.get_mut().0,
+            Either::Right(tcp_stream) => tcp_stream,
+        };
+        let _runtime = runtime.enter();
+        let duplicate =
+            socket.as_fd().try_clone_to_owned().and_then(|descriptor| TcpStream::from_std(descriptor.into()));
+        let result = duplicate.map(|duplicate| *socket = duplicate);
+        (*self.reader.stream.get_mut(), self.writer.stream) = split(stream);
+        result
+    }
+
+    /// Joins the two halves of the stream and takes it. Returns `None` if the connection is closed.
+    fn take_stream(&mut self) -> Option<DataStream> {
+        match (std::mem::replace(self.reader.stream.get_mut(), Either::Right(empty())), self.writer.stream.take()?) {
+            (Either::Left(Either::Left(reader)), Either::Left(writer)) => Some(Either::Left(reader.unsplit(writer))),
+            (Either::Left(Either::Right(reader)), Either::Right(writer)) => {
+                reader.reunite(writer).ok().map(Either::Right)
+            }
+            _ => None,
+        }
     }
 
     /// Connects to another datanode, and exchanges hellos.
@@ -140,11 +169,8 @@ impl TransferConnection {
 
     /// Drains the raw socket after a TLS record failed to decrypt, so that the peer receives the TLS alert. The TLS
     /// stream itself returns no more data.
-    pub(crate) async fn drain_socket(self) {
-        let (Either::Left(reader), Either::Left(writer)) = (self.reader.stream.into_inner(), self.writer.stream) else {
-            return;
-        };
-        let mut stream = reader.unsplit(writer);
+    pub(crate) async fn drain_socket(mut self) {
+        let Some(Either::Left(mut stream)) = self.take_stream() else { return };
         let _ = timeout(DRAIN_DEADLINE, tokio::io::copy(stream.get_mut().0, &mut tokio::io::sink())).await;
     }
 }
@@ -152,7 +178,7 @@ impl TransferConnection {
 /// The receiving half of a connection. [`FrameReader::next`] is cancellation safe.
 #[derive(Debug)]
 pub(crate) struct FrameReader {
-    stream: BufReader<Either<ReadHalf<EncryptedStream>, OwnedReadHalf>>,
+    stream: BufReader<StreamReader>,
     buffers: Buffers,
     head: [u8; HEADER],
     head_filled: usize,
@@ -275,10 +301,28 @@ impl FrameReader {
 /// The sending half of a connection.
 #[derive(Debug)]
 pub(crate) struct FrameWriter {
-    stream: Either<WriteHalf<EncryptedStream>, OwnedWriteHalf>,
+    stream: StreamWriter,
 }
 
 type EncryptedStream = Box<tls::TlsStream<TcpStream>>;
+/// The receiving half of an encrypted or plain stream. It is empty if the connection is closed.
+type StreamReader = Either<Either<ReadHalf<EncryptedStream>, OwnedReadHalf>, Empty>;
+/// The sending half of an encrypted or plain stream. It is `None` if the connection is closed.
+type StreamWriter = Option<Either<WriteHalf<EncryptedStream>, OwnedWriteHalf>>;
+
+fn split(stream: DataStream) -> (StreamReader, StreamWriter) {
+    let (reader, writer) = match stream {
+        Either::Left(tls_stream) => {
+            let (reader, writer) = tokio::io::split(tls_stream);
+            (Either::Left(reader), Either::Left(writer))
+        }
+        Either::Right(tcp_stream) => {
+            let (reader, writer) = tcp_stream.into_split();
+            (Either::Right(reader), Either::Right(writer))
+        }
+    };
+    (Either::Left(reader), Some(writer))
+}
 
 impl FrameWriter {
     pub(crate) async fn send(&mut self, control: &Control) -> Result<(), ConnectionError> {
@@ -286,8 +330,9 @@ impl FrameWriter {
     }
 
     pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), ConnectionError> {
-        with_send_timeout(self.stream.write_all(bytes)).await?;
-        with_send_timeout(self.stream.flush()).await
+        let stream = self.stream.as_mut().ok_or(ConnectionError::Closed)?;
+        with_send_timeout(stream.write_all(bytes)).await?;
+        with_send_timeout(stream.flush()).await
     }
 
     pub(crate) async fn send_packet(&mut self, packet: &Packet) -> Result<(), ConnectionError> {
@@ -296,21 +341,22 @@ impl FrameWriter {
 
     /// Sends the head, the checksums and the data of a frame without copying them.
     pub(crate) async fn send_parts(&mut self, parts: [&[u8]; 3]) -> Result<(), ConnectionError> {
+        let stream = self.stream.as_mut().ok_or(ConnectionError::Closed)?;
         let mut parts = parts.map(IoSlice::new);
         let mut unsent_parts = &mut parts[..];
         while !unsent_parts.is_empty() {
-            let bytes_sent = with_send_timeout(self.stream.write_vectored(unsent_parts)).await?;
+            let bytes_sent = with_send_timeout(stream.write_vectored(unsent_parts)).await?;
             if bytes_sent == 0 {
                 return Err(ConnectionError::Closed);
             }
             IoSlice::advance_slices(&mut unsent_parts, bytes_sent);
         }
-        with_send_timeout(self.stream.flush()).await
+        with_send_timeout(stream.flush()).await
     }
 
     /// Returns the socket, or `None` if the connection is encrypted.
     pub(crate) fn unencrypted_socket(&self) -> Option<&TcpStream> {
-        match &self.stream {
+        match self.stream.as_ref()? {
             Either::Left(_) => None,
             Either::Right(write_half) => Some(write_half.as_ref()),
         }

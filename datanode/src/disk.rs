@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use nonpoison::{Condvar, Mutex, MutexGuard};
+use nonpoison::{Condvar, Mutex, MutexGuard, RwLock};
 use telemetry::QueuedGuard as QueueTicket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
@@ -35,6 +35,8 @@ pub(crate) struct DiskPool {
     /// The longest time that a regular job has spent in the queue.
     pub(crate) longest_wait: Arc<LongestWait>,
     threads: Mutex<Vec<JoinHandle<()>>>,
+    /// Read-locked by each job that runs on the thread of its caller.
+    blocking_jobs: RwLock<()>,
 }
 
 #[derive(Default)]
@@ -78,7 +80,15 @@ impl DiskPool {
         let idle_capacity = Arc::new(Semaphore::new(1));
         let waiting = Arc::default();
         let longest_wait = Arc::default();
-        Ok(Self { queue, capacity, idle_capacity, waiting, longest_wait, threads: Mutex::new(threads) })
+        Ok(Self {
+            queue,
+            capacity,
+            idle_capacity,
+            waiting,
+            longest_wait,
+            threads: Mutex::new(threads),
+            blocking_jobs: RwLock::new(()),
+        })
     }
 
     /// Returns the metrics of the queue: its depth and waiting time.
@@ -99,6 +109,15 @@ impl DiskPool {
         };
         let ticket = Some(self.waiting.enter());
         self.submit(&self.capacity, ticket, job, |jobs, queued_job| jobs.waiting.push_back(queued_job)).await
+    }
+
+    /// Runs a job on the calling thread, which must not serve anything else.
+    pub(crate) fn run_blocking<T>(&self, job: impl FnOnce() -> T) -> Result<T, DiskStopped> {
+        let _running = self.blocking_jobs.read();
+        if self.capacity.is_closed() {
+            return Err(DiskStopped);
+        }
+        catch_unwind(AssertUnwindSafe(job)).map_err(|_| DiskStopped)
     }
 
     /// Runs a job when no regular job is queued, or ahead of them once `max_delay` has passed.
@@ -137,6 +156,7 @@ impl DiskPool {
     /// Rejects new jobs, drops a queued idle job, and waits until the threads have finished the rest.
     pub(crate) fn stop(&self) {
         self.close();
+        drop(self.blocking_jobs.write());
         let threads = std::mem::take(&mut *self.threads.lock());
         for thread in threads {
             thread.join().expect("a disk thread catches the panics of its jobs");
@@ -204,7 +224,10 @@ mod tests {
         assert_ne!(disk.run(|| std::thread::current().id()).await, Ok(caller_thread));
         assert_eq!(disk.run(|| panic!("broken")).await, Err::<(), _>(DiskStopped));
         assert_eq!(disk.run(|| 7).await, Ok(7));
+        assert_eq!(disk.run_blocking(|| panic!("broken")), Err::<(), _>(DiskStopped));
+        assert_eq!(disk.run_blocking(|| 7), Ok(7));
         disk.stop();
+        assert_eq!(disk.run_blocking(|| 7), Err(DiskStopped));
         assert_eq!(disk.run(|| 7).await, Err(DiskStopped));
         assert_eq!(disk.queue().depth(), 0);
     }

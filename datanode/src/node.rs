@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use transfer::Buffers;
 use types::inventory::Bucket;
 use types::storage_class::Medium;
@@ -29,6 +29,9 @@ use crate::throttle::{LongestWait, Throttle};
 use crate::tokens::TokenVerifier;
 use crate::volumes::{UnavailableVolume, Volumes};
 
+/// The maximum number of writers that have their own thread. Further ones use the threads of their disk.
+const MAX_SYNC_THREADS: usize = 64;
+
 /// The volumes, pools, limits and leader state of a running datanode.
 #[derive(Debug)]
 pub(crate) struct NodeContext {
@@ -45,6 +48,8 @@ pub(crate) struct NodeContext {
     pub(crate) unavailable: Vec<UnavailableVolume>,
     pub(crate) buffers: Buffers,
     pub(crate) peers: PeerPool,
+    /// Limits the threads of writers that sync often.
+    pub(crate) sync_threads: Arc<Semaphore>,
     /// Limits the copies whose order specifies a rate.
     pub(crate) pace: ByteRateLimiter,
     pub(crate) tokens: TokenVerifier,
@@ -190,6 +195,7 @@ impl NodeContext {
             unavailable,
             buffers,
             peers,
+            sync_threads: Arc::new(Semaphore::new(MAX_SYNC_THREADS)),
             pace: ByteRateLimiter::new(),
             tokens: TokenVerifier::new(cluster),
             heartbeat_trigger: watch::Sender::new(0),

@@ -1,9 +1,11 @@
 //! The transfer server. It accepts connections and serves the operations on each sequentially.
 
 mod decode;
+mod hop;
 mod local;
 mod read;
 mod setup_progress;
+mod sync_thread;
 mod write;
 
 use std::net::SocketAddr;

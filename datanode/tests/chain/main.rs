@@ -9,6 +9,7 @@ mod scrub;
 mod stripe_fixture;
 mod stripe_reads;
 mod stripe_tasks;
+mod sync_threads;
 mod tokens;
 
 use std::fs::File;
