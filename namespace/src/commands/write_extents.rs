@@ -9,6 +9,8 @@ use crate::rules::transaction::Transaction;
 use crate::rules::{extents, pending};
 
 /// Applies edits to a file atomically. It needs write permission but no lease.
+///
+/// A named writer needs its lease instead, and can add blocks only at the end of the file.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct WriteExtents {
     #[n(0)]
@@ -52,6 +54,9 @@ impl Operation for WriteExtents {
         let end = length.max(last.1);
         if self.blocks.is_empty() {
             self.put_bytes(&mut content, &ranges, end)?;
+        } else if pending::relaying_gateway(txn).is_some() && start != length {
+            // The writer has continued at another gateway while this one stored the blocks.
+            return Err(Error::LeaseLost { inode: content.row.inode }.into());
         } else {
             self.put_blocks(txn, &mut content, &ranges, end)?;
         }

@@ -4,7 +4,7 @@
 //! bytes are invisible until it is committed.
 
 use types::storage_class::ClassId;
-use types::{BlockId, ByteSize, SessionId};
+use types::{BlockId, ByteSize, ClusterLevel, SessionId};
 
 use crate::model::limits::{MAX_ALLOCATED, MAX_PENDING};
 use crate::model::{
@@ -13,6 +13,14 @@ use crate::model::{
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, extents, writer};
+
+/// The level from which a named writer commits the blocks of the gateway that relays its command.
+const RELAYED_SINCE: ClusterLevel = ClusterLevel::new(4);
+
+/// Returns the gateway whose blocks the command of a named writer may commit.
+pub(crate) fn relaying_gateway<V: View>(txn: &Transaction<'_, V>) -> Option<SessionId> {
+    txn.gateway.filter(|_| txn.level() >= RELAYED_SINCE)
+}
 
 /// Allocates one block for each pipeline. The block ids use a fresh inode number that no file gets.
 pub(crate) fn allocate<V: View>(
@@ -134,7 +142,7 @@ pub(crate) fn free_session<V: View>(
 }
 
 fn require_pending_block<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Vec<u8>, BlockRow)> {
-    let key = key::pending(txn.require_session()?, block);
+    let key = key::pending(relaying_gateway(txn).unwrap_or(txn.require_session()?), block);
     if txn.rows.get(&key)?.is_none() {
         return Err(Error::NotPending { block }.into());
     }

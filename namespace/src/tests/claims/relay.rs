@@ -1,14 +1,14 @@
 //! Named writers and the results of calls, which let a client continue at another gateway.
 
 use proptest::prelude::*;
-use types::{ClusterLevel, Timestamp};
+use types::{BlockOffset, ClusterLevel, Timestamp};
 
 use super::*;
 use crate::command::{
-    AddBlock, Append, BeginRecovery, CommitRecovery, ExpireCalls, ExpireSession, Extend, RecordCall, RecoverLease,
-    Relay, Request, SetLevel, SetQuota, TakeLease, Truncate,
+    AddBlock, AllocateBlocks, Append, BeginRecovery, CommitRecovery, ExpireCalls, ExpireSession, Extend, RecordCall,
+    RecoverLease, Relay, Request, SetLevel, SetQuota, TakeLease, Truncate, WriteExtents,
 };
-use crate::model::{CallId, ContentTerms, Principal, Quota, Rows};
+use crate::model::{CallId, ContentTerms, Edit, Principal, Quota, Rows};
 use crate::relay;
 
 const MINUTE: u64 = 60_000_000_000;
@@ -50,6 +50,22 @@ impl Gateways {
         gateways.as_writer(0, "w", TakeLease { inode }).expect("taken");
         gateways.send(0, None, add_block(inode)).expect("begun");
         (gateways, inode)
+    }
+
+    /// Preallocates a block at a gateway, and returns the command that makes it the first ten bytes of /f.
+    fn first_block(&mut self, gateway: usize) -> WriteExtents {
+        let reply = self.send(gateway, None, AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
+        let Ok(Reply::Blocks { blocks }) = reply else { panic!("{reply:?}") };
+        let block = blocks[0].block;
+        WriteExtents {
+            place: at("/f"),
+            blocks: vec![block_done(block, 10, &[1, 2, 3])],
+            edits: vec![Edit::Block { offset: 0, length: ByteSize::new(10), block, block_offset: BlockOffset::new(0) }],
+            append: false,
+            min_replicas: 1,
+            terms: ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO },
+            inline: None,
+        }
     }
 
     /// Ends the recovery of a file's block, if one waits.
@@ -254,4 +270,35 @@ fn lease_has_no_grant_below_level_4() {
     gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
     let lease = gateways.cluster.state.lease(gateways.cluster.stat("/f").inode).expect("readable");
     assert_eq!(lease.map(|lease| lease.grant), Some(None));
+}
+
+#[test]
+fn writer_commits_blocks_of_the_relaying_gateway_from_level_4() {
+    let mut gateways = Gateways::new();
+    gateways.cluster.run(SetLevel { level: ClusterLevel::new(3) }).expect("raised");
+    gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
+    let write = gateways.first_block(0);
+    assert_eq!(code(gateways.as_writer(0, "w", write.clone())), Code::NoSuchBlock);
+    gateways.cluster.run(SetLevel { level: ClusterLevel::new(4) }).expect("raised");
+    assert_eq!(code(gateways.as_writer(1, "w", write.clone())), Code::NoSuchBlock);
+    assert_eq!(code(gateways.as_writer(0, "other", write.clone())), Code::LeaseLost);
+    gateways.as_writer(0, "w", write).expect("committed");
+    gateways.expire(gateways.sessions[0]);
+    let file = gateways.cluster.stat("/f");
+    assert!(file.writing && file.length == ByteSize::new(10));
+}
+
+#[test]
+fn late_block_of_a_replaced_gateway_is_refused() {
+    let mut gateways = Gateways::new();
+    gateways.cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
+    gateways.as_writer(0, "w", create(Some(to("/f")), &[])).expect("created");
+    let inode = gateways.cluster.stat("/f").inode;
+    let late = gateways.first_block(0);
+    gateways.as_writer(1, "w", TakeLease { inode }).expect("taken");
+    assert_eq!(code(gateways.as_writer(0, "w", late.clone())), Code::LeaseLost);
+    gateways.send(1, None, complete(inode, None, None)).expect("returned");
+    let write = gateways.first_block(1);
+    gateways.as_writer(1, "w", write).expect("committed");
+    assert_eq!(code(gateways.as_writer(0, "w", late)), Code::LeaseLost);
 }
