@@ -152,11 +152,12 @@ impl SpareBlockPool {
     /// Releases the blocks that are too old (invariant 2).
     fn release_expired(&self, client: &Client) {
         let mut state = self.state();
-        let (stale_blocks, fresh_blocks) =
+        let (stale_blocks, fresh_blocks): (VecDeque<SpareBlock>, _) =
             std::mem::take(&mut state.ready).into_iter().partition(|spare| spare.since.elapsed() >= MAX_AGE);
         state.ready = fresh_blocks;
+        // Each release is a command, so a client that writes rarely must not keep requesting full batches.
+        state.batch = state.batch.saturating_sub(stale_blocks.len());
         drop(state);
-        let stale_blocks: VecDeque<SpareBlock> = stale_blocks;
         stale_blocks.into_iter().for_each(|spare| drop(spare.take(client)));
     }
 
