@@ -4,19 +4,22 @@ use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
+use transfer::DurabilityLevel;
 use types::{Code, InodeId, Timestamp};
 
+use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
 use crate::files::content_handle;
 use crate::files::reader::{FileReader, flushed_length};
-use crate::files::writer::FileWriter;
+use crate::files::writer::{FileWriter, store};
 use crate::metadata::{Metadata, Scope, close_grace};
 use crate::model::attributes::Attributes;
 use crate::model::config::User;
 use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::options::{AppendOptions, ContentOptions, CreateOptions};
 use crate::model::place::Place;
+use crate::model::placement::Copies;
 use crate::model::wire;
 
 /// The wildcard grant number, which matches any grant under which nothing has been written.
@@ -321,6 +324,35 @@ impl NamedWriter {
             self.metadata.call(Op::WriteExtents(write), Scope::Update).await
         };
         written.await.map(drop).map_err(|fault| Error::new("write", inode, fault))
+    }
+
+    /// Durably writes the concatenation of `pieces` into an empty file, as one block and with one commit.
+    ///
+    /// `copies` are those of the file, and the data must fit its block size.
+    ///
+    /// # Errors
+    ///
+    /// - [`Code::LeaseLost`] also if the file has content or a stream.
+    /// - [`Code::NoSuchBlock`] below cluster level 4, and [`Code::SessionExpired`] if the session that allocated the block
+    ///   has ended. Use [`Self::stream`].
+    pub async fn write_first_block(&self, inode: InodeId, pieces: Vec<Bytes>, copies: Copies) -> Result<(), Error> {
+        self.store_first_block(inode, pieces, copies).await.map_err(|fault| Error::new("write", inode, fault))
+    }
+
+    #[boxed]
+    async fn store_first_block(&self, inode: InodeId, pieces: Vec<Bytes>, copies: Copies) -> Result<(), Fault> {
+        let spares = &self.client.0.spares;
+        let _reserved = spares.reserve(1).await;
+        // The block is synced whatever the cluster's default is, because no later call can sync it.
+        let block = store(&self.client.for_blocks_of(inode), pieces, copies, DurabilityLevel::Close).await?;
+        let session = block.allocation.session;
+        let edit = Edit::Block { offset: 0, length: block.length().get(), block: 0, block_offset: 0 };
+        let write = write_extents(&inode.into(), std::slice::from_ref(&block), &[edit], ContentOptions::default())?;
+        let committed = self.metadata.call(Op::WriteExtents(write), Scope::Lease(session)).await;
+        if matches!(committed, Err(Fault::SessionLost)) {
+            spares.forget(session);
+        }
+        committed.map(|_| block.allocation.mark_committed())
     }
 
     /// Starts writing at the end of a file. [`FileWriter::close`] ends the stream and leaves the file open.

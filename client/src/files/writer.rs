@@ -242,6 +242,26 @@ impl FileWriter {
         self.flush_with(sync, true).await.map_err(|fault| Error::new("flush", &self.subject, fault))
     }
 
+    /// Starts [`Self::flush_replicas`] and returns a future for its completion, so that writing can continue meanwhile.
+    ///
+    /// Flushes complete in order, whether or not their futures are polled.
+    ///
+    /// # Errors
+    ///
+    /// The call and the future return the same errors as [`Self::write`].
+    pub async fn start_flush(&mut self, sync: bool) -> Result<impl Future<Output = Result<(), Error>> + use<>, Error> {
+        let subject = self.subject.clone();
+        let error = move |fault| Error::new("flush", &subject, fault);
+        let completion = match &mut self.state {
+            FileWriterState::Buffered(_) => None,
+            FileWriterState::Running(running) => Some(running.start_flush(sync, true).await.map_err(&error)?),
+        };
+        Ok(async move {
+            let Some(completion) = completion else { return Ok(()) };
+            completion.await.map_err(error)
+        })
+    }
+
     /// Completes the file at the requested durability level and returns its attributes.
     ///
     /// This releases the lease and makes an atomic file visible.
@@ -331,10 +351,7 @@ impl FileWriter {
     #[boxed(Sync)]
     async fn flush_with(&mut self, sync: bool, may_defer: bool) -> Result<(), Fault> {
         let FileWriterState::Running(running) = &mut self.state else { return Ok(()) };
-        running.send_tail().await?;
-        let (done, receiver) = oneshot::channel();
-        running.send(WriterCommand::Flush { sync, may_defer, done }).await?;
-        running.reply(receiver).await
+        running.start_flush(sync, may_defer).await?.await
     }
 }
 
@@ -364,6 +381,17 @@ impl WriterTaskHandle {
         self.commands.send(command).await.map_err(|_| self.reason())
     }
 
+    async fn start_flush(
+        &mut self,
+        sync: bool,
+        may_defer: bool,
+    ) -> Result<impl Future<Output = Result<(), Fault>> + use<>, Fault> {
+        self.send_tail().await?;
+        let (done, receiver) = oneshot::channel();
+        self.send(WriterCommand::Flush { sync, may_defer, done }).await?;
+        Ok(self.reply(receiver))
+    }
+
     async fn close(&mut self, finish: CloseMode) -> Result<ClosedFile, Fault> {
         self.send_tail().await?;
         let (done, receiver) = oneshot::channel();
@@ -371,13 +399,20 @@ impl WriterTaskHandle {
         self.reply(receiver).await
     }
 
-    async fn reply<T>(&self, reply: oneshot::Receiver<T>) -> Result<T, Fault> {
-        if let Ok(value) = reply.await {
-            return Ok(value);
+    /// Returns a future for a reply of the task. It does not keep the task of a dropped handle alive.
+    fn reply<T>(&self, reply: oneshot::Receiver<T>) -> impl Future<Output = Result<T, Fault>> + use<T> {
+        let commands = self.commands.downgrade();
+        let fault = Arc::clone(&self.fault);
+        async move {
+            if let Ok(value) = reply.await {
+                return Ok(value);
+            }
+            // A failed task drops the sender of the reply first, and its receiver of commands once it has recorded the reason.
+            if let Some(commands) = commands.upgrade() {
+                commands.closed().await;
+            }
+            Err(fault.get().cloned().unwrap_or(Fault::Closed))
         }
-        // A failed task drops the sender of the reply first, and its receiver of commands once it has recorded the reason.
-        self.commands.closed().await;
-        Err(self.reason())
     }
 
     #[boxed(Sync)]

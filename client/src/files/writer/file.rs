@@ -1,5 +1,6 @@
 //! The task of an open writer. It splits the written data into blocks and commits them at the namenode.
 
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ const SESSION_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest time for which a relayed stream leaves a flushed length uncommitted.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
+/// The number of flushes in progress at which the task accepts no further command.
+const MAX_PENDING_FLUSHES: usize = 64;
 
 /// A request from the handle to its task.
 #[derive(Debug)]
@@ -147,6 +150,8 @@ pub(super) struct FileTask {
     end_fault: Option<Fault>,
     /// The state of deferred commits; `None` unless the stream is relayed.
     deferral: Option<CommitDeferral>,
+    /// The flushes in progress in the current pipeline, oldest first, each with its ticket.
+    pending_flushes: VecDeque<(u64, oneshot::Sender<()>)>,
 }
 
 /// Lets a relayed stream acknowledge flushes ahead of their commit. Readers and recovery get the length from the replicas.
@@ -181,6 +186,7 @@ impl FileTask {
             has_finished_block: false,
             end_fault: None,
             deferral: None,
+            pending_flushes: VecDeque::new(),
         }
     }
 
@@ -203,6 +209,7 @@ impl FileTask {
                 fault.set(self.root_cause(error).await).expect("the fault is set only once");
                 // Closing the channel reports the failure to the handle before the cleanup.
                 drop(commands);
+                self.pending_flushes.clear();
                 self.abort().await;
             }
         }
@@ -233,13 +240,16 @@ impl FileTask {
             match self.next_command(commands).await? {
                 Some(WriterCommand::Write(bytes)) => self.write(bytes).await?,
                 Some(WriterCommand::Flush { sync, may_defer, done: reply_sender }) => {
-                    if !(may_defer && self.flush_replicas(sync).await?) {
+                    if may_defer && let Some(ticket) = self.start_deferred_flush(sync)? {
+                        self.pending_flushes.push_back((ticket, reply_sender));
+                    } else {
                         self.flush(sync).await?;
+                        reply_sender.send(()).ok();
                     }
-                    reply_sender.send(()).ok();
                 }
                 Some(WriterCommand::Close { finish, done: reply_sender }) => {
                     let closed_file = self.close(finish).await?;
+                    self.confirm_flushes(self.pending_flushes.len());
                     reply_sender.send(closed_file).ok();
                     return Ok(None);
                 }
@@ -257,8 +267,9 @@ impl FileTask {
         commands: &mut mpsc::Receiver<WriterCommand>,
     ) -> Result<Option<WriterCommand>, Fault> {
         loop {
+            self.settle_flushes().await?;
             let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
-            let has_capacity = pipeline.has_capacity();
+            let has_capacity = pipeline.has_capacity() && self.pending_flushes.len() < MAX_PENDING_FLUSHES;
             let commit_deadline = self.deferral.as_ref().and_then(|deferral| deferral.commit_deadline);
             tokio::select! {
                 result = pipeline.step() => result.map_err(fault)?,
@@ -275,6 +286,11 @@ impl FileTask {
             // A block that has lost a hop ends early, so that its repair can start. The next block has all its replicas
             // again, and survives the loss of another hop.
             if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.remaining() == 0 || pipeline.is_degraded()) {
+                if !self.pending_flushes.is_empty() {
+                    // Tickets end with their pipeline. This flush may itself begin the next block.
+                    self.flush(false).await?;
+                    continue;
+                }
                 self.finish_block().await?;
             }
             let pipeline = self.open_block().await?;
@@ -284,20 +300,43 @@ impl FileTask {
         Ok(())
     }
 
-    /// Flushes a relayed stream and defers the commit. Returns `false` if the commit is needed now.
-    async fn flush_replicas(&mut self, sync: bool) -> Result<bool, Fault> {
-        let (Some(pipeline), Some(deferral)) = (&mut self.pipeline, &mut self.deferral) else { return Ok(false) };
+    /// Starts a flush of a relayed stream and defers its commit. Returns its ticket, or `None` if the commit is needed now.
+    fn start_deferred_flush(&mut self, sync: bool) -> Result<Option<u64>, Fault> {
+        let (Some(pipeline), Some(deferral)) = (&mut self.pipeline, &mut self.deferral) else { return Ok(None) };
         if self.awaits_repair || self.committed_length <= deferral.inline_length {
-            return Ok(false);
+            return Ok(None);
         }
-        pipeline.flush(sync).await.map_err(fault)?;
         if pipeline.length().get() > self.committed_length {
             deferral.commit_deadline.get_or_insert_with(|| Instant::now() + COMMIT_DELAY);
         }
-        Ok(!pipeline.is_below_min_replicas())
+        pipeline.start_flush(sync).map(Some).map_err(fault)
     }
 
-    async fn flush(&mut self, mut sync: bool) -> Result<(), Fault> {
+    /// Confirms the flushes that the pipeline has completed. With too few replicas, it waits for their repair first.
+    async fn settle_flushes(&mut self) -> Result<(), Fault> {
+        let Some(pipeline) = &self.pipeline else { return Ok(()) };
+        let completed = self.pending_flushes.partition_point(|(ticket, _)| pipeline.has_flushed(*ticket));
+        if completed > 0 && pipeline.is_below_min_replicas() {
+            return self.flush(false).await;
+        }
+        self.confirm_flushes(completed);
+        Ok(())
+    }
+
+    fn confirm_flushes(&mut self, count: usize) {
+        for (_, reply_sender) in self.pending_flushes.drain(..count) {
+            reply_sender.send(()).ok();
+        }
+    }
+
+    /// Flushes and commits all data, which also completes the flushes in progress.
+    async fn flush(&mut self, sync: bool) -> Result<(), Fault> {
+        self.commit_length(sync).await?;
+        self.confirm_flushes(self.pending_flushes.len());
+        Ok(())
+    }
+
+    async fn commit_length(&mut self, mut sync: bool) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
         if let Some(deferral) = &mut self.deferral {
             // Recovery waits for a replica with the committed length, so that length has to survive a power cut.

@@ -262,10 +262,15 @@ impl Pipeline {
         Ok(ticket)
     }
 
+    /// Returns whether a flush is complete. Flushes complete in the order of their tickets.
+    pub(super) fn has_flushed(&self, ticket: u64) -> bool {
+        self.flushed_ticket >= Some(ticket)
+    }
+
     /// Waits until every byte so far is acknowledged by every hop, on disk if `sync`.
     pub(super) async fn flush(&mut self, sync: bool) -> Result<(), PipelineError> {
         let ticket = self.start_flush(sync)?;
-        while self.flushed_ticket != Some(ticket) {
+        while !self.has_flushed(ticket) {
             self.step().await?;
         }
         Ok(())
