@@ -1,6 +1,7 @@
 //! HTTP on the gateway's port: WebHDFS, health, metrics, and the probes of peers.
 
 mod content;
+mod login;
 mod metadata;
 mod query;
 mod results;
@@ -8,10 +9,8 @@ mod results;
 use std::sync::Arc;
 use std::time::Instant;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
@@ -20,7 +19,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
 
-use crate::identity::{Endpoints, Login, accounts};
+use crate::identity::Endpoints;
 use crate::operations::{Call, GatewayState};
 use crate::peers::PROBE_PATH;
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
@@ -69,7 +68,7 @@ async fn handle_request(state: Arc<GatewayState>, endpoints: Endpoints, request:
 
 async fn webhdfs(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Result<Response<Body>> {
     let query = WebHdfsQuery::parse(&request.uri().path()[PREFIX.len()..], request.uri().query().unwrap_or_default())?;
-    let (login, proof) = match authenticate(&state, endpoints, &request, &query).await {
+    let (login, proof) = match login::authenticate(&state.identity, endpoints, &request, &query).await {
         Ok(authenticated) => authenticated,
         Err(error) if error.class == ExceptionClass::Retriable => return Err(error),
         Err(error) => {
@@ -98,46 +97,6 @@ async fn webhdfs(state: Arc<GatewayState>, endpoints: Endpoints, request: Reques
     };
     response.headers_mut().extend(proof.map(|proof| (WWW_AUTHENTICATE, proof)));
     Ok(response)
-}
-
-/// Returns the client, and with SPNEGO the proof of the gateway's identity.
-async fn authenticate(
-    state: &GatewayState,
-    mut endpoints: Endpoints,
-    request: &Request<Incoming>,
-    query: &WebHdfsQuery,
-) -> Result<(Login, Option<HeaderValue>)> {
-    let identity = &state.identity;
-    let headers = request.headers();
-    // The page of any site can make a browser send requests, with the socket, the address and the tickets of its user.
-    if headers.contains_key(ORIGIN) {
-        return Err(ExceptionClass::AccessControl.with("requests of web pages are not accepted"));
-    }
-    if query.get("delegation").is_some() {
-        return Ok((identity.log_in_with_token(&query.token("delegation")?).await?, None));
-    }
-    let ticket = headers
-        .get(AUTHORIZATION)
-        .and_then(|value| STANDARD.decode(value.as_bytes().strip_prefix(b"Negotiate ")?).ok());
-    if let (Some(kerberos), Some(ticket)) = (&identity.kerberos, ticket) {
-        let (login, reply) =
-            tokio::task::block_in_place(|| kerberos.accept(&ticket).map(|(login, reply, _)| (login, reply)))?;
-        return Ok((login, HeaderValue::from_str(&format!("Negotiate {}", STANDARD.encode(reply))).ok()));
-    }
-    // A proxy's socket is not that of its clients, and a site can make its own name resolve to this machine.
-    let is_direct = !http_listener::is_forwarded(headers)
-        && HttpPeer { address: endpoints.client, tls: None }.is_addressed_to_server(request);
-    endpoints.owner = endpoints.owner.filter(|_| is_direct);
-    let name = match (query.get("user.name"), endpoints.owner.filter(|_| identity.kerberos.is_none())) {
-        (Some(name), _) => name.to_owned(),
-        (None, Some(uid)) => accounts::local_name(uid).await,
-        (None, None) => {
-            return Err(
-                ExceptionClass::AccessControl.with("authentication is required: user.name, Kerberos or a token")
-            );
-        }
-    };
-    Ok((identity.names().simple(&endpoints, &name).await?, None))
 }
 
 fn error_response(Exception { class, message }: &Exception) -> Response<Body> {
