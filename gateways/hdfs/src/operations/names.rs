@@ -32,6 +32,26 @@ pub(crate) fn creation_error(error: client::Error) -> Exception {
     }
 }
 
+/// Whether the source and the destination of a rename are directories, if they exist.
+type RenameEnds = (Option<bool>, Option<bool>);
+
+fn cannot_rename(from: &Path, to: &Path, reason: &str) -> Exception {
+    ExceptionClass::Io.with(format!("Cannot rename {from} to {to}: {reason}"))
+}
+
+/// Returns the exception for a rename that the cluster has refused with `code`. HDFS checks the ends in another order.
+fn rename_conflict(from: &Path, to: &Path, ends: RenameEnds, code: Code, cause: &str) -> Exception {
+    match (ends, code) {
+        ((Some(_), _), _) if to.starts_with(from) => cannot_rename(from, to, "the destination is below the source"),
+        ((Some(source), Some(destination)), _) if source != destination => {
+            cannot_rename(from, to, "only one of them is a directory")
+        }
+        (_, Code::NotFound) => ExceptionClass::FileNotFound.with(cause),
+        (_, Code::NotDirectory) => ExceptionClass::ParentNotDirectory.with(cause),
+        _ => ExceptionClass::FileAlreadyExists.with(cause),
+    }
+}
+
 impl Call {
     async fn is_directory(&self, path: &Path) -> Result<bool> {
         Ok(existing(self.client().stat(path).await)?.is_some_and(|found| found.is_directory()))
@@ -56,8 +76,8 @@ impl Call {
         }
     }
 
-    /// Returns whether the two ends of a failed rename are directories, if they exist. Fails as HDFS does if a parent is a file.
-    async fn examine(&self, from: &Path, to: &Path) -> Result<(Option<bool>, Option<bool>)> {
+    /// Looks up the ends of a failed rename. Fails as HDFS does if a parent is a file.
+    async fn examine(&self, from: &Path, to: &Path) -> Result<RenameEnds> {
         let kind = |found: Result<Attributes, client::Error>| match found {
             Err(error) if error.code() == Code::NotFound => Ok(None),
             found => found.map(|found| Some(found.is_directory())),
@@ -98,20 +118,13 @@ impl Call {
             );
         }
         let Err(error) = self.client().rename(&from, &to, request.overwrite()).await else { return Ok(Empty {}) };
-        let failed = |reason: &str| Err(ExceptionClass::Io.with(format!("Cannot rename {from} to {to}: {reason}")));
-        match error.code() {
-            Code::NotFound | Code::Exists | Code::IsDirectory | Code::NotDirectory => match self
-                .examine(&from, &to)
-                .await?
-            {
-                (Some(_), _) if to.starts_with(&from) => failed("the destination is below the source"),
-                (Some(source), Some(destination)) if source != destination => failed("only one of them is a directory"),
-                _ if error.code() == Code::NotFound => Err(ExceptionClass::FileNotFound.with(error.brief())),
-                _ => Err(creation_error(error)),
-            },
-            Code::NotEmpty | Code::InvalidArgument => failed(&error.brief()),
-            _ => Err(error.into()),
-        }
+        Err(match error.code() {
+            code @ (Code::NotFound | Code::Exists | Code::IsDirectory | Code::NotDirectory) => {
+                rename_conflict(&from, &to, self.examine(&from, &to).await?, code, &error.brief())
+            }
+            Code::NotEmpty | Code::InvalidArgument => cannot_rename(&from, &to, &error.brief()),
+            _ => error.into(),
+        })
     }
 
     pub(crate) async fn delete(&self, request: DeleteRequest) -> Result<BoolResponse> {
@@ -185,6 +198,29 @@ mod tests {
             [(0o644, Some(0o666), (0o666, 0o022)), (0o640, None, (0o640, 0)), (0o7777, None, (0o1777, 0))]
         {
             assert_eq!(mode_and_umask(permission(masked), unmasked.map(permission)), expected);
+        }
+    }
+
+    #[test]
+    fn rename_conflicts_have_the_precedence_of_hdfs() {
+        const FILE: Option<bool> = Some(false);
+        const DIRECTORY: Option<bool> = Some(true);
+        let path = |text| paths::path(text).expect("valid");
+        for (to, ends, code, expected) in [
+            ("/a/missing/b", (DIRECTORY, None), Code::NotFound, ExceptionClass::Io),
+            ("/a/b", (DIRECTORY, DIRECTORY), Code::Exists, ExceptionClass::Io),
+            ("/a/b", (None, None), Code::NotFound, ExceptionClass::FileNotFound),
+            ("/ab/c", (DIRECTORY, None), Code::NotFound, ExceptionClass::FileNotFound),
+            ("/b", (None, FILE), Code::NotFound, ExceptionClass::FileNotFound),
+            ("/b", (FILE, DIRECTORY), Code::Exists, ExceptionClass::Io),
+            ("/b", (FILE, DIRECTORY), Code::IsDirectory, ExceptionClass::Io),
+            ("/b", (DIRECTORY, FILE), Code::NotDirectory, ExceptionClass::Io),
+            ("/b", (FILE, FILE), Code::Exists, ExceptionClass::FileAlreadyExists),
+            ("/b", (DIRECTORY, DIRECTORY), Code::Exists, ExceptionClass::FileAlreadyExists),
+            ("/b/c", (FILE, None), Code::NotDirectory, ExceptionClass::ParentNotDirectory),
+        ] {
+            let exception = rename_conflict(&path("/a"), &path(to), ends, code, "cause");
+            assert_eq!(exception.class, expected, "to {to}, {ends:?}, {code:?}");
         }
     }
 }
