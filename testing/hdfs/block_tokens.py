@@ -89,7 +89,7 @@ class TokenClaims(WireClient):
             self.create(path, "task")
             with ExitStack() as stack:
                 old = Stream(self, stack, path, "hd1")
-                assert old.flush(b"A" * PIECE)
+                assert old.flush(b"A" * PIECE) and old.flush(b"A" * PIECE)
                 self.recover(path, "task")
                 self.call("append", {1: path, 2: "task"})
                 new = Stream(self, stack, path, gateway)
@@ -103,7 +103,7 @@ class TokenClaims(WireClient):
                     assert self.is_fenced("complete", {1: path, 2: "task"} | last)
                 assert new.flush(b"C" * PIECE) and new.flush(b"")
                 assert self.call("complete", {1: path, 2: "task", 3: new.described()})[1]
-            assert self.cluster.run("fs", "cat", path) == "A" * PIECE + "B" * PIECE + "C" * PIECE
+            assert self.cluster.run("fs", "cat", path) == "A" * 2 * PIECE + "B" * PIECE + "C" * PIECE
 
     def claim_token_reads_the_content_that_was_located(self) -> None:
         def rewrite(path: str) -> None:

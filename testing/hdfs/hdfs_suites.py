@@ -15,6 +15,7 @@ from block_tokens import TokenClaims
 from clients import Claims
 from hadoop import TOOLS, Hadoop, HdfsCluster, real_hdfs
 from ports import reserve_ports
+from short_files import ShortFileClaims
 from stores import wait_until
 from wire import WireClaims, WireClient
 
@@ -42,7 +43,7 @@ def clients(ashlar: str, scratch: Path) -> None:
     with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=2, settings='header_timeout = "3s"') as cluster:
         os.environ |= {"ASHLAR_NAMENODE__LEASE_SOFT_LIMIT": "15s", "ASHLAR_NAMENODE__LEASE_HARD_LIMIT": "15s"}
         cluster.start()
-        claims.run(WireClaims(cluster).all() + TokenClaims(cluster, scratch).all() + Claims(cluster, scratch).all())
+        claims.run(ShortFileClaims(cluster).all() + WireClaims(cluster).all() + TokenClaims(cluster, scratch).all() + Claims(cluster, scratch).all())
 
 
 def faults(ashlar: str, scratch: Path) -> None:

@@ -1,6 +1,8 @@
 //! A connection of the data transfer protocol: reads, writes and checksums of blocks.
 
+mod acks;
 pub(crate) mod read;
+mod tail;
 mod write;
 
 use std::net::SocketAddr;

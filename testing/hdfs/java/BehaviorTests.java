@@ -55,6 +55,15 @@ public class BehaviorTests extends Fixture {
         assertEquals(3, fs.getFileBlockLocations(file, 0, content.length).length);
     }
 
+    @Test public void filesAroundTheLimitsOfShortWritesCanBeAppendedTo() throws Exception {
+        for (int length : new int[] {16_384, 16_385, 65_536, MIB, MIB + 1, 7 * MIB + 1}) {
+            byte[] content = random(length + 777);
+            try (FSDataOutputStream out = fs.create(file)) { out.write(content, 0, length); }
+            try (FSDataOutputStream out = fs.append(file)) { out.write(content, length, 777); }
+            assertArrayEquals(content, read(fs, file));
+        }
+    }
+
     @Test public void hsyncUpdatesTheLengthOnRequest() throws Exception {
         try (FSDataOutputStream out = create(file)) {
             for (int round = 1; round <= 5; round++) {
@@ -100,10 +109,10 @@ public class BehaviorTests extends Fixture {
     }
 
     @Test public void recoverLeaseFencesTheWriterAndKeepsItsFlushedBytes() throws Exception {
-        for (int length : new int[] {100, 200_000}) {
+        for (int length : new int[] {300, 300_000}) {
             FSDataOutputStream out = create(file);
-            for (int half = 0; half < 2; half++) {
-                out.write(random(length), half * length / 2, length / 2);
+            for (int third = 0; third < 3; third++) {
+                out.write(random(length), third * length / 3, length / 3);
                 out.hflush();
             }
             DistributedFileSystem other = client();

@@ -48,6 +48,20 @@ public class FaultTests extends Fixture {
         assertArrayEquals(content, read(fs, file));
     }
 
+    @Test public void streamContinuesAfterAFirstBlockAndWithFlushesInProgress() throws Exception {
+        byte[] content = random(12 * MIB);
+        try (FSDataOutputStream out = fs.create(file)) {
+            out.write(content, 0, 50_001);
+            out.hflush();
+            for (int end : new int[] {8 * MIB, content.length}) {
+                control("kill " + portOf(out));
+                control("restart");
+                out.write(content, (int) out.getPos(), end - (int) out.getPos());
+            }
+        }
+        assertArrayEquals(content, read(fs, file));
+    }
+
     @Test public void readerContinuesAtAnotherGateway() throws Exception {
         byte[] content = random(24 * MIB);
         try (FSDataOutputStream out = fs.create(file)) { out.write(content); }
@@ -60,15 +74,15 @@ public class FaultTests extends Fixture {
 
     @Test public void fileOfLostClientAndGatewayIsRecoveredWithItsSyncedBytes() throws Exception {
         FSDataOutputStream out = create(file);
-        // Only the replicas know of the second half.
-        for (int half = 0; half < 2; half++) {
-            out.write(random(200_000), half * 100_000, 100_000);
+        // Only the replicas know of the last third.
+        for (int third = 0; third < 3; third++) {
+            out.write(random(300_000), third * 100_000, 100_000);
             out.hsync();
         }
         control("kill " + portOf(out));
-        assertArrayEquals(random(200_000), read(client(), file));
+        assertArrayEquals(random(300_000), read(client(), file));
         recoverLease(client(), file);
-        assertArrayEquals(random(200_000), read(fs, file));
+        assertArrayEquals(random(300_000), read(fs, file));
         assertThrows(IOException.class, () -> { out.write(1); out.close(); });
     }
 }

@@ -120,11 +120,16 @@ impl Call {
         block: &Block,
         nodes: Vec<Node>,
     ) -> BlockLocationResponse {
-        let inode = file.inode.get();
-        let length = file.block_size.get();
-        let writer = Some(writer);
-        let grant = grant.map(|grant| grant.number);
-        let claims = BlockClaims { inode, start: block.id, length, writer, grant, ..BlockClaims::default() };
+        let claims = BlockClaims {
+            inode: file.inode.get(),
+            start: block.id,
+            length: file.block_size.get(),
+            writer: Some(writer),
+            grant: grant.map(|grant| grant.number),
+            replication: Some(file.replication.into()),
+            spread: file.spread.map(|spread| spread.to_string()),
+            ..BlockClaims::default()
+        };
         BlockLocationResponse { block: self.located(claims, (block.generation, block.length()), 0, nodes) }
     }
 
