@@ -26,9 +26,13 @@ impl RelayedFile {
         Ok(file)
     }
 
-    async fn flush_piece(&mut self, sync: bool) -> Result<()> {
+    async fn write_piece(&mut self) -> Result<()> {
         let start = self.stream.position() as usize;
-        self.stream.write(content(start / PIECE + 1).slice(start..)).await?;
+        Ok(self.stream.write(content(start / PIECE + 1).slice(start..)).await?)
+    }
+
+    async fn flush_piece(&mut self, sync: bool) -> Result<()> {
+        self.write_piece().await?;
         Ok(self.stream.flush_replicas(sync).await?)
     }
 }
@@ -72,6 +76,49 @@ async fn flush_is_readable_at_once_and_committed_later() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn overlapping_flushes_survive_block_ends_and_a_lost_datanode() -> Result<()> {
+    let mut cluster = TestCluster::start(options().with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
+    let mut file = RelayedFile::create(&cluster).await?;
+    let mut flushes = Vec::new();
+    for pieces in 2..=25 {
+        if pieces == 15 {
+            cluster.kill("dn2")?;
+        }
+        file.write_piece().await?;
+        flushes.push(file.stream.start_flush(false).await?);
+    }
+    // More than the writer keeps in progress.
+    for _ in 0..70 {
+        flushes.push(file.stream.start_flush(false).await?);
+    }
+    for flush in flushes {
+        flush.await?;
+    }
+    ensure!(recover(&cluster).await? == content(25));
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn started_flush_is_not_confirmed_below_min_replicas() -> Result<()> {
+    let mut cluster = TestCluster::start(options()).await?;
+    let mut file = RelayedFile::create(&cluster).await?;
+    cluster.pause("dn2")?;
+    cluster.pause("dn3")?;
+    file.write_piece().await?;
+    let flush = tokio::spawn(file.stream.start_flush(false).await?);
+    // The writer queues two commands, so after these the first flush is in the pipeline.
+    let _queued = [file.stream.start_flush(false).await?, file.stream.start_flush(false).await?];
+    cluster.kill("dn2")?;
+    cluster.kill("dn3")?;
+    until("the block has ended", async || {
+        Ok(file.client.stat(file.inode).await?.length.get() > PIECE as u64 || flush.is_finished())
+    })
+    .await?;
+    ensure!(!flush.is_finished(), "the flush has ended with one replica");
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn recovery_keeps_flushes_beyond_a_quota() -> Result<()> {
     let cluster = TestCluster::start(options()).await?;
     let mut file = RelayedFile::create(&cluster).await?;
@@ -92,10 +139,14 @@ async fn power_cut_keeps_syncs_and_does_not_block_recovery() -> Result<()> {
         let mut cluster =
             TestCluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
         let mut file = RelayedFile::create(&cluster).await?;
+        let writer = file.client.relay().await?.writer("job");
+        let short = writer.create(Path::parse(b"/short")?, &CreateOptions::default()).await?;
+        writer.write_first_block(short.inode, vec![content(1)], short.copies()).await?;
         file.flush_piece(syncs).await?;
         file.flush_piece(false).await?;
         cluster.cut_power_and_restart(&NODES)?;
         cluster.until_healthy().await?;
+        ensure!(cluster.ashlar_raw(&["fs", "cat", "/short"]).stdout == content(1), "a first block is lost");
         let recovered = recover(&cluster).await?;
         let min_length = if syncs { 2 * PIECE } else { PIECE };
         ensure!(

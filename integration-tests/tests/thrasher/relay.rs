@@ -76,9 +76,15 @@ impl RelayedWriter {
 
     async fn write_file(&mut self) -> Result<(), Error> {
         let inode = self.create().await?;
-        let content = Pattern(self.rng.roll(u64::MAX)).bytes(0, (MAX_STREAMS * MAX_PIECE) as usize);
+        let content = Pattern(self.rng.roll(u64::MAX)).bytes(0, ((MAX_STREAMS + 1) * MAX_PIECE) as usize);
         let mut flushed = 0;
         let mut abandoned = None::<FileWriter>;
+        let writer = self.gateways[1].writer(WRITER);
+        let (file, grant) = writer.file_and_grant(inode, false).await?;
+        if grant.is_some() && self.rng.roll(2) == 0 {
+            flushed = self.rng.between(1, MAX_PIECE.min(file.block_size.get()));
+            writer.write_first_block(inode, vec![content.slice(..flushed as usize)], file.copies()).await?;
+        }
         for turn in 0..self.rng.between(1, MAX_STREAMS) {
             let mut stream = self.gateways[turn as usize % 2].writer(WRITER).stream(inode).await?;
             if stream.position() < flushed {
@@ -89,11 +95,15 @@ impl RelayedWriter {
             {
                 self.run_state.record_violation("a fenced stream was closed");
             }
-            // The second flush is not committed. It is synced, because all datanodes may lose power.
-            for _ in 0..2 {
-                let length = self.rng.between(1, MAX_PIECE / 2) as usize;
+            // The later flushes overlap and are not committed. They are synced, because all datanodes may lose power.
+            let mut flushes = Vec::new();
+            for _ in 0..3 {
+                let length = self.rng.between(1, MAX_PIECE / 3) as usize;
                 stream.write(content.slice(stream.position() as usize..).slice(..length)).await?;
-                stream.flush_replicas(true).await?;
+                flushes.push(stream.start_flush(true).await?);
+            }
+            for flush in flushes {
+                flush.await?;
             }
             flushed = stream.position();
             let reader = &self.gateways[(turn as usize + 1) % 2];
