@@ -107,7 +107,7 @@ impl Client {
         Self::connect_through(config, NamenodeConnector::of_process()).await
     }
 
-    /// Connects to a cluster with the given credentials instead of those of the process.
+    /// Connects to a cluster with the given credentials instead of the process's credentials.
     ///
     /// # Errors
     ///

@@ -75,7 +75,7 @@ pub(crate) type SessionReply = (v1::reply::Result, SessionId);
 pub(crate) struct MetadataRequest {
     op: v1::op::Kind,
     scope: Scope,
-    /// The principal of the operation; `None` means that of the stream.
+    /// The principal of the operation; `None` means the stream's principal.
     principal: Option<Arc<v1::Principal>>,
     relay: Option<v1::Relay>,
     deadline: Instant,
@@ -216,7 +216,7 @@ impl Metadata {
         Some(v1::Relay { call: relay.call.clone().filter(|_| has_call_id), ..relay.clone() })
     }
 
-    /// Enables deferred changes for all handles. `principal` is that of the stream.
+    /// Enables deferred changes for all handles. `principal` is the stream's principal.
     pub(crate) fn defer_changes(&self, principal: v1::Principal) {
         self.deferral.get_or_init(|| {
             let deferral = Arc::new(Deferral::new(principal));

@@ -10,9 +10,9 @@
 //!    from the leader, never the result.
 //! 3. A proposal gets its reply from the entry with the same index *and* term. Otherwise its outcome is unknown.
 //! 4. Outputs are performed in order. A log error stops the member.
-//! 5. The log is truncated only up to the persisted index of this member, and only up to that of *every* member unless
-//!    it exceeds the size that is retained for absent ones. Such a member gets a snapshot, and the log after the
-//!    snapshot is retained during the fetch. The leader announces the truncation index.
+//! 5. The log is truncated only up to the persisted index of this member, and only up to the persisted index of *every*
+//!    member unless it exceeds the size that is retained for absent ones. Such a member gets a snapshot, and the log
+//!    after the snapshot is retained during the fetch. The leader announces the truncation index.
 //! 6. A read is served from a state that includes everything acknowledged before the read was submitted.
 //! 7. The same inputs at the same times give the same outputs.
 //! 8. Raft sees a snapshot only when all of it is on this member's disk.

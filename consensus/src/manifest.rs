@@ -16,7 +16,7 @@ use crate::group::Group;
 const LEVELLED: u8 = 3;
 const FIRST_LEVEL: u8 = 2;
 const VOTERS_ONLY: u8 = 1;
-/// The maximum number of files in a manifest, which is far above that of any store.
+/// The maximum number of files in a manifest, far more than any store has.
 const MAX_FILES: usize = 1 << 20;
 
 /// The log position of a state, with the membership and the cluster level at that position.
@@ -44,7 +44,7 @@ struct AppliedState1 {
     voters: Vec<u64>,
 }
 
-/// Returns the format version for `level`. Above the first level, it is one that binaries without levels reject.
+/// Returns the format version for `level`. Above the first level, it is a version that binaries without levels reject.
 fn version(level: ClusterLevel) -> u8 {
     if level == ClusterLevel::FIRST { FIRST_LEVEL } else { LEVELLED }
 }

@@ -39,7 +39,7 @@ pub enum MountError {
     Cluster(#[from] client::Error),
     #[error("{} is not a directory of the namespace", .0)]
     NotDirectory(types::Path),
-    #[error("there is no /dev/fuse; load it with `modprobe fuse`, or give the container this device")]
+    #[error("/dev/fuse does not exist; load it with `modprobe fuse`, or give the container this device")]
     NoDevice,
     #[error("cannot open /dev/fuse: {0}; it needs the mode 0666, or this user in its group")]
     Device(io::Error),

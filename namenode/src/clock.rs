@@ -27,7 +27,7 @@ pub(crate) fn boot_time() -> Duration {
 /// A monotonic clock that stops while this process is suspended, and thus cannot receive heartbeats.
 ///
 /// It stops [`MAX_TICK_GAP`] after its last tick, so a thread that resumes before the ticking task also sees no jump. Its instants
-/// must not be compared with those of [`Instant::now`].
+/// must not be compared with values of [`Instant::now`].
 #[derive(Debug, Default)]
 pub(crate) struct RunningClock(Mutex<Ticks>);
 
@@ -71,7 +71,7 @@ impl RunningClock {
     pub(crate) async fn run(clock: Weak<Self>) {
         while let Some(pause) = clock.upgrade().map(|clock| clock.0.lock().tick(Instant::now())) {
             if pause > MAX_TICK_GAP {
-                warn!(?pause, "this process was suspended; the pause does not count as silence of its peers");
+                warn!(?pause, "this process was suspended; the pause does not count toward the timeouts of its peers");
             }
             tokio::time::sleep(TICK_INTERVAL).await;
         }

@@ -12,7 +12,7 @@
 //! 3. A query sees every update that was acknowledged before it was sent, whichever member answers.
 //! 4. Only the leader sends orders and serves clients, and only in its own term. The exception is queries on a
 //!    read-only stream.
-//! 5. A directory that has no identity, or that of another member, is refused.
+//! 5. A directory that has no identity, or another member's identity, is refused.
 
 mod active_settings;
 mod audit;
@@ -137,7 +137,7 @@ impl Namenode {
             let runtime = Runtime::current();
             let (sender, receiver) = oneshot::channel();
             // Opening the stores can be slow, because it may replay the log. It needs a new thread: the log library
-            // caches a block per thread, and would reuse that of another member's log opened on the same thread.
+            // caches a block per thread, and would reuse the block of another member's log opened on the same thread.
             std::thread::Builder::new().name("opening".to_owned()).spawn(move || {
                 // The caller may have been cancelled.
                 let _ = sender.send(start::open(config, identity, metrics, lifetime, &failures, &runtime));

@@ -27,7 +27,7 @@ impl From<Rejection> for v1::Error {
 }
 
 impl v1::Error {
-    /// Returns the code, or [`Code::Incompatible`] for one that this version does not know.
+    /// Returns the code, or [`Code::Incompatible`] for a code that this version does not know.
     pub fn typed_code(&self) -> Code {
         Code::from_number(self.code).unwrap_or(Code::Incompatible)
     }

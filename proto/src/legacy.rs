@@ -1,6 +1,7 @@
 //! Parses the error messages of versions up to 0.3.0, which sent no structured fields.
 //!
-//! This is the only code that interprets a message. Its texts are those of the releases, so a new reason needs no entry here.
+//! This is the only code that interprets a message. Its texts come from the releases, so a new reason needs no entry
+//! here.
 
 use types::{Code, ErrorClass, Reason, RejectedPlace, Rejection};
 

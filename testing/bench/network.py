@@ -85,7 +85,7 @@ class Cluster(contextlib.ExitStack):
         return ["ip", "netns", "exec", self.namespace[host]]
 
     def on(self, host, *command):
-        # The hosts share their files, and a reader would use those of the datanodes.
+        # The hosts share their files, and a reader would open the datanodes' files.
         variables = [f"ASHLAR_CONFIG={self.dir}/client.toml", "ASHLAR_CLIENT__LOCAL_READS=false", "ASHLAR_NAMENODE__HOLD_DOWN=1ms",
                      "ASHLAR_NAMENODE__DELETE_GRACE=1s", "ASHLAR_NAMENODE__DELETE_HOLDOFF=1s"]
         return [*self.enter(host), "env", *variables, *map(str, command)]

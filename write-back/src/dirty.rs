@@ -94,7 +94,7 @@ fn end_of(offset: u64, run: &[u8]) -> u64 {
 }
 
 impl DirtyData {
-    /// Returns the accounted memory in bytes, including that of batches.
+    /// Returns the accounted memory in bytes, including batches.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }

@@ -79,7 +79,8 @@ impl Losses {
         std::mem::take(&mut self.lock().unsynced).pop_first().map_or(Ok(()), |(_, cause)| Err(cause.into()))
     }
 
-    /// Reports these losses and those of deferred changes to the leader. After a failure they are kept for the next attempt.
+    /// Reports these losses and the losses of deferred changes to the leader. After a failure they are kept for the
+    /// next attempt.
     pub async fn publish(&self, client: &Client, mount: &str) {
         let losses = {
             let mut record = self.lock();

@@ -118,7 +118,7 @@ impl WriteBack {
             return;
         }
         let deadline = *self.drain_deadline.get_or_init(|| Instant::now() + self.context.uploader.timeout);
-        warn!(files = files.len(), "waiting until the cluster takes the written data");
+        warn!(files = files.len(), "waiting until the cluster accepts the written data");
         drop(tokio::time::timeout_at(deadline, join_all(files.iter().map(BufferedFile::wait_until_stored))).await);
     }
 

@@ -1,4 +1,4 @@
-//! Requests whose path permissions the kernel has already checked, such as those of a mount.
+//! Requests whose path permissions the kernel has already checked, such as a mount's requests.
 
 use proto::v1;
 

@@ -255,7 +255,7 @@ impl FileReader {
         let ahead =
             self.ahead.get_or_insert_with(|| ReadAheadStream::new(Arc::clone(&self.file), self.position, self.end));
         let next = ahead.next().await;
-        let next = next.and_then(|bytes| bytes.ok_or_else(|| Fault::Broken("reading ahead ended early".to_owned())));
+        let next = next.and_then(|bytes| bytes.ok_or_else(|| Fault::Broken("read-ahead ended early".to_owned())));
         match next {
             Ok(bytes) => {
                 self.buffered = bytes;

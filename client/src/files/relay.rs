@@ -128,7 +128,7 @@ impl Relay {
         self.has_writer(file).await.map_err(|fault| Error::new("stat", file.inode, fault))
     }
 
-    /// Checks that no mount or NBD server writes a file, and waits up to two seconds for one that is closing it.
+    /// Checks that no mount or NBD server writes a file, and waits up to two seconds for a writer that is closing it.
     ///
     /// A file under a lease passes, because the operation that follows may take over an expired one.
     ///

@@ -1,5 +1,5 @@
-//! File handles and advisory locks. Both end with their session: if a reply has a new [`SessionId`], those of the old
-//! session are lost.
+//! File handles and advisory locks. Both end with their session: if a reply has a new [`SessionId`], the handles and
+//! locks of the old session are lost.
 
 use std::future::Future;
 use std::time::Duration;
@@ -30,7 +30,7 @@ impl Client {
     ///
     /// The file is created first if the options request it. No lease is taken. Returns the attributes and the session
     /// that owns the handle. Handles and locks end with their session: if a later call returns a different
-    /// [`SessionId`], those of the earlier session are lost.
+    /// [`SessionId`], the handles and locks of the earlier session are lost.
     pub async fn open_handle(
         &self,
         place: impl Into<Place>,

@@ -23,7 +23,7 @@ pub struct InodeStatus {
     pub attributes: Attributes,
     /// Whether the inode is a directory that allows snapshots.
     pub allows_snapshots: bool,
-    /// The storage class of a file, or the one that a directory itself sets for new files; `None` if it names none.
+    /// The storage class of a file, or the class that a directory itself sets for new files; `None` if it names none.
     pub storage_class: Option<String>,
     pub(crate) object: ObjectState,
     /// The limits of a directory. Unlike those in `attributes`, they are also set for a directory in a snapshot.

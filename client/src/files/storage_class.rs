@@ -142,7 +142,7 @@ impl Client {
 /// Checks that the next page lies beyond the last one, so that a loop over pages ends.
 fn next_offset(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
     match next {
-        Some(next) if next <= offset => Err(protocol_fault("the pages of a file do not advance")),
+        Some(next) if next <= offset => Err(protocol_fault("the pagination of a file does not advance")),
         next => Ok(next),
     }
 }

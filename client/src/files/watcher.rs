@@ -182,7 +182,7 @@ async fn send_watch(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
     user_metadata.as_ref().unwrap_or(metadata).call_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
 }
 
-/// Removes a watch that has no watchers left. The request may overtake that of a new watcher, so the watch is then
+/// Removes a watch that has no watchers left. The request may overtake a new watcher's request, so the watch is then
 /// registered again.
 async fn send_unwatch(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
     metadata.call_leader(Op::Unwatch(v1::Unwatch { inode: inode.get() })).await?;

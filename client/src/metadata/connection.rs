@@ -71,7 +71,7 @@ pub(super) struct NamenodeConnection {
     config: Config,
     connector: NamenodeConnector,
     requests: mpsc::Receiver<MetadataRequest>,
-    /// The channels of a connection to the leader; `None` for one that sends only queries, to any member.
+    /// The channels of a connection to the leader; `None` for a connection that sends only queries, to any member.
     leader_channels: Option<LeaderChannels>,
     stop: CancellationToken,
     started_at: Instant,

@@ -1,7 +1,8 @@
 //! A write-back cache of metadata. In a directory that is delegated to the session, a change is acknowledged
 //! immediately and committed later.
 //!
-//! All operations of a client pass through here. One that the cache can answer is *local*; any other is *direct*: it goes to a namenode.
+//! All operations of a client pass through here. An operation that the cache can answer is *local*; any other is
+//! *direct*: it goes to a namenode.
 //!
 //! 1. A local operation gets the reply that a namenode would give, except for the usage of directories.
 //! 2. Changes are committed in the order of their replies: a direct command waits for the queue, and so does a query that could see it.

@@ -14,7 +14,7 @@ const MAX_RESPONSE_BYTES: u64 = 4096;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OtherServer {
     #[error(
-        "the HTTP port of a node (metrics, health, web page); that of a namenode is `listen` in its section [namenode]"
+        "the HTTP port of a node (metrics, health, web page); a namenode's port is `listen` in its section [namenode]"
     )]
     NodeHttp,
     #[error("the port of an HTTP server, not of a namenode")]

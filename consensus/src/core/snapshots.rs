@@ -11,8 +11,8 @@ use crate::manifest::Manifest;
 const PULL_TICKS: u32 = 200;
 
 impl<P, R> Core<P, R> {
-    /// Holds back a snapshot message until its files are fetched (invariant 8). One that Raft will not install is
-    /// passed on at once, so that Raft responds to it.
+    /// Holds back a snapshot message until its files are fetched (invariant 8). A snapshot that Raft will not install
+    /// is passed on at once, so that Raft responds to it.
     pub(super) fn handle_snapshot(&mut self, message: Message) {
         let metadata = message.get_snapshot().get_metadata();
         let index = metadata.index;

@@ -16,7 +16,8 @@ const CHANGE_TICKS: u64 = 4;
 const IDLE_TICKS: u64 = 4;
 
 impl<P, R> Core<P, R> {
-    /// Returns the latest time at which [`advance`](Self::advance) must be called: that of the next tick with work.
+    /// Returns the latest time at which [`advance`](Self::advance) must be called, which is the time of the next tick
+    /// with work.
     pub fn deadline(&self) -> Duration {
         self.next_tick + self.settings.tick * self.idle_ticks()
     }

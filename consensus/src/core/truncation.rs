@@ -52,7 +52,8 @@ impl<P, R> Core<P, R> {
     }
 }
 
-/// Returns the lowest persisted index of all members. One that has not reported since this process started counts as 0.
+/// Returns the lowest persisted index of all members. A member that has not reported since this process started counts
+/// as 0.
 fn min_persisted(own_index: u64, other_indexes: impl Iterator<Item = u64>) -> u64 {
     other_indexes.fold(own_index, u64::min)
 }

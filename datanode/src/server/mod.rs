@@ -132,7 +132,7 @@ async fn serve_requests(
     let first_frame = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
     let hello = match first_frame.map_err(|_| ConnectionError::TimedOut { description: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
-        Some(_) => return Err(ConnectionError::Unexpected { description: "another frame before its hello" }),
+        Some(_) => return Err(ConnectionError::Unexpected { description: "an unexpected frame before its hello" }),
         None => return Ok(()),
     };
     if let Err(reason) = hello.check(node.cluster) {

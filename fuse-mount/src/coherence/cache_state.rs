@@ -1,5 +1,5 @@
-//! The model of the kernel's caches, and the invalidations that each change requires. It does no IO. The invariants are
-//! those of the parent module.
+//! The model of the kernel's caches, and the invalidations that each change requires. It does no IO. The parent module
+//! lists the invariants.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;

@@ -284,7 +284,7 @@ impl Coherence {
         self.lock().parent(inode)
     }
 
-    /// Returns an inode and its known ancestors, nearest first, including those of the mounted directory.
+    /// Returns an inode and its known ancestors, nearest first, including the ancestors of the mounted directory.
     pub(crate) fn ancestry(&self, inode: InodeId) -> Vec<InodeId> {
         let state = self.lock();
         let mut ancestry = vec![inode];

@@ -1,4 +1,4 @@
-//! Starts watches of the directories in use, and ends those of idle ones.
+//! Watches the directories in use, and stops watching idle directories.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

@@ -88,7 +88,7 @@ struct HoldTable {
     /// The sessions under which files are registered.
     sessions: HashSet<SessionId>,
     releases: Releases,
-    /// The numbers of the registrations in progress, and that of the next one.
+    /// The numbers of the registrations in progress. `next` is the next number to assign.
     registering: BTreeSet<u64>,
     next: u64,
     scan: ScanDetector,

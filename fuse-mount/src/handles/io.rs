@@ -293,7 +293,7 @@ impl FileTable {
     pub(crate) async fn sync(&self, handle: FileHandle) -> Result<(), FuseError> {
         let file = &self.handle(handle)?.file;
         if self.writers.as_ref().is_some_and(|writers| writers.report_loss(file.inode, None)) {
-            tracing::warn!(inode = %file.inode, "a sync fails, because the previous mount may have lost writes to the file");
+            tracing::warn!(inode = %file.inode, "failing a sync: the previous mount may have lost writes to the file");
             return Err(Errno::EIO.into());
         }
         let flush_result = self.check_flush(handle, file.sync().await).await;

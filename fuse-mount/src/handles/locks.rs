@@ -223,7 +223,7 @@ impl LockManager {
                 // writing.
                 Err(error) if index == 0 && families == BOTH_FAMILIES && error.is_denied() => {}
                 Err(error) => {
-                    // If the owner already had a lock, the one that was just granted can stay: it is at least as strong.
+                    // If the owner already had a lock, the lock that was just granted can stay: it is at least as strong.
                     if index > 0 && !had_locks {
                         self.unlock(inode, &LockCall { kind: libc::F_UNLCK, ..call }, families).await?;
                     }
@@ -389,7 +389,8 @@ impl LockManager {
         }
     }
 
-    /// Releases all locks that were requested through a closed handle, also those of owners that the kernel does not report.
+    /// Releases all locks that were requested through a closed handle, including the locks of owners that the kernel
+    /// does not report.
     pub(crate) async fn handle_closed(&self, inode: InodeId, handle: u64) {
         let owners: Vec<u64> = {
             let mut state = self.lock();

@@ -1,4 +1,4 @@
-//! The operations on a FUSE connection that `fuser` lacks. The structures are those of `linux/fuse.h`.
+//! The operations on a FUSE connection that `fuser` lacks. The structures match `linux/fuse.h`.
 
 use std::fs::File;
 use std::io;

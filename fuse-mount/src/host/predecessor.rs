@@ -1,7 +1,7 @@
 //! Ends the session of a mount that was killed, so that its locks do not block the programs on its successor until the session expires.
 //!
 //! A mount records its session in a file, and holds a lock on that file. The kernel releases the lock only when the process has ended:
-//! a stopped mount, or one that is detached and still serves open files, keeps its session.
+//! a stopped mount, or a mount that is detached and still serves open files, keeps its session.
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read as _, Write as _};

@@ -8,7 +8,7 @@ use write_back::Actor;
 use crate::model::caller::NOBODY;
 use crate::model::options::PathChecks;
 
-/// Maps the users of this machine to those of the cluster.
+/// Maps local users to cluster users.
 #[derive(Debug, Clone)]
 pub(crate) struct UserMap {
     /// The mount's own user in the cluster.

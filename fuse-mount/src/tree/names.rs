@@ -505,7 +505,7 @@ impl MountedTree {
         }
     }
 
-    /// Stores the dirty data of a file, including that of its mappings. A failure is reported to the writer.
+    /// Stores the dirty data of a file, including the dirty pages of its mappings. A failure is reported to the writer.
     async fn store_before_naming(&self, inode: InodeId) {
         if self.files.is_mappable(inode) {
             self.files.coherence.write_out_pages(inode).await;

@@ -1,4 +1,4 @@
-//! The space that `df` shows: that of the cluster, limited by the quotas of the directories above.
+//! The space that `df` shows: the cluster's space, limited by the quotas of the directories above.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl SpaceCache {
     }
 
     /// Returns the space of a directory, given with its ancestors, nearest first. If no namenode responds, returns the
-    /// last known value of the nearest one that has any.
+    /// last known value of the nearest inode that has a value.
     pub(crate) async fn get(&self, client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
         let inode = ancestry.first().copied().unwrap_or(self.root);
         let stale_space = {
@@ -91,7 +91,8 @@ impl SpaceCache {
     }
 }
 
-/// Queries the space for files with the replication of the first of these inodes: its own, or that of its policy.
+/// Queries the space for files with the replication of the first of these inodes: the inode's own replication, or its
+/// policy's.
 async fn query_space(client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
     let ancestors = try_join_all(ancestry.iter().map(|inode| client.lstat(*inode))).await?;
     let replication = match ancestors.first() {

@@ -69,7 +69,8 @@ async fn serve_calls(
             frame = reader.next(frames::rpc_call), if is_open && calls.len() < CONCURRENT_CALLS => match frame? {
                 Some((header, _)) if header.call == PING => {}
                 Some((header, rest)) => drop(calls.spawn(handle_call(state.clone(), endpoints, login.clone(), header, rest))),
-                // Cancels the calls of a client that is gone. One that waits out an outage could otherwise undo the work of its successor.
+                // Cancels the calls of a client that is gone. A call that waits out an outage could otherwise undo the
+                // work of its successor.
                 None => return Ok(()),
             },
             () = state.stop.cancelled(), if is_open => is_open = false,
@@ -150,7 +151,7 @@ mod tests {
         assert_eq!([id(0, 3), id(15, 3), id(17, 3), id(16, -1)], [None; 4]);
     }
 
-    /// The numbers are those of `RpcErrorCodeProto`.
+    /// The numbers come from `RpcErrorCodeProto`.
     #[test]
     fn failure_has_the_error_code_of_hadoop() {
         for (class, status, code) in [

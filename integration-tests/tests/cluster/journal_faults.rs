@@ -48,7 +48,7 @@ impl JournaledFile {
         Ok(Self { client: client.clone(), path, journal, content: content.to_vec() })
     }
 
-    /// Syncs records that overlap each other and those of other rounds.
+    /// Syncs records that overlap each other and the records of other rounds.
     async fn write(&mut self, round: u64) -> Result<()> {
         for number in 0..RECORDS {
             let offset = number * 1000 + round;

@@ -11,7 +11,7 @@ use types::{Code, StorageId};
 
 use crate::Failed;
 
-/// The factor by which the store time of a slow hop exceeds that of every other hop.
+/// The factor by which the store time of a slow hop exceeds the store time of every other hop.
 const SLOW_FACTOR: u32 = 10;
 /// The minimum store time of a slow hop. A shorter delay is not worth the loss of a replica.
 const MIN_SLOW_TIME: Duration = Duration::from_millis(100);

@@ -197,7 +197,7 @@ impl DatanodeService {
         }
         Err(proto::error(
             Code::Incompatible,
-            format!("this is cluster {expected}, and the datanode belongs to another"),
+            format!("this is cluster {expected}, but the datanode belongs to another"),
         ))
     }
 

@@ -45,8 +45,8 @@ pub(super) async fn finalize(service: &ServiceContext) -> Result<ClusterLevel, S
     Ok(level)
 }
 
-/// Returns the version of each node. Every member knows those of the datanodes, but only the leader knows those of all
-/// members.
+/// Returns the version of each node. Every member knows the datanodes' versions, but only the leader knows the versions
+/// of all members.
 fn nodes(service: &ServiceContext) -> Vec<v1::NodeLevel> {
     let now = Instant::now();
     let members = service.member.roster.group().members.into_iter().map(|member| {
@@ -62,7 +62,8 @@ fn nodes(service: &ServiceContext) -> Vec<v1::NodeLevel> {
         let entry = diagnostics.get(&NodeId::new(report.node));
         let level = entry.map(|entry| entry.level);
         let version = entry.map(|entry| entry.version.clone()).unwrap_or_default();
-        // An absent datanode is no obstacle: if it returns with an older program, it is refused until it is upgraded.
+        // An absent datanode does not block the upgrade: if it returns with an older program, it is refused until it is
+        // upgraded.
         let is_absent = report.liveness() == v1::Liveness::Dead || report.service() == v1::Service::Decommissioned;
         let mut node = node(report.node, true, report.host, level, version);
         if is_absent {

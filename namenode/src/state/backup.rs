@@ -35,7 +35,7 @@ const CACHE_SIZE: ByteSize = ByteSize::mib(64);
 pub enum RestoreError {
     #[error("it is not a backup of Ashlar's metadata")]
     Foreign,
-    #[error("it has format {0}, and this program reads format {VERSION}: run a later version")]
+    #[error("it has format {0}, but this program reads format {VERSION}: run a later version")]
     Version(u32),
     #[error("its list of files is damaged: {0}")]
     Manifest(String),

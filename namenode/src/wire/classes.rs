@@ -51,7 +51,7 @@ pub(crate) fn resolve(name: &str, classes: &ClassTable) -> Result<ClassId, Error
     classes.find(name).map_err(Error::from)
 }
 
-/// Sets the storage class of a request: the one that it names, or else the inherited one.
+/// Sets the storage class of a request: the class that it names, or else the inherited one.
 pub(crate) fn assign(request: &mut ClientRequest, named: Option<ClassId>, inherited: Option<ClassId>) {
     let ClientRequest::Command(command, targets) = request else { return };
     match command {

@@ -14,7 +14,7 @@ use crate::datanodes::{Heartbeat, StorageReport};
 
 /// The maximum number of bad sources in one result.
 const MAX_SOURCES: usize = 4096;
-/// The maximum length of the path of a datanode's local socket, which is that of any path.
+/// The maximum length of the path of a datanode's local socket, which is the general limit for paths.
 const MAX_SOCKET_PATH: usize = 4095;
 /// The maximum lengths of a volume's path and of the reason why it is out of service, in bytes.
 const MAX_PATH: usize = 4095;

@@ -43,7 +43,10 @@ pub(super) fn accept_loss(wire: v1::AcceptJournalLoss) -> Result<Command, WireEr
 pub(super) fn tail(wire: v1::JournalRecords) -> Result<JournalTail, WireError> {
     let v1::JournalRecords { offsets, lengths, mtime } = wire;
     if offsets.len() != lengths.len() || offsets.len() > MAX_UNCOMMITTED {
-        return Err(invalid_field("TaskResult.records", "has too many records, or not one length for each offset"));
+        return Err(invalid_field(
+            "TaskResult.records",
+            "has too many records, or different numbers of lengths and offsets",
+        ));
     }
     let records = offsets.into_iter().zip(lengths).map(|(offset, length)| JournalRecord { offset, length }).collect();
     Ok(JournalTail { records, mtime: Timestamp::from_signed_nanos(mtime) })

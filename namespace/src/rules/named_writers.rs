@@ -22,8 +22,8 @@ pub fn session_of(view: &impl View, uid: u32, name: &str) -> Result<Option<Sessi
     view.row(&key::writer(uid, name))
 }
 
-/// Switches the transaction from the gateway's session to that of the writer `name`. A writer without a session uses
-/// the next unallocated session id, and [`settle`] opens that session if the command acquires a lease.
+/// Switches the transaction from the gateway's session to the session of the writer `name`. A writer without a session
+/// uses the next unallocated session id, and [`settle`] opens that session if the command acquires a lease.
 pub(crate) fn act_as<V: View>(txn: &mut Transaction<'_, V>, name: &str) -> Result<(), ViewError> {
     let session = session_of(&txn.rows, txn.caller.uid(), name)?.unwrap_or(txn.system.next_session);
     txn.gateway = txn.session.replace(session);
@@ -47,7 +47,7 @@ pub(crate) fn check_grant(view: &impl View, (inode, grant_number): (InodeId, u64
 }
 
 /// Updates the sessions of named writers after a command: opens one for a writer that acquired its first lease, and
-/// removes those of writers that lost their last (invariant 1).
+/// removes the sessions of writers that lost their last lease (invariant 1).
 pub(crate) fn settle<V: View>(txn: &mut Transaction<'_, V>, name: Option<&str>) -> Result<(), ViewError> {
     let mut changes: Vec<(InodeId, Option<SessionId>, Option<SessionId>)> = Vec::new();
     for (key, value) in txn.rows.writes_of(b'l') {

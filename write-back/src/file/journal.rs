@@ -133,11 +133,11 @@ impl BufferedFile {
                 let end = self.detach_journal(&journal);
                 self.wait_for(|progress| progress.next_batch >= end).await;
                 if let Err(error) = journal.close().await {
-                    debug!(%error, "a write journal is left to the leader");
+                    debug!(%error, "cannot close a write journal; the leader will recover it");
                 }
             }
             Err(error) => {
-                debug!(%error, "a file that is synced often gets no write journal");
+                debug!(%error, "cannot open a write journal for a frequently synced file");
                 self.lock().sync_rate.pause(Instant::now() + REOPEN_DELAY);
             }
         }
@@ -148,7 +148,7 @@ impl BufferedFile {
     async fn open_journal(self: &Arc<Self>) -> Result<Arc<FileJournal>, Error> {
         let client = self.writer(&self.context.uploader.client(None));
         let journal = Arc::new(client.open_journal(self.inode).await?);
-        // Appends are placed at the known end from here on, which must include those of other clients.
+        // Appends are placed at the known end from here on, which must include other clients' appends.
         self.wait_until_stored().await;
         match client.lstat(self.inode).await {
             Ok(attributes) => drop(self.update_attributes(attributes)),
@@ -196,7 +196,7 @@ impl BufferedFile {
             Ok(attributes) => return Ok(attributes),
             Err(error) => error,
         };
-        info!(inode = %self.inode, %error, "a write journal is handed to recovery");
+        info!(inode = %self.inode, %error, "handing a write journal over to recovery");
         self.detach_journal(&checkpoint.journal);
         checkpoint.journal.hand_over().await?;
         if !batch.holes.is_empty() {

@@ -81,7 +81,7 @@ impl BufferedFile {
         Ok(map.reader.bytes_at(offset, length as usize).await?)
     }
 
-    /// Sets the cached access time to the one that `access_time` returns for the attributes and the reader, if any.
+    /// Sets the cached access time to the value that `access_time` returns for the attributes and the reader, if any.
     pub fn update_access_time(&self, access_time: impl FnOnce(&Attributes, &Actor) -> Option<Timestamp>) {
         let mut state = self.lock();
         if let Some(time) = access_time(&state.attributes, &state.reader) {

@@ -41,8 +41,8 @@ pub(crate) async fn flushed_length(client: &Client, file: &Attributes) -> Result
     }
 }
 
-/// Returns the length of the longest replica, or the errors if all fail. It queries every replica, because one that has
-/// lost power may lack flushed data.
+/// Returns the length of the longest replica, or the errors if all fail. It queries every replica, because a replica
+/// that has lost power may lack flushed data.
 async fn longest_replica(client: &Client, block: &LocatedExtent) -> Result<u64, String> {
     let requests = block
         .replicas

@@ -1,7 +1,7 @@
 //! Reads of a range that spans several extents.
 //!
-//! All extents are located first. Those that are close to each other in one block are read as one range, and several ranges are read
-//! concurrently.
+//! All extents are located first. Extents that are close to each other in one block are read as one range, and several
+//! ranges are read concurrently.
 
 use std::sync::Arc;
 

@@ -117,7 +117,7 @@ impl ReadAheadStream {
                 continue;
             }
             let Some(chunk) = part.chunks.recv().await else {
-                return Err(Fault::Broken("reading ahead ended too early".to_owned()));
+                return Err(Fault::Broken("read-ahead ended early".to_owned()));
             };
             let chunk = chunk?;
             part.remaining -= chunk.len() as u64;

@@ -132,7 +132,7 @@ impl SpareBlockPool {
             state.ready.extend(spares);
             state.ready.pop_back().ok_or_else(|| Fault::Protocol {
                 peer: "the namenode".to_owned(),
-                problem: "it allocated no block".to_owned(),
+                problem: "no block was allocated".to_owned(),
             })
         });
         let has_spares = !state.ready.is_empty();

@@ -99,7 +99,7 @@ impl CachedDirectory {
         self.names.values().filter_map(|dentry| if let Dentry::Inode(inode) = dentry { Some(*inode) } else { None })
     }
 
-    /// Drops all names except those of `retained_inodes`. Returns the remaining memory in bytes.
+    /// Drops all names that do not refer to `retained_inodes`. Returns the remaining memory in bytes.
     pub(super) fn trim(&mut self, retained_inodes: &HashSet<InodeId>) -> usize {
         self.cursor = None;
         self.names.retain(|name, dentry| {

@@ -51,7 +51,7 @@ fn select(file: &mut FileReader, range: Range<u64>) {
     file.seek(range.start);
 }
 
-/// Computes the checksum of a range of a file as that of a block.
+/// Computes the checksum of a range of a file, treating the range as one block.
 pub(crate) async fn digest(file: &mut FileReader, range: Range<u64>, kind: BlockChecksumType) -> Result<Vec<u8>> {
     let mut digest = BlockDigest::new(kind);
     select(file, range);

@@ -57,7 +57,7 @@ impl DataConnection<'_> {
             return Err(ExceptionClass::Unsupported.with(message));
         }
         if request.checksum.chunk == 0 {
-            return Err(ExceptionClass::Protocol.with("the chunks of checksums cannot be empty"));
+            return Err(ExceptionClass::Protocol.with("the checksum chunk size must not be zero"));
         }
         let inode = InodeId::new(claims.inode);
         let writer = claims.grant.map_or_else(|| relay.writer(name), |grant| relay.granted_writer(name, inode, grant));
@@ -112,7 +112,7 @@ impl DataConnection<'_> {
             let timeout = flush_delay.unwrap_or(self.state.settings().idle_timeout);
             let packet = tokio::select! {
                 biased;
-                _ = &mut interrupted => return Err(ExceptionClass::Io.with("the gateway stops, or a newer stream has replaced this one")),
+                _ = &mut interrupted => return Err(ExceptionClass::Io.with("the gateway is stopping, or a newer stream has replaced this one")),
                 flushed = waiting.next_flushed(), if waiting.is_flushing() => {
                     self.acknowledge(flushed?, locations).await?;
                     continue;

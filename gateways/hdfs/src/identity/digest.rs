@@ -91,7 +91,7 @@ pub(crate) fn fields(response: &[u8]) -> Option<BTreeMap<&str, &str>> {
 mod tests {
     use super::*;
 
-    /// The values are those of the example in section 4 of the RFC.
+    /// The values come from the example in section 4 of the RFC.
     #[test]
     fn digest_matches_the_rfc() {
         let exchange = DigestExchange { realm: "elwood.innosoft.com", nonce: "OA6MG9tEQGm2hh".to_owned() };

@@ -55,8 +55,8 @@ macro_rules! functions {
 
         impl Gss {
             fn load() -> Result<Self, libloading::Error> {
-                // SAFETY: the library has no initializer with preconditions. The types are those of its headers, and the functions
-                // are dropped together with it.
+                // SAFETY: the library has no initializer with preconditions. The types match its headers, and the
+                // functions are dropped together with it.
                 unsafe {
                     let library = Library::new(LIBRARY)?;
                     Ok(Self { $($name: *library.get(stringify!($name).as_bytes())?,)+ _library: library })

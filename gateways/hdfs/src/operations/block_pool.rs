@@ -19,7 +19,8 @@ impl BlockPool {
     /// Returns the pool of a block that a gateway has described.
     pub(super) fn from_block(block: &Block) -> Result<Self> {
         let mut parts = block.pool.rsplit('-');
-        let foreign = || ExceptionClass::Io.with(format!("the block pool {:?} is not of this cluster", block.pool));
+        let foreign =
+            || ExceptionClass::Io.with(format!("the block pool {:?} does not belong to this cluster", block.pool));
         let inode = parts.next().and_then(|inode| inode.parse().ok()).map(InodeId::new).ok_or_else(foreign)?;
         Ok(Self { inode, grant: parts.next().and_then(|part| part.strip_prefix('g')?.parse().ok()) })
     }

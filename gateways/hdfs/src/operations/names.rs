@@ -166,7 +166,8 @@ impl Call {
 
 /// Empties a tree that has too many entries to check their permissions in one step.
 async fn delete_entries(client: &Client, top: Place) -> Result<(), client::Error> {
-    // The directories on the way to the one that is being emptied. Each is removed from its parent in the next pass over that.
+    // The stack of directories down to the directory that is being emptied. Each is removed from its parent in the next
+    // pass over that.
     let mut directories = vec![client.stat(top).await?.inode];
     'directories: while let Some(directory) = directories.last().copied() {
         let (entries, more) = client.list_page(directory, b"").await?;

@@ -126,10 +126,10 @@ impl Call {
 /// A kind of change, its path, and the earlier path of a rename.
 type Change = (ChangeKind, Vec<u8>, Option<Vec<u8>>);
 
-/// Converts changes to the entries of HDFS, whose paths are all those of the state that the report starts from.
+/// Converts changes to the entries of HDFS, whose paths all refer to the state that the report starts from.
 fn report(changes: &[Change], is_backward: bool) -> Vec<DifferenceEntry> {
     let renames = changes.iter().filter_map(|(_, to, from)| Some((from.as_deref()?, to.as_slice())));
-    // From the paths of the other state to those of the start.
+    // Maps paths in the other state to paths in the starting state.
     let moved: BTreeMap<&[u8], &[u8]> =
         renames.map(|(from, to)| if is_backward { (from, to) } else { (to, from) }).collect();
     let translate = |path: &[u8], with_last: bool| {

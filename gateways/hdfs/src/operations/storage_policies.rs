@@ -115,7 +115,7 @@ impl Call {
         Ok(Empty {})
     }
 
-    /// Gives the files that name no class that of their directory. The leader moves and codes blocks without a request.
+    /// Assigns the directory's class to files that have no class. The leader moves and codes blocks without a request.
     pub(crate) async fn satisfy_storage_policy(&self, request: PathRequest) -> Result<Empty> {
         let found = self.client().status(place(&request.path)?).await?;
         if found.attributes.is_directory() {

@@ -54,7 +54,8 @@ impl BlockDigest {
     }
 }
 
-/// Returns the checksum of a file from those of its blocks. Hadoop's client hashes its whole buffer, which doubles from 32 bytes.
+/// Returns the checksum of a file from the checksums of its blocks. Hadoop's client hashes its whole buffer, which
+/// doubles from 32 bytes.
 pub(crate) fn of_file(mut block_checksums: Vec<u8>) -> [u8; 16] {
     block_checksums.resize(block_checksums.len().next_power_of_two().max(32), 0);
     Md5::digest(block_checksums).into()

@@ -103,7 +103,7 @@ ready_read, ready_write = os.pipe()
 
 
 def wait_for(file, start):
-    """A circle is refused to whoever closes it."""
+    """The request that would complete a deadlock cycle is refused."""
     signal.alarm(30)
     try:
         ask(file, fcntl.F_SETLKW, W, start, 1)

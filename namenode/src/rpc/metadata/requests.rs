@@ -162,8 +162,8 @@ impl ClientStream {
         }
     }
 
-    /// Returns the principal of an operation: the one that it names, or else that of the stream. Only streams of the
-    /// superuser and of keys that act for others may name another user.
+    /// Returns the principal of an operation: the one that it names, or else the stream's principal. Only streams of
+    /// the superuser and of keys that act for others may name another user.
     fn resolve_principal(&self, claimed: Option<v1::Principal>) -> Result<Option<Arc<Principal>>, RequestRefusal> {
         let Some(claimed) = claimed else { return Ok(self.identity.principal.clone()) };
         if let Some(refusal) = &self.identity.refusal {

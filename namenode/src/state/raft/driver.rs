@@ -276,7 +276,7 @@ impl RaftDriver {
             CoreOutput::Install(manifest) => self.install(manifest)?,
             CoreOutput::Lost { last, acknowledged } => {
                 let text = format!(
-                    "its log ends at {last}, and it has acknowledged {acknowledged}: acknowledged entries are lost"
+                    "its log ends at {last}, but it has acknowledged {acknowledged}: acknowledged entries are lost"
                 );
                 self.channels.quarantine.enter(&text);
                 return Err(text);

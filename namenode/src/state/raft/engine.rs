@@ -89,7 +89,7 @@ impl LogStore for EngineLog {
                 if first > truncated.0 + 1 || last < truncated.0 {
                     let (truncated_index, _) = truncated;
                     return Err(LogError::Damaged(format!(
-                        "it holds {first} to {last} and was cut at {truncated_index}"
+                        "it has entries {first} to {last}, but was truncated at {truncated_index}"
                     )));
                 }
                 last
@@ -105,7 +105,7 @@ impl LogStore for EngineLog {
         let watermark = self.watermark().current();
         if !watermark.is_reached_by(&hard_state, last, last_term) {
             let log_state = format!("term {}, last entry {last} of term {last_term}", hard_state.term);
-            return Err(LogError::Damaged(format!("it has {log_state}, and was known to have {watermark:?}")));
+            return Err(LogError::Damaged(format!("it has {log_state}, but its watermark is {watermark:?}")));
         }
         Ok(LogContents { hard_state, truncated, last })
     }

@@ -105,7 +105,7 @@ impl Simulation {
         let now = self.now;
         let expiry = self.plan.snapshot_expiry;
         let process = self.member(member).running();
-        // Skip a turn that an earlier one has superseded. That of a paused process is late, and still runs.
+        // Skip a turn that an earlier one has superseded. The turn of a paused process is late, and still runs.
         if process.turn_at.is_none_or(|time| time > now) {
             return;
         }
