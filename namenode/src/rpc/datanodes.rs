@@ -155,7 +155,7 @@ impl DatanodeService {
         self.0.member.roster.member_addresses().iter().map(ToString::to_string).collect()
     }
 
-    /// Records a lasting refusal for operators, and returns it.
+    /// Records a persistent refusal for operators, and returns it.
     fn record_refusal(&self, peer: Option<RpcPeer>, node: NodeId, error: v1::Error) -> v1::Error {
         if let Some(peer) = peer.filter(|_| error.typed_code().kind() != ErrorKind::Retry) {
             let node = Some(node).filter(|node| self.0.datanodes.is_registered_at(*node, ""));

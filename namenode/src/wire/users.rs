@@ -1,7 +1,7 @@
 //! Converts users to and from their wire form.
 
 use namespace::command::{Command, User};
-use namespace::user::{UserOrder, UserRow};
+use namespace::user::{UserEdit, UserRow};
 use proto::{WireError, v1};
 
 use super::fields::label;
@@ -12,15 +12,15 @@ type ReplyResult = v1::reply::Result;
 pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
     use v1::change_user::Order;
     let order = match wire.order.ok_or(invalid_field("ChangeUser.order", "is missing"))? {
-        Order::Add(claimed) => UserOrder::Add { principal: principal(claimed)? },
+        Order::Add(claimed) => UserEdit::Add { principal: principal(claimed)? },
         Order::Change(v1::change_user::Change { uid, gid, groups, disabled }) => {
             let groups = groups.map(|wire| wire.groups);
             if groups.as_ref().is_some_and(|groups| groups.len() > MAX_GROUPS) {
                 return Err(invalid_field("ChangeUser.groups", "has more than 1024 items"));
             }
-            UserOrder::Change { uid, gid, groups, disabled }
+            UserEdit::Change { uid, gid, groups, disabled }
         }
-        Order::Remove(v1::change_user::Remove { with_keys }) => UserOrder::Remove { with_keys },
+        Order::Remove(v1::change_user::Remove { with_keys }) => UserEdit::Remove { with_keys },
     };
     Ok(Command::User(User { name: label(wire.name, "ChangeUser.name")?, order }))
 }

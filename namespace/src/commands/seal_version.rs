@@ -13,7 +13,7 @@ pub struct SealVersion {
     /// The version of which the file is a copy, which requires the owner of the bucket. `None` makes a new version.
     #[n(1)]
     pub original: Option<FileVersion>,
-    /// Whether the copy gets a new id if the key has newer versions. Otherwise it then stays an ordinary file.
+    /// Whether the copy gets a new id if the key has newer versions. Otherwise it stays an ordinary file.
     #[n(2)]
     pub renumbers: bool,
 }

@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 use crate::commands::operation::Operation;
 use crate::commands::remove_access_key::RemoveAccessKey;
 use crate::model::limits::MAX_USER_KEYS;
-use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserOrder, UserRow, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserEdit, UserRow, View, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::users;
 
@@ -13,15 +13,15 @@ pub struct User {
     #[n(0)]
     pub name: String,
     #[n(1)]
-    pub order: UserOrder,
+    pub order: UserEdit,
 }
 
 impl Operation for User {
     fn audit(&self) -> AuditedOperation {
         let operation = match &self.order {
-            UserOrder::Add { .. } => "AddUser",
-            UserOrder::Change { .. } => "ChangeUser",
-            UserOrder::Remove { .. } => "RemoveUser",
+            UserEdit::Add { .. } => "AddUser",
+            UserEdit::Change { .. } => "ChangeUser",
+            UserEdit::Remove { .. } => "RemoveUser",
         };
         AuditedOperation::change(operation).on(self.name.clone())
     }
@@ -31,7 +31,7 @@ impl Operation for User {
         txn.caller.check_superuser(|| format!("user {name}"))?;
         users::check_name(name)?;
         match &self.order {
-            UserOrder::Add { principal } => {
+            UserEdit::Add { principal } => {
                 if txn.rows.row::<UserRow>(&key::user(name))?.is_some() {
                     return Err(Error::Exists { place: format!("user {name}") }.into());
                 }
@@ -39,7 +39,7 @@ impl Operation for User {
                 users::check(&txn.rows, name, &row)?;
                 txn.put(key::user(name), &row);
             }
-            UserOrder::Change { uid, gid, groups, disabled } => {
+            UserEdit::Change { uid, gid, groups, disabled } => {
                 let mut row = users::require(&txn.rows, name)?;
                 let principal = &mut row.principal;
                 principal.uid = uid.unwrap_or(principal.uid);
@@ -51,7 +51,7 @@ impl Operation for User {
                 users::check(&txn.rows, name, &row)?;
                 txn.put(key::user(name), &row);
             }
-            UserOrder::Remove { with_keys } => {
+            UserEdit::Remove { with_keys } => {
                 users::require(&txn.rows, name)?;
                 let index_rows = txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?;
                 if !index_rows.is_empty() && !with_keys {

@@ -102,7 +102,7 @@ pub(crate) use types::lock::{HeldLock, HeldRange, LockFamily, LockKind, LockOwne
 pub(crate) use upload::{Completion, NewPart, PartContent, PartName, PartRow, UploadName, UploadRow};
 pub(crate) use usage::{Quota, QuotaKind, Totals, Usage};
 pub(crate) use usage_change::UsageChange;
-pub(crate) use user::{UserOrder, UserRow};
+pub(crate) use user::{UserEdit, UserRow};
 pub(crate) use version::{
     ExpiredObject, FileVersion, LifecycleRow, LockChange, ObjectVersion, PORTABLE_VERSIONS, VersionRow,
 };

@@ -19,7 +19,7 @@ pub struct UserRow {
 
 /// An operation on a user. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum UserOrder {
+pub enum UserEdit {
     #[n(0)]
     Add {
         #[n(0)]

@@ -17,7 +17,7 @@ use crate::model::background_task::BackgroundTask;
 use crate::model::identity::PublicKey;
 use crate::model::{
     AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, CallId, DirectorySetting, InodeKind, JobOrder,
-    LockChange, LockFamily, LockRange, LockRequest, NodeRow, Policy, Quota, ServiceState, UserOrder,
+    LockChange, LockFamily, LockRange, LockRequest, NodeRow, Policy, Quota, ServiceState, UserEdit,
 };
 
 const INODE: InodeId = InodeId::new(42);
@@ -101,12 +101,12 @@ fn access_key() -> AccessKeyRow {
     AccessKeyRow { principal, sealed: Vec::new(), created: Timestamp::EPOCH, user: None, key_pair: None }
 }
 
-fn user(order: UserOrder) -> User {
+fn user(order: UserEdit) -> User {
     User { name: text("ann"), order }
 }
 
-fn change_user() -> UserOrder {
-    UserOrder::Change { uid: None, gid: None, groups: None, disabled: Some(true) }
+fn change_user() -> UserEdit {
+    UserEdit::Change { uid: None, gid: None, groups: None, disabled: Some(true) }
 }
 
 fn datanode() -> NodeRow {
@@ -222,9 +222,9 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         ),
         (CompleteUpload { completion: completion() }.into(), "CompleteUpload b:k"),
         (AbortUpload { upload: upload() }.into(), "AbortUpload b:k"),
-        (user(UserOrder::Add { principal }).into(), "AddUser \"ann\""),
+        (user(UserEdit::Add { principal }).into(), "AddUser \"ann\""),
         (user(change_user()).into(), "ChangeUser \"ann\""),
-        (user(UserOrder::Remove { with_keys: false }).into(), "RemoveUser \"ann\""),
+        (user(UserEdit::Remove { with_keys: false }).into(), "RemoveUser \"ann\""),
         (AllowSnapshots { place: at("/d"), limit: 1 }.into(), "AllowSnapshots /d"),
         (CreateSnapshot { place: at("/d"), name: text("s"), origin: None }.into(), "CreateSnapshot /d, \"s\""),
         (RenameSnapshot { place: at("/d"), from: text("s"), to: text("t") }.into(), "RenameSnapshot /d, \"s -> t\""),

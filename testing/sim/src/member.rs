@@ -48,14 +48,14 @@ pub(crate) enum SimLogTask {
 /// The batch that the log thread is processing.
 #[derive(Debug)]
 pub(crate) struct LogJob {
-    pub(crate) merged: LogWriteBatch,
+    pub(crate) batch: LogWriteBatch,
     pub(crate) truncate: Option<(u64, u64)>,
     pub(crate) barrier: bool,
 }
 
 /// A snapshot fetch in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Pull {
+pub(crate) struct SnapshotFetch {
     pub(crate) from: u64,
     pub(crate) position: (u64, u64),
     pub(crate) attempts: u64,
@@ -86,7 +86,7 @@ pub(crate) struct MemberProcess {
     pub(crate) apply_queue: VecDeque<Committed<SimCall>>,
     pub(crate) applying: bool,
     pub(crate) installation: Option<Installation>,
-    pub(crate) pull: Option<Pull>,
+    pub(crate) pull: Option<SnapshotFetch>,
     /// The number of times that a snapshot has replaced the store. A flush of an earlier generation is ignored.
     pub(crate) store_generation: u64,
 }
@@ -97,10 +97,10 @@ impl MemberProcess {
         if self.log_queue.is_empty() {
             return None;
         }
-        let mut job = LogJob { merged: LogWriteBatch::default(), truncate: None, barrier: false };
+        let mut job = LogJob { batch: LogWriteBatch::default(), truncate: None, barrier: false };
         while let Some(task) = self.log_queue.pop_front() {
             match task {
-                SimLogTask::Write(write) => job.merged.add(write),
+                SimLogTask::Write(write) => job.batch.add(write),
                 SimLogTask::Truncate { index, term } => {
                     job.truncate = Some((index, term));
                     break;

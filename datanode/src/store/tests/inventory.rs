@@ -8,7 +8,7 @@ use super::*;
 fn with_replicas(inodes: &[u64]) -> VolumeFixture {
     let fixture = VolumeFixture::new();
     for inode in inodes {
-        store_whole(&fixture.volume, *inode, &content(100));
+        store_finalized(&fixture.volume, *inode, &content(100));
     }
     fixture
 }
@@ -17,7 +17,7 @@ fn block_of(inode: u64) -> BlockId {
     BlockId::new(InodeId::new(inode), 0)
 }
 
-fn store_whole(volume: &Volume, inode: u64, bytes: &[u8]) {
+fn store_finalized(volume: &Volume, inode: u64, bytes: &[u8]) {
     let block = block_of(inode);
     let begin =
         BeginWrite { block, generation: GenStamp::FIRST, level: DurabilityLevel::Close, max_length: MAX, resume: None };
@@ -52,7 +52,7 @@ fn digests_cover_exactly_the_complete_replicas() {
     assert_eq!(fixture.volume.digests(), None, "digests require a complete count");
     assert_eq!(count_all(&fixture.volume), []);
     assert_eq!(fixture.volume.digests(), Some(digests_of(&[1, 300, 70_000])));
-    store_whole(&fixture.volume, 301, &content(100));
+    store_finalized(&fixture.volume, 301, &content(100));
     fixture.volume.delete(block_of(1), GenStamp::FIRST).expect("deletes");
     fixture.begin(1, None).expect("a replica that is being written does not count");
     let expected = Some(digests_of(&[300, 301, 70_000]));

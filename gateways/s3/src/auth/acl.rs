@@ -38,7 +38,7 @@ impl CannedAcl {
         }
     }
 
-    pub(crate) const fn canned(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Owner => "private",
             Self::Users => "authenticated-read",
@@ -109,7 +109,7 @@ impl CannedAcl {
     }
 
     pub(crate) async fn store(self, objects: &Objects, inode: InodeId) -> S3Result<()> {
-        let value = (self != Self::Owner).then(|| self.canned().as_bytes());
+        let value = (self != Self::Owner).then(|| self.name().as_bytes());
         objects.set_attribute(inode, ACL_XATTR, value).await.map_err(failure::to_s3)
     }
 }
@@ -190,7 +190,7 @@ mod tests {
     fn only_grants_of_canned_acls_are_accepted() {
         let policy = |grants| AccessControlPolicy { grants: Some(grants), owner: Some(owner(7)) };
         for canned_acl in [CannedAcl::Owner, CannedAcl::Users, CannedAcl::Everyone] {
-            assert_eq!(CannedAcl::from_name(canned_acl.canned()), Some(canned_acl));
+            assert_eq!(CannedAcl::from_name(canned_acl.name()), Some(canned_acl));
             let mut grants = canned_acl.grants(7);
             grants.reverse();
             assert_eq!(CannedAcl::from_policy(&policy(grants), 7), Some(canned_acl));

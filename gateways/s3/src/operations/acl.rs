@@ -66,7 +66,7 @@ async fn resolve_acl(
     uid: u32,
 ) -> S3Result<CannedAcl> {
     let Some(policy) = policy else { return caller.check_acl(bucket, requested).await };
-    let canned = CannedAcl::from_policy(policy, uid).map(CannedAcl::canned);
+    let canned = CannedAcl::from_policy(policy, uid).map(CannedAcl::name);
     // Grants that match no canned ACL are rejected like `x-amz-grant-*` headers.
     caller.check_acl(bucket, RequestedAcl { canned, has_grants: canned.is_none() }).await
 }

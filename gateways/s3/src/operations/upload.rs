@@ -36,7 +36,7 @@ pub(crate) async fn create(
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let canned_acl = caller.check_acl(&input.bucket, acl_of!(input)).await?;
-    let acl = (canned_acl != CannedAcl::Owner).then(|| canned_acl.canned().to_owned());
+    let acl = (canned_acl != CannedAcl::Owner).then(|| canned_acl.name().to_owned());
     let algorithm = input.checksum_algorithm.as_ref().map(|name| algorithm(name.as_str())).transpose()?;
     let kind = parse_checksum_type(algorithm, input.checksum_type.as_ref())?;
     let properties = properties_of!(input);

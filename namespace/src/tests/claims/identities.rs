@@ -8,7 +8,7 @@ use crate::command::{
     RemoveAccessKey, User,
 };
 use crate::model::identity::{NodeKey, PublicKey, SessionOwner, UidRange, UserKeyPair};
-use crate::model::{AccessKeyRow, NodeRow, ServiceState, UserOrder};
+use crate::model::{AccessKeyRow, NodeRow, ServiceState, UserEdit};
 use crate::query::ResolvedIdentity;
 
 const VALID: u64 = 1000;
@@ -53,12 +53,12 @@ fn put_key(id: &str, user: Option<&str>, number: u8, acts_for: Vec<UidRange>) ->
     PutAccessKey { id: id.to_owned(), row }.into()
 }
 
-fn user(order: UserOrder) -> Command {
+fn user(order: UserEdit) -> Command {
     User { name: "ann".to_owned(), order }.into()
 }
 
 fn disable(disabled: bool) -> Command {
-    user(UserOrder::Change { uid: None, gid: None, groups: None, disabled: Some(disabled) })
+    user(UserEdit::Change { uid: None, gid: None, groups: None, disabled: Some(disabled) })
 }
 
 fn node(name: &str, datanode: Option<u64>) -> ResolvedIdentity {
@@ -198,7 +198,7 @@ fn expelled_node_is_drained_and_releases_disks() {
 fn key_pair_follows_user_and_access_key() {
     let mut cluster = TestNamespace::formatted();
     let principal = Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_check: None };
-    cluster.run(user(UserOrder::Add { principal: principal.clone() })).expect("added");
+    cluster.run(user(UserEdit::Add { principal: principal.clone() })).expect("added");
     cluster.run(put_key("KEY1", Some("ann"), 1, Vec::new())).expect("put");
     cluster.run(put_key("KEY2", None, 2, vec![UidRange::ALL])).expect("put");
     let ann = ResolvedIdentity::User { access_key: "KEY1".to_owned(), principal, acts_for: Vec::new() };
@@ -217,7 +217,7 @@ fn key_pair_follows_user_and_access_key() {
     assert_eq!(cluster.identity(1), ResolvedIdentity::Revoked);
     cluster.run(put_key("KEY1", Some("ann"), 3, Vec::new())).expect("an id can be reused with a new key pair");
     assert_eq!((cluster.identity(1), cluster.identity(3)), (ResolvedIdentity::Revoked, ann));
-    cluster.run(user(UserOrder::Remove { with_keys: true })).expect("removed");
+    cluster.run(user(UserEdit::Remove { with_keys: true })).expect("removed");
     assert_eq!(cluster.identity(3), ResolvedIdentity::Revoked);
     invariants::check(&cluster.state);
 }

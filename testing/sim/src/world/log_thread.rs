@@ -19,8 +19,8 @@ impl Simulation {
         }
         process.log_job = process.next_job();
         let Some(job) = &process.log_job else { return };
-        let must_sync = job.merged.sync;
-        let ready_number = job.merged.number;
+        let must_sync = job.batch.sync;
+        let ready_number = job.batch.number;
         if must_sync {
             let delay = self.disk_time(member) / 4;
             self.schedule_step(member, delay, ProcessStep::LogWritten);
@@ -38,7 +38,7 @@ impl Simulation {
         }
         let node = &mut self.members[member as usize - 1];
         let process = node.running.as_mut().expect("the member is running");
-        let append = &process.log_job.as_ref().expect("a log job is in progress").merged.append;
+        let append = &process.log_job.as_ref().expect("a log job is in progress").batch.append;
         if let Some(first) = append.entries.first() {
             self.oracle.check_written(&append.entries, node.device.term(first.index - 1));
         }
@@ -59,7 +59,7 @@ impl Simulation {
             return;
         }
         let process = self.member(member).running();
-        let batch = &mut process.log_job.as_mut().expect("a log job is in progress").merged;
+        let batch = &mut process.log_job.as_mut().expect("a log job is in progress").batch;
         let messages = std::mem::take(&mut batch.messages);
         process.progress.written = process.progress.written.max(batch.number);
         self.send_messages(member, messages);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use consensus::Manifest;
 
 use super::{ProcessStep, Simulation};
-use crate::member::{Pull, RaftThreadInput};
+use crate::member::{RaftThreadInput, SnapshotFetch};
 use crate::network::{NetworkMessage, SimAddress};
 use crate::state::SimSnapshot;
 
@@ -32,7 +32,7 @@ impl Simulation {
         self.trace(|_| format!("member {member} pulls the snapshot {position:?} of member {from}"));
         let node = self.member(member);
         node.staging = Some(SimSnapshot::begin(manifest, node.staging.as_ref()));
-        node.running().pull = Some(Pull { from, position, attempts: 0 });
+        node.running().pull = Some(SnapshotFetch { from, position, attempts: 0 });
         self.continue_fetch(member);
     }
 
@@ -48,7 +48,7 @@ impl Simulation {
             return;
         };
         pull.attempts += 1;
-        let Pull { from, position, attempts } = *pull;
+        let SnapshotFetch { from, position, attempts } = *pull;
         self.send(SimAddress::Member(member), SimAddress::Member(from), NetworkMessage::Pull { position, file });
         self.schedule_step(member, RETRY_INTERVAL, ProcessStep::RetryFetch { position, attempts });
     }
