@@ -83,16 +83,6 @@ impl CommitPlan {
         !self.is_inline && self.steps.front().is_some_and(|step| step.upload.is_none())
     }
 
-    /// Returns whether the rest of the batch is one upload and one commit, to a file that was empty.
-    pub(crate) fn is_first_upload(&self) -> bool {
-        self.target.length == 0 && self.holes.is_empty() && self.steps.len() == 1 && self.needs_upload()
-    }
-
-    /// Leaves such a batch to the client's queue of deferred changes. Returns `None` if that does not accept it.
-    pub(crate) async fn defer(&self, client: &Client, options: ContentOptions) -> Result<Option<Attributes>, Error> {
-        store::defer(client, self.target, &self.steps[0].runs, options).await
-    }
-
     /// Uploads the blocks of the next steps.
     #[boxed]
     pub(crate) async fn upload(&mut self, client: &Client) -> Result<(), Error> {

@@ -32,16 +32,10 @@ pub(crate) async fn run(context: Weak<FileContext>, reporter: Arc<str>) {
     }
 }
 
-/// Describes the data of all blocked files and stalled deferred writes, with the cause of one of them.
+/// Describes the data of all blocked files, with the cause of one of them.
 fn describe_kept(context: &FileContext) -> Option<String> {
     let refusals: Vec<_> = context.dirty_files().iter().filter_map(|file| file.refusal()).collect();
-    let (stalled_files, stalled_bytes) = context.client.stalled_writes();
-    let cause = match refusals.first() {
-        Some(class) => Cause::Blocked(*class).to_string(),
-        None if stalled_files > 0 => "the datanodes have not stored it yet".to_owned(),
-        None => return None,
-    };
-    let bytes = ByteSize::new(context.memory.pinned() + stalled_bytes.get());
-    let files = count((refusals.len() + stalled_files) as u64, "file", "files");
-    Some(format!("{} written to {files} in memory: {cause}", bytes.human()))
+    let cause = Cause::Blocked(*refusals.first()?);
+    let files = count(refusals.len() as u64, "file", "files");
+    Some(format!("{} written to {files} in memory: {cause}", ByteSize::new(context.memory.pinned()).human()))
 }

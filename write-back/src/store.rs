@@ -62,21 +62,6 @@ pub(crate) async fn upload(
     Ok(UploadedBlocks { blocks: try_join_all(blocks).await?, edits: packed_runs.edits })
 }
 
-/// Passes runs to the client as a deferred write, if they are the whole content of an empty file and the client accepts them.
-pub(crate) async fn defer(
-    client: &Client,
-    target: CommitTarget,
-    runs: &[(u64, Bytes)],
-    options: ContentOptions,
-) -> Result<Option<Attributes>, Error> {
-    let end = runs.iter().try_fold(0, |end, (offset, data)| (*offset == end).then_some(end + data.len() as u64));
-    if end.is_none_or(|end| end > target.max_block_length() as u64) {
-        return Ok(None);
-    }
-    let pieces = runs.iter().map(|(_, data)| data.clone()).collect();
-    Ok(client.defer_write(target.inode, pieces, target.copies, options).await?)
-}
-
 /// Runs that are packed into blocks, with the edits that place them in the file.
 #[derive(Debug, Default)]
 struct PackedRuns {

@@ -5,7 +5,6 @@
 
 use std::future::Future;
 use std::pin::pin;
-use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -68,8 +67,6 @@ pub(crate) struct Uploader {
     pub(crate) timeout: Duration,
     /// The time at which the cluster last stored or refused a batch.
     last_progress: Mutex<Instant>,
-    /// Whether uploads may be left to the client's queue of deferred changes.
-    pub(crate) may_defer: AtomicBool,
     slots: Semaphore,
     early_blocks: Semaphore,
 }
@@ -83,7 +80,6 @@ impl Uploader {
             outage,
             timeout,
             last_progress: Mutex::new(Instant::now()),
-            may_defer: AtomicBool::new(false),
             slots: Semaphore::new(MAX_CONCURRENT_UPLOADS),
             early_blocks: Semaphore::new(MAX_EARLY_BLOCKS),
         }

@@ -1,10 +1,9 @@
 //! The handle of the engine, and the background task that stores old dirty data.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use client::{Attributes, Client, Writable};
+use client::{Attributes, Client};
 use futures::future::join_all;
 use tokio::time::Instant;
 use tracing::warn;
@@ -23,8 +22,6 @@ use crate::uploader::Uploader;
 const MAX_DIRTY_AGE: Duration = Duration::from_secs(1);
 /// The longest wait for write journals to close. The leader recovers those that are left.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The free space below which uploads are not deferred. One that does not fit would block the removal of files.
-const MIN_FREE_TO_DEFER: ByteSize = ByteSize::new(1 << 30);
 
 /// The write-back engine of one interface. Its files share a memory limit and the upload slots.
 #[derive(Debug)]
@@ -59,13 +56,6 @@ impl WriteBack {
     /// Starts to report kept and lost writes to the namenodes. `reporter` describes this interface to an operator.
     pub fn report_as(&self, reporter: Arc<str>) {
         tokio::spawn(reports::run(Arc::downgrade(&self.context), reporter));
-    }
-
-    /// Records the state of the cluster. While uploads are expected to succeed, the flush of a small new file may be
-    /// [deferred](Client::defer_write).
-    pub fn observe_cluster(&self, writable: &Writable) {
-        let may_defer = writable.refusal.is_none() && !writable.is_safe_mode && writable.free >= MIN_FREE_TO_DEFER;
-        self.context.uploader.may_defer.store(may_defer, Ordering::Relaxed);
     }
 
     /// Creates the buffer of a file. The caller must not create a second one while the first exists.

@@ -1,17 +1,10 @@
 //! Changes that are acknowledged before they are durable.
 
-use bytes::Bytes;
-use types::{ByteSize, InodeId};
+use types::InodeId;
 
-use crate::boxed;
 use crate::client::Client;
-use crate::files::content::terms;
-use crate::files::writer::{BackgroundUpload, StoredBlock, level};
-use crate::model::attributes::Attributes;
 use crate::model::error::Error;
-use crate::model::options::ContentOptions;
 use crate::model::place::Place;
-use crate::model::placement::Copies;
 use crate::model::wire;
 
 impl Client {
@@ -39,55 +32,6 @@ impl Client {
         if let Some(deferral) = self.0.metadata.deferral() {
             deferral.set_locator(locate);
         }
-    }
-
-    /// Makes `pieces` the content of an empty file as a deferred change, without waiting for the datanodes.
-    ///
-    /// Returns the new attributes, or `None` without any effect if the write cannot be deferred, for example because it
-    /// exceeds 1 MiB. Pass the [`Copies`] of the file. The call waits while 32 uploads or 8 MiB are unfinished.
-    ///
-    /// A failed upload is retried as long as the session lasts. All later changes wait for it, including those that
-    /// would free space, so do not use this method in a nearly full cluster.
-    ///
-    /// # Errors
-    ///
-    /// Fails without any effect if no block can be allocated, as [`Self::store_block`] does.
-    #[boxed]
-    pub async fn defer_write(
-        &self,
-        inode: InodeId,
-        pieces: Vec<Bytes>,
-        copies: Copies,
-        options: ContentOptions,
-    ) -> Result<Option<Attributes>, Error> {
-        let Some(deferral) = self.0.metadata.deferral() else { return Ok(None) };
-        let length = pieces.iter().map(|piece| piece.len() as u64).sum();
-        let Some(slot) = deferral.reserve_upload(inode, length).await else { return Ok(None) };
-        let error = |fault| Error::new("write", inode, fault);
-        let client = self.for_blocks_of(inode).under_session(slot.session);
-        // Allocated before the acknowledgement, because safe mode refuses allocations and recalls the delegation.
-        let first = client.0.spares.take(&client, copies, &[]).await.map_err(error)?;
-        let Some((write, attributes)) = deferral.queue_write(&self.0.metadata, slot, terms(options)) else {
-            return Ok(None);
-        };
-        let upload = BackgroundUpload { client, pieces, copies, level: level(self, options.durability) };
-        self.0.tasks.spawn(async move {
-            let block = write.dropped.run_until_cancelled(upload.run(first)).await.flatten();
-            let deferral = upload.client.0.metadata.deferral().expect("deferral is never disabled");
-            if deferral.finish_upload(&write, block.as_ref().map(StoredBlock::to_wire))
-                && let Some(block) = block
-            {
-                block.allocation.mark_committed();
-            }
-        });
-        wire::attributes(attributes).map(Some).map_err(error)
-    }
-
-    /// Returns the number and the total length of the [deferred writes](Self::defer_write) that have waited for
-    /// datanodes for five seconds or more.
-    pub fn stalled_writes(&self) -> (usize, ByteSize) {
-        let (count, bytes) = self.0.metadata.deferral().map(|deferral| deferral.slow_uploads()).unwrap_or_default();
-        (count, ByteSize::new(bytes))
     }
 
     /// Waits until all deferred changes are durable.

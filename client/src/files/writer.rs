@@ -1,7 +1,6 @@
 //! Writes a file sequentially. The handle buffers data, and a task sends it to the datanodes.
 
 mod append;
-mod background;
 mod fan_out;
 mod file;
 mod journal;
@@ -33,7 +32,6 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-pub(crate) use background::BackgroundUpload;
 pub(crate) use file::ClosedFile;
 pub use file::StoredPart;
 pub use journal::FileJournal;

@@ -11,7 +11,6 @@
 //! 4. A delegation is returned after its changes.
 //! 5. If a change is refused, the later changes of its delegation are dropped too. The loss is logged, and reported by
 //!    [`Deferral::sync`].
-//! 6. A write may be queued before its block is stored. Neither it nor any later item is committed until then.
 
 mod access_times;
 mod cache;
@@ -25,7 +24,6 @@ mod queue;
 mod reservation;
 mod siblings;
 mod state;
-mod uploads;
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
@@ -38,7 +36,7 @@ use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, watch};
 use tracing::debug;
 use types::InodeId;
 
@@ -61,8 +59,6 @@ const LOOKUPS_PER_READ_AHEAD: u32 = 32;
 const MAX_MISSES: usize = 8;
 /// The longest wait for delegations that are requested ahead. Another client may be slow to return one.
 const AHEAD_TIMEOUT: Duration = Duration::from_millis(500);
-/// The maximum total length of unfinished uploads. A recall waits for them.
-const MAX_UPLOAD_BYTES: u32 = 8 << 20;
 
 /// The function that was passed to [`Client::set_inode_locator`](crate::Client::set_inode_locator).
 ///
@@ -87,8 +83,6 @@ pub(crate) struct Deferral {
     wake: Notify,
     /// The sequence number up to which all queued items are complete.
     completed: watch::Sender<u64>,
-    /// The unused part of [`MAX_UPLOAD_BYTES`].
-    upload_bytes: Arc<Semaphore>,
     lookups: AtomicU32,
     locator: OnceLock<InodeLocator>,
 }
@@ -101,7 +95,6 @@ impl Deferral {
             principal: Arc::new(principal),
             wake: Notify::new(),
             completed: watch::Sender::new(0),
-            upload_bytes: Arc::new(Semaphore::new(MAX_UPLOAD_BYTES as usize)),
             lookups: AtomicU32::new(1),
             locator: OnceLock::new(),
         }

@@ -171,9 +171,7 @@ impl WriteAdmission {
     async fn sample(&self, limit: SpaceLimit) -> Option<BufferBudget> {
         match limit {
             SpaceLimit::Cluster => {
-                let writable = self.client.admin().writable(None).await.ok()?;
-                self.write_back.observe_cluster(&writable);
-                Some(BufferBudget::for_cluster(&writable))
+                self.client.admin().writable(None).await.ok().map(|writable| BufferBudget::for_cluster(&writable))
             }
             SpaceLimit::Quota(directory) => self
                 .coherence

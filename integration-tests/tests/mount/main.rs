@@ -4,7 +4,6 @@ mod block_map;
 mod coherence;
 mod cold_lookups;
 mod commit_limits;
-mod deferred_uploads;
 mod delegations;
 mod differential;
 mod executables;

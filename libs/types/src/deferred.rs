@@ -13,5 +13,3 @@ pub const LIFETIME: Duration = Duration::from_secs(4);
 /// How long a holder may stay silent after a recall before its delegations are revoked. It exceeds [`LIFETIME`], so the
 /// holder has stopped using them by then.
 pub const SILENCE: Duration = Duration::from_secs(5);
-/// The age at which the upload of a deferred write is reported, and tried on other datanodes as well.
-pub const SLOW_UPLOAD: Duration = Duration::from_secs(5);

@@ -1,7 +1,6 @@
 //! Stores frozen batches. They are uploaded concurrently, and committed in their order.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use client::{Attributes, ContentOptions};
 use futures::FutureExt as _;
@@ -73,15 +72,6 @@ impl BufferedFile {
             wait_for_turn().await;
         }
         self.check_not_discarded().await?;
-        let uploader = &self.context.uploader;
-        if checkpoint.is_none()
-            && plan.is_first_upload()
-            && uploader.may_defer.load(Ordering::Relaxed)
-            && let Some(attributes) = plan.defer(&self.writer(&uploader.client(session)), options).await?
-        {
-            self.lock().last_commit = attributes.ctime;
-            return Ok(attributes);
-        }
         self.commit_plan(&mut plan, session, checkpoint, options).await
     }
 

@@ -53,20 +53,9 @@ impl StoredBlock {
 }
 
 /// Stores `data` as one block of 1 to [`MAX_BLOCK`] bytes.
+#[boxed]
 pub(crate) async fn store(
     client: &Client,
-    data: Vec<Bytes>,
-    copies: Copies,
-    level: DurabilityLevel,
-) -> Result<StoredBlock, Fault> {
-    store_in(client, None, data, copies, level).await
-}
-
-/// Stores a block like [`store`], and uses `first` for the first attempt.
-#[boxed]
-pub(super) async fn store_in(
-    client: &Client,
-    mut first: Option<AllocatedBlock>,
     data: Vec<Bytes>,
     copies: Copies,
     level: DurabilityLevel,
@@ -80,10 +69,7 @@ pub(super) async fn store_in(
     let mut failures = 0;
     let mut first_failure = None;
     loop {
-        let allocation = match first.take() {
-            Some(allocation) => allocation,
-            None => client.0.spares.take(client, copies, &excluded_nodes).await?,
-        };
+        let allocation = client.0.spares.take(client, copies, &excluded_nodes).await?;
         let settings = PipelineSettings {
             inode: allocation.new.block.inode(),
             session: allocation.session,

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use prost::Message as _;
 use proto::v1;
-use proto::v1::op::Kind as Op;
 use tokio::time::Instant;
-use tokio_util::sync::DropGuard;
-use types::deferred::{BATCH_CHANGES, QUEUE_CHANGES, QUEUE_RAW_BYTES, SLOW_UPLOAD};
+use types::deferred::{BATCH_CHANGES, QUEUE_CHANGES, QUEUE_RAW_BYTES};
 use types::{InodeId, SessionId};
 
 use super::changes::ChangeEffects;
@@ -30,21 +28,12 @@ pub(super) enum DeferredItem {
     Return(InodeId),
 }
 
-/// The unfinished upload of a queued write.
-#[derive(Debug)]
-pub(super) struct PendingUpload {
-    pub(super) length: u64,
-    /// Cancels the upload if the write is dropped.
-    pub(super) _guard: DropGuard,
-}
-
 #[derive(Debug)]
 struct QueuedItem {
     sequence: u64,
     queued_at: Instant,
     session: SessionId,
     item: DeferredItem,
-    upload: Option<PendingUpload>,
 }
 
 impl QueuedItem {
@@ -84,44 +73,13 @@ pub(super) struct DeferredQueue {
 impl DeferredQueue {
     pub(super) fn push(&mut self, session: SessionId, item: DeferredItem) {
         self.last += 1;
-        let entry = QueuedItem { sequence: self.last, queued_at: super::clock::now(), session, item, upload: None };
+        let entry = QueuedItem { sequence: self.last, queued_at: super::clock::now(), session, item };
         if let Some((_, effects)) = entry.change() {
             self.last_change = self.last;
             self.raw_bytes += effects.raw_bytes;
             self.removed.extend(effects.removed);
         }
         self.items.push_back(entry);
-    }
-
-    /// Keeps the newest change, which must be a write of one block, from being committed. Returns its sequence number.
-    pub(super) fn hold_last_change(&mut self, upload: PendingUpload) -> u64 {
-        self.entry_mut(self.last_change).expect("the change was just queued").upload = Some(upload);
-        self.last_change
-    }
-
-    /// Releases a held write, and sets its block. Returns `false` if it was dropped.
-    pub(super) fn finish_upload(&mut self, sequence: u64, block: Option<v1::BlockDone>) -> bool {
-        let Some(entry) = self.entry_mut(sequence) else { return false };
-        entry.upload = None;
-        if let (DeferredItem::Change(change), Some(block)) = (&mut entry.item, block)
-            && let Some(v1::Op { kind: Some(Op::WriteExtents(write)), .. }) = &mut change.0.op
-        {
-            write.edits[0].block = block.block;
-            write.blocks[0] = block;
-        }
-        true
-    }
-
-    /// Returns the number and the total length of the uploads that have taken [`SLOW_UPLOAD`] so far.
-    pub(super) fn slow_uploads(&self, now: Instant) -> (usize, u64) {
-        let old_entries = self.items.iter().take_while(|entry| entry.queued_at + SLOW_UPLOAD <= now);
-        let lengths = old_entries.filter_map(|entry| Some(entry.upload.as_ref()?.length));
-        (lengths.clone().count(), lengths.sum())
-    }
-
-    fn entry_mut(&mut self, sequence: u64) -> Option<&mut QueuedItem> {
-        let index = self.items.binary_search_by_key(&sequence, |entry| entry.sequence).ok()?;
-        self.items.get_mut(index)
     }
 
     pub(super) const fn last(&self) -> u64 {
@@ -150,9 +108,9 @@ impl DeferredQueue {
         self.awaited_sequence = self.awaited_sequence.max(sequence);
     }
 
-    /// Returns when the next batch is to be sent, or `None` if the queue is empty or waits for an upload.
+    /// Returns when the next batch is to be sent.
     pub(super) fn due(&self) -> Option<Instant> {
-        let oldest = self.items.front().filter(|oldest| oldest.upload.is_none())?;
+        let oldest = self.items.front()?;
         let is_urgent = oldest.sequence <= self.awaited_sequence || self.items.len() >= BATCH_CHANGES;
         Some(if is_urgent { oldest.queued_at } else { oldest.queued_at + BATCH_DELAY })
     }
@@ -166,8 +124,7 @@ impl DeferredQueue {
         let mut items = 0;
         let mut bytes = 0;
         let mut has_watches = false;
-        let is_ready = |entry: &&QueuedItem| entry.session == session && entry.upload.is_none();
-        for entry in self.items.iter().take(BATCH_CHANGES).take_while(is_ready) {
+        for entry in self.items.iter().take(BATCH_CHANGES).take_while(|entry| entry.session == session) {
             match &entry.item {
                 DeferredItem::Change(_) if bytes >= BATCH_BYTES => break,
                 DeferredItem::Change(change) => {
@@ -248,37 +205,7 @@ impl DeferredQueue {
 
 #[cfg(test)]
 mod tests {
-    use tokio_util::sync::CancellationToken;
-
     use super::*;
-
-    fn push_upload(queue: &mut DeferredQueue) -> (u64, CancellationToken) {
-        queue.push(SessionId::new(1), DeferredItem::Change(Box::default()));
-        let dropped = CancellationToken::new();
-        (queue.hold_last_change(PendingUpload { length: 7, _guard: dropped.clone().drop_guard() }), dropped)
-    }
-
-    #[test]
-    fn batch_ends_before_the_first_unfinished_upload() {
-        let mut queue = DeferredQueue::default();
-        let [first, second, third] = [(); 3].map(|()| push_upload(&mut queue).0);
-        queue.push(SessionId::new(1), DeferredItem::Return(InodeId::new(5)));
-        assert_eq!(queue.slow_uploads(super::super::clock::now() + SLOW_UPLOAD), (3, 21));
-        for (finished, items) in [(second, None), (first, Some(2)), (third, Some(4))] {
-            assert!(queue.finish_upload(finished, None));
-            assert_eq!(queue.due().and_then(|_| queue.batch(0)).map(|batch| batch.items), items);
-        }
-    }
-
-    #[test]
-    fn refusal_cancels_later_uploads() {
-        let mut queue = DeferredQueue::default();
-        queue.push(SessionId::new(1), DeferredItem::Change(Box::default()));
-        let (sequence, dropped) = push_upload(&mut queue);
-        assert!(!dropped.is_cancelled());
-        queue.fail(Fault::SessionLost);
-        assert!(dropped.is_cancelled() && !queue.finish_upload(sequence, None));
-    }
 
     #[test]
     fn return_shares_a_batch_with_later_changes_and_outlasts_their_refusal() {

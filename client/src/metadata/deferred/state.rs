@@ -102,12 +102,6 @@ impl DeferralState {
         None
     }
 
-    /// Returns the session of the delegation that covers a file, if the file is known to be empty.
-    pub(super) fn session_of_empty_file(&self, inode: InodeId) -> Option<SessionId> {
-        let node = self.cache.nodes.get(&inode)?;
-        (node.attributes.as_ref()?.length == 0).then(|| self.cache.delegations[&node.root].session)
-    }
-
     fn defer(
         &mut self,
         op: &Op,
