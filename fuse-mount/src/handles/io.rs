@@ -340,11 +340,12 @@ impl FileTable {
             return Err(Errno::EIO.into());
         }
         let file = self.buffered_file(inode);
+        let had_locks = self.locks.holds_ranges(inode, request.owner);
         tokio::select! {
             biased;
             result = self.locks.set(inode, (handle.0, &actor), file, request, is_blocking, self.outage.declared()) => result,
             () = self.outage.declared(), if !is_unlock => {
-                self.locks.release_uncertain(inode, request.owner);
+                self.locks.abandon_request(inode, request.owner, had_locks);
                 Err(Errno::EIO.into())
             }
         }

@@ -235,7 +235,7 @@ impl LockManager {
         grant
             .refresh_caches(self.refresh(&file, actor))
             .await
-            .inspect_err(|_| self.release_uncertain(inode, call.owner))
+            .inspect_err(|_| self.abandon_request(inode, call.owner, had_locks))
     }
 
     /// Makes the writes of the previous lock holder visible. Their notification may be late, or the file not watched.
@@ -285,9 +285,23 @@ impl LockManager {
         }
     }
 
+    /// Returns whether an owner has been granted any range of a file.
+    pub(crate) fn holds_ranges(&self, inode: InodeId, owner: u64) -> bool {
+        self.lock().owner(inode, owner).is_some_and(|owner_locks| !owner_locks.ranges.0.is_empty())
+    }
+
+    /// Releases an owner's locks after a call that fails, although its lock may have been granted. An owner that had no
+    /// locks before the call loses none, and may try again.
+    pub(crate) fn abandon_request(self: &Arc<Self>, inode: InodeId, owner: u64, had_locks: bool) {
+        if !had_locks && let Some(owner_locks) = self.lock().owner(inode, owner) {
+            owner_locks.ranges.0.clear();
+        }
+        self.release_uncertain(inode, owner);
+    }
+
     /// Releases an owner's locks after a request with an unknown outcome, which may still be granted and replace the
     /// former lock.
-    pub(crate) fn release_uncertain(self: &Arc<Self>, inode: InodeId, owner: u64) {
+    fn release_uncertain(self: &Arc<Self>, inode: InodeId, owner: u64) {
         if let Some(owner_locks) = self.lock().owner(inode, owner) {
             owner_locks.is_lost = !owner_locks.ranges.0.is_empty();
         }
