@@ -18,7 +18,7 @@ use client::{Client, HandleOptions};
 use futures::FutureExt as _;
 use futures::future::join_all;
 use nonpoison::{Mutex, MutexGuard};
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tracing::debug;
 use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _};
@@ -57,6 +57,15 @@ pub(crate) struct FileHold {
     holds: Arc<HoldRegistry>,
     inode: InodeId,
     access: HoldAccess,
+    _memory: Option<OwnedSemaphorePermit>,
+}
+
+impl FileHold {
+    /// Keeps the memory of prefetched content reserved until the file is closed.
+    pub(super) fn with_memory(mut self, memory: OwnedSemaphorePermit) -> Self {
+        self._memory = Some(memory);
+        self
+    }
 }
 
 impl Drop for FileHold {
@@ -133,7 +142,7 @@ impl HoldRegistry {
     }
 
     fn hold(self: &Arc<Self>, inode: InodeId, access: HoldAccess) -> FileHold {
-        FileHold { holds: self.clone(), inode, access }
+        FileHold { holds: self.clone(), inode, access, _memory: None }
     }
 
     /// Holds a file that the caller has already registered.

@@ -62,14 +62,14 @@ impl FileTable {
             return None;
         }
         let is_in_use = |sibling| self.buffered_file(sibling).is_some();
-        let (reader, ticket) = self.open_ahead.open((user, actor), inode, is_in_use).await?;
+        let (reader, ticket, memory) = self.open_ahead.open((user, actor), inode, is_in_use).await?;
         let mut attributes = reader.attributes().clone();
         // The file may have been read since it was fetched.
         if let Some((cached, _)) = self.cached_attributes(inode) {
             attributes.atime = attributes.atime.max(cached.atime);
         }
         let content = if reader.is_inline() { ReaderContent::Prefetched } else { ReaderContent::Remote };
-        let hold = self.holds.open_reader(inode, actor, content);
+        let hold = self.holds.open_reader(inode, actor, content).with_memory(memory);
         Some(self.open(attributes, (Some(reader), Some(ticket)), flags, inode, (actor.clone(), hold)))
     }
 

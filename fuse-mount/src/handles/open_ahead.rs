@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use client::{Client, FileReader, User};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, AttributeCache as _};
 
@@ -44,28 +44,36 @@ pub(super) struct OpenAhead {
     /// [`MAX_CONTENT`], or less if two windows of such files would exceed the memory.
     max_content: u64,
     reads: Arc<Semaphore>,
+    /// The bytes of prefetched content that open files may still take. They keep it after its eviction from `files`.
+    open_memory: Arc<Semaphore>,
 }
 
 impl OpenAhead {
     pub(super) fn new(client: Client, coherence: Arc<Coherence>) -> Self {
         let memory = client.read_memory().get();
+        let capacity = usize::try_from(memory).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
         Self {
             client,
             coherence,
-            files: Prefetcher::new(usize::try_from(memory).unwrap_or(usize::MAX)),
+            files: Prefetcher::new(capacity),
             max_content: MAX_CONTENT.min(memory / (2 * WINDOW as u64)),
             reads: Arc::new(Semaphore::new(MAX_READS)),
+            open_memory: Arc::new(Semaphore::new(capacity)),
         }
     }
 
-    /// Records that a user opens a file for reading. If it was prefetched and is unchanged, returns a reader and the
-    /// ticket of its request. `is_in_use` must hold for each file that is open or dirty in this mount.
+    /// Records that a user opens a file for reading. If it was prefetched and is unchanged, returns a reader, the
+    /// ticket of its request, and the memory to hold while it is open.
+    /// `is_in_use` must hold for each file that is open or dirty in this mount.
     pub(super) async fn open(
         &self,
         (user, actor): (&User, &Actor),
         inode: InodeId,
         is_in_use: impl Fn(InodeId) -> bool,
-    ) -> Option<(FileReader, CacheTicket)> {
+    ) -> Option<(FileReader, CacheTicket, OwnedSemaphorePermit)> {
+        if (self.open_memory.available_permits() as u64) < self.max_content {
+            return None;
+        }
         let is_current = |file: &PrefetchedFile| self.coherence.is_unchanged(inode, file.ticket);
         let window = self.coherence.siblings_from(inode, WINDOW);
         self.files.advance(user, &window, is_current, |sibling| {
@@ -77,8 +85,10 @@ impl OpenAhead {
             // Once it is used, the reader may keep replica files open.
             self.files.discard(inode);
         }
+        let content = if file.reader.is_inline() { u32::try_from(file.size).ok()? } else { 0 };
+        let memory = self.open_memory.clone().try_acquire_many_owned(content).ok()?;
         self.coherence.probe();
-        Some((file.reader.duplicate(), file.ticket))
+        Some((file.reader.duplicate(), file.ticket, memory))
     }
 
     /// Drops the prefetch of a file that this mount may write.
