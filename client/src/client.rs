@@ -70,6 +70,8 @@ pub(crate) struct ClientState {
     pub(crate) storage_class: Option<Arc<str>>,
     /// The tasks of the writers. Each shuts down cleanly soon after its handle is dropped.
     pub(crate) tasks: TaskTracker,
+    /// The handle that made the connection, unless it is this one.
+    origin: Option<Client>,
 }
 
 impl fmt::Debug for Client {
@@ -137,6 +139,7 @@ impl Client {
             policy_cache: Arc::default(),
             storage_class: None,
             tasks: TaskTracker::new(),
+            origin: None,
         })))
     }
 
@@ -197,6 +200,11 @@ impl Client {
         self.0.storage_class.as_deref().unwrap_or_default().to_owned()
     }
 
+    /// Returns the handle that made the connection. It lives as long as any handle that is derived from it.
+    pub(crate) fn origin(&self) -> &Self {
+        self.0.origin.as_ref().unwrap_or(self)
+    }
+
     fn with_parts(&self, metadata: Metadata, config: Config) -> Self {
         Self(Arc::new(self.shared_state(metadata, config)))
     }
@@ -221,6 +229,7 @@ impl Client {
             policy_cache,
             storage_class: self.0.storage_class.clone(),
             tasks,
+            origin: Some(self.origin().clone()),
         }
     }
 

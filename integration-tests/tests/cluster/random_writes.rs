@@ -154,6 +154,21 @@ async fn status(client: &Client) -> Result<client::MemberStatus> {
     Ok(status?)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn preallocated_blocks_of_a_dropped_handle_expire() -> Result<()> {
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let client = cluster.client().await?;
+    for index in 0..4_usize {
+        // Gateways derive a handle for each request.
+        let handle = client.as_user(client.acting_user().clone());
+        handle.put(&path(&format!("/f{index}")), test_data(index, 20_000), CreateOptions::default()).await?;
+    }
+    ensure!(status(&client).await?.blocks > 4, "no block is preallocated");
+    integration_tests::until("the unused blocks are released", async || Ok(status(&client).await?.blocks == 4)).await?;
+    cluster.finish(&[]).await
+}
+
 /// Preallocated blocks are freed when the client closes, and a failed put leaves no file.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_file_takes_one_command_and_leaks_no_block() -> Result<()> {

@@ -190,7 +190,8 @@ impl SpareBlockPool {
 
 /// Schedules the release of expired blocks, so that an idle client does not delay a decommission.
 fn schedule_release(client: &Client) {
-    let client = Arc::downgrade(&client.0);
+    // The calling handle may exist for one request only.
+    let client = Arc::downgrade(&client.origin().0);
     tokio::spawn(async move {
         tokio::time::sleep(MAX_AGE).await;
         if let Some(shared) = client.upgrade() {
