@@ -65,6 +65,9 @@ fn serve(mut hop: LockedHop, stop: &CancellationToken, task_runtime: &Handle) ->
     let runtime = Builder::new_current_thread().enable_all().build()?;
     hop.upstream.move_to(runtime.handle())?;
     runtime.block_on(async {
+        // Let the runtime see that the socket is writable. If a packet is already buffered, nothing else polls it before
+        // the first sync, during which the supervisor must send.
+        tokio::task::yield_now().await;
         let mut stopped = std::pin::pin!(stop.cancelled());
         while !hop.has_ended() {
             let event = tokio::select! {
