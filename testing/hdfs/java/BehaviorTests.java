@@ -64,6 +64,19 @@ public class BehaviorTests extends Fixture {
         }
     }
 
+    @Test public void shortFileIsWrittenAfterItsDirectoryBecomesPrivate() throws Exception {
+        fs.mkdirs(dir);
+        fs.setPermission(dir, new FsPermission((short) 0777));
+        byte[] content = random(65_536);
+        try (FSDataOutputStream out = unprivileged().create(file, (short) 1)) {
+            fs.setPermission(dir, new FsPermission((short) 0700));
+            out.write(content);
+            out.hflush();
+            fs.setPermission(dir, new FsPermission((short) 0777));
+        }
+        assertArrayEquals(content, read(fs, file));
+    }
+
     @Test public void hsyncUpdatesTheLengthOnRequest() throws Exception {
         try (FSDataOutputStream out = create(file)) {
             for (int round = 1; round <= 5; round++) {

@@ -112,27 +112,41 @@ impl FileTail {
             return Ok(());
         }
         let end = self.collected_end();
-        let (stored, needs_stream): (_, &[Code]) = match self.first_block.take().filter(|_| end > self.inline_max) {
-            // The session of a preallocated block may have ended, and the replication may have been raised. `LeaseLost`
-            // is final: the client has moved to another gateway, which a stream would fence.
-            Some(copies) => (
-                self.writer.write_first_block(self.inode, self.collected.clone(), copies).await,
-                &[Code::SessionExpired, Code::NoDatanodes],
-            ),
-            None => (
-                self.writer.write_inline(self.inode, self.start, self.collected.concat().into()).await,
-                &[Code::StoredOtherwise, Code::TooLarge, Code::LeaseLost],
-            ),
+        let is_stored = match self.first_block.take().filter(|_| end > self.inline_max) {
+            Some(copies) => self.store_first_block(copies).await?,
+            None => self.store_inline().await?,
         };
-        match stored {
-            Ok(()) => {
-                self.collected.clear();
-                self.start = end;
-                Ok(())
-            }
-            Err(error) if needs_stream.contains(&error.code()) => self.open_stream().await,
+        if !is_stored {
+            return self.open_stream().await;
+        }
+        self.collected.clear();
+        self.start = end;
+        Ok(())
+    }
+
+    /// Stores the collected bytes inline. Returns `false` if they need a stream.
+    async fn store_inline(&mut self) -> Result<bool> {
+        match self.writer.write_inline(self.inode, self.start, self.collected.concat().into()).await {
+            Ok(()) => Ok(true),
+            Err(error) if matches!(error.code(), Code::StoredOtherwise | Code::TooLarge | Code::LeaseLost) => Ok(false),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Stores the collected bytes as the first block. Returns `false` if they need a stream.
+    async fn store_first_block(&mut self, copies: Copies) -> Result<bool> {
+        let Err(error) = self.writer.write_first_block(self.inode, self.collected.clone(), copies).await else {
+            return Ok(true);
+        };
+        // A stream still works if the session of the block has ended, the replication was raised, or the user can no
+        // longer reach the directory.
+        if !matches!(error.code(), Code::SessionExpired | Code::NoDatanodes | Code::Denied) {
+            return Err(error.into());
+        }
+        // The client may have moved to another gateway meanwhile, which a stream would fence.
+        let (file, grant) = self.writer.file_and_grant(self.inode, false).await?;
+        let is_replaced = file.length.get() > 0 || grant.is_some_and(|grant| grant.has_streamed);
+        if is_replaced { Err(error.into()) } else { Ok(false) }
     }
 
     /// Commits the length of the stream, if there is one.
