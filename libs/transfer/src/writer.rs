@@ -33,7 +33,8 @@ pub struct WriterOptions {
     pub slow_before: Option<SlowHop>,
     /// Whether the first packet follows the setup without waiting for [`Control::Ready`], which saves a round trip.
     pub early_packet: bool,
-    /// Whether the last hop of a pipeline that was ready survives the loss of its connection. The caller limits the attempts.
+    /// Whether the last hop of a pipeline that was ready survives the loss of its connection, or a refusal as busy. The
+    /// caller limits the attempts.
     pub keeps_last_hop: bool,
 }
 
@@ -354,6 +355,10 @@ impl WriteMachine {
                 out.extend(self.unacked.iter().skip(self.early_packets()).map(UnackedPacket::send));
             }
             Control::Ack(ack) if self.phase == PipelinePhase::Streaming => self.handle_ack(ack, out),
+            // A restarted datanode refuses all tokens until it has their keys.
+            Control::Failed(failed) if failed.code == Code::Busy && self.hops.len() == 1 => {
+                self.fail_first_hop(failed.code, failed.message, out);
+            }
             Control::Failed(failed) => self.fail_pipeline(failed, out),
             Control::Ready
             | Control::Ack(_)
@@ -505,7 +510,7 @@ impl WriteMachine {
     fn fail_first_hop(&mut self, code: Code, reason: String, out: &mut Vec<WriterOutput>) {
         let failed = Failed::new(self.hops[0].storage, code, reason);
         let was_ready = self.is_resumed || self.phase == PipelinePhase::Streaming;
-        let may_recover = self.hops.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
+        let may_recover = self.hops.len() == 1 && matches!(code, Code::Io | Code::TimedOut | Code::Busy);
         if self.options.keeps_last_hop && may_recover && was_ready && self.phase != PipelinePhase::Lost {
             self.phase = PipelinePhase::Lost;
             out.extend([

@@ -326,3 +326,20 @@ fn early_packet_is_sent_once_on_each_connection() {
     assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(1, &[1, 2, 3], None), send(0, 0, Flags::NONE, half)]);
     assert_eq!(writer.handle(NOW, WriterInput::Frame(Control::Ready)), [send(1, 2 * CHUNK as u64, Flags::NONE, half)]);
 }
+
+#[test]
+fn last_hop_is_kept_while_busy_but_not_after_a_disk_error() {
+    let mut writer = streaming_writer();
+    writer.options.keeps_last_hop = true;
+    writer.handle(NOW, WriterInput::Frame(Control::Failed(Failed::new(storage(2), Code::Io, "lost"))));
+    let mut refuse_setup = |number, code| {
+        let generation = GenStamp::new(number);
+        writer.handle(NOW, WriterInput::Resume { generation, token: token(number), hops: vec![hop(1)] });
+        writer.handle(NOW, WriterInput::Connected);
+        writer.handle(NOW, WriterInput::Frame(Control::Failed(Failed::new(storage(1), code, "refused")))).pop()
+    };
+    let busy = refuse_setup(2, Code::Busy);
+    assert!(matches!(&busy, Some(WriterOutput::Lost { survivors, .. }) if *survivors == [storage(1)]), "{busy:?}");
+    let failed = refuse_setup(3, Code::Io);
+    assert!(matches!(failed, Some(WriterOutput::Broken { .. })), "{failed:?}");
+}
