@@ -19,9 +19,9 @@ use crate::model::error::Fault;
 
 /// The time without a request after which a delegation is returned.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// How long after a refusal no delegation is requested.
+/// The delay between a refusal and the next request for a delegation.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(10);
-/// How long after a return no delegation is requested. It exceeds the retry interval of the requests that were blocked.
+/// The delay between a return and the next request for a delegation. It exceeds the retry interval of blocked requests.
 const RETURN_PAUSE: Duration = Duration::from_secs(1);
 /// The interval at which a refused return is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

@@ -39,7 +39,7 @@ pub struct LockGrant {
     refreshed: Arc<OnceCell<()>>,
 }
 
-/// What an operation requires of a delegation.
+/// The kind of a lock operation, which determines the checks before a delegation is used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum LockIntent {
     Acquire,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use nonpoison::Mutex;
 use types::InodeId;
 
-/// How long after a recall the locks of its file are not delegated.
+/// The delay between a recall and the next lock delegation of the same file.
 const PAUSE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
