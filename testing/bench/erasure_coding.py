@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures erasure coding with 6+3 in temporary clusters of eleven datanodes.
 
-docs/benchmarks/erasure-coding.md describes the method. Run it with scripts/isolate.sh, because it counts all bytes on the loopback interface.
+docs/operations/scale.md has the results. Run it with scripts/isolate.sh, because it counts all bytes on the loopback interface.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures the space and the rewriting that random overwrites and trims of one file cause.
 
-docs/benchmarks/erasure-coding.md describes the method. It needs root for the mount.
+docs/operations/scale.md has the results. It needs root for the mount.
 """
 
 import argparse

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Measures snapshots, differences, mirror rounds and listings of versions in temporary clusters.
 
-docs/benchmarks/snapshots.md describes the method. Needs GNU time and curl.
+docs/operations/scale.md has the results. Needs GNU time and curl.
 """
 
 import argparse
