@@ -5,6 +5,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::LocalNamenode;
 use tls::Credentials;
 use tokio_util::task::TaskTracker;
 use transfer::Buffers;
@@ -116,6 +117,12 @@ impl Client {
     /// Returns the same errors as [`Self::connect`].
     pub async fn connect_with(config: Config, credentials: &Credentials) -> Result<Self, Error> {
         Self::connect_through(config, NamenodeConnector::new(credentials)).await
+    }
+
+    /// Connects like [`Self::connect`] from within a namenode. Operations bypass the network while that member leads.
+    #[doc(hidden)]
+    pub async fn connect_in(config: Config, namenode: Arc<dyn LocalNamenode>) -> Result<Self, Error> {
+        Self::connect_through(config, NamenodeConnector::of_process().with_local(namenode)).await
     }
 
     #[boxed(Sync)]

@@ -121,6 +121,8 @@ pub use snapshot_copy::verify::MirrorMismatch;
 
 // Types of other crates that appear in this crate's API.
 pub use bytes::Bytes;
+#[doc(hidden)]
+pub use proto::LocalNamenode;
 pub use tls::{Credentials, KeyPair, PublicKey};
 pub use types::acl::Acl;
 pub use types::storage_class::{ClassError, ClassStage, CodeChoice, ErasureCode, Medium, StorageClass};

@@ -46,6 +46,7 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use prometheus_client::registry::Registry;
+use proto::LocalNamenode;
 use tls::NodeAddress;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::oneshot;
@@ -106,6 +107,7 @@ pub enum NamenodeStartError {
 pub struct Namenode {
     address: SocketAddr,
     probe: Probe,
+    local: Arc<dyn LocalNamenode>,
     failures: FailureReporter,
     stop: DropGuard,
     tasks: TaskTracker,
@@ -155,13 +157,14 @@ impl Namenode {
         let cluster = service.member.config.cluster;
         let reporter = failures.clone();
         let probe = Probe::new(&service);
+        let local = Arc::new(rpc::LocalEndpoint::new(&service));
         let server = tokio::spawn(async move {
             if let Err(error) = rpc::serve(service, listener).await {
                 reporter.report("rpc server", error);
             }
         });
         info!(node, %cluster, %address, "namenode started");
-        Ok(Self { address, probe, failures, stop: stop.drop_guard(), tasks, server, threads })
+        Ok(Self { address, probe, local, failures, stop: stop.drop_guard(), tasks, server, threads })
     }
 
     /// Returns the address on which the namenode listens.
@@ -172,6 +175,11 @@ impl Namenode {
     /// Returns a handle that refreshes the metrics while the namenode runs.
     pub fn probe(&self) -> Probe {
         self.probe.clone()
+    }
+
+    /// Returns the endpoint for clients in this process.
+    pub fn local(&self) -> Arc<dyn LocalNamenode> {
+        Arc::clone(&self.local)
     }
 
     /// Resolves when the namenode has failed and has announced the reason to the other members.

@@ -17,6 +17,7 @@ mod identities;
 mod incidents;
 mod incoming;
 mod jobs;
+mod local;
 mod membership;
 mod metadata;
 pub(crate) mod parts;
@@ -57,6 +58,7 @@ use crate::queue::Sender;
 use crate::state::raft::{NewPeerQueues, ProposalResults, RaftRefusal, SnapshotFetch};
 
 pub(crate) use access::{AccessControl, trusted_users};
+pub(crate) use local::LocalEndpoint;
 use parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
 pub(crate) use status::{space, status};
 

@@ -9,6 +9,7 @@ mod classes;
 mod convert;
 mod errors;
 mod legacy;
+mod local;
 mod locks;
 mod secret;
 mod versions;
@@ -16,6 +17,7 @@ mod versions;
 pub use classes::{class_name, medium};
 pub use convert::{WireError, block_id, cluster_id, location_key, location_storage, storage_id};
 pub use errors::error;
+pub use local::{LocalNamenode, MessageStream};
 pub use secret::{token, token_key};
 
 /// The generated messages and services, which are exempt from lints.

@@ -1,13 +1,15 @@
 //! The task that owns the stream: it waits for one event, applies it, and sends what can be sent.
 
 use std::ops::RangeInclusive;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use futures::future::BoxFuture;
 use proto::v1;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 use types::{ClusterId, ClusterLevel, SessionId};
@@ -83,7 +85,8 @@ pub(super) struct NamenodeConnection {
     reply_timeout: Duration,
     /// The time since which a reply has been outstanding.
     awaiting_since: Option<Instant>,
-    next_sweep_at: Instant,
+    /// Stays registered between operations, because each new earliest timer costs the runtime a system call.
+    sweep_timer: Pin<Box<Sleep>>,
     session_timeout: Duration,
     next_keep_alive_at: Option<Instant>,
 }
@@ -116,7 +119,7 @@ impl NamenodeConnection {
             cluster: Vec::new(),
             reply_timeout: REPLY_TIMEOUT.0,
             awaiting_since: None,
-            next_sweep_at: now,
+            sweep_timer: Box::pin(tokio::time::sleep_until(now)),
             session_timeout: Duration::from_secs(60),
             next_keep_alive_at: None,
         }
@@ -165,7 +168,6 @@ impl NamenodeConnection {
         let needs_sweep = self.operations.len() > 0 || self.awaiting_since.is_some() || self.is_connecting();
         let has_capacity = self.operations.len() < MAX_OPERATIONS;
         let has_sendable = self.operations.has_sendable();
-        let next_sweep_at = self.next_sweep_at;
         let next_keep_alive_at = self.next_keep_alive_at;
         let sender = match &self.link {
             NamenodeLink::Live(stream) if has_sendable => Some(stream.to.clone()),
@@ -181,7 +183,7 @@ impl NamenodeConnection {
                     let (address, outcome) = attempt.await;
                     ConnectionEvent::Dialed(address, outcome)
                 }
-                NamenodeLink::Live(stream) => ConnectionEvent::Replies(stream.from.message().await),
+                NamenodeLink::Live(stream) => ConnectionEvent::Replies(stream.from.try_next().await),
             }
         };
         tokio::select! {
@@ -193,7 +195,7 @@ impl NamenodeConnection {
                 if sender.is_some() => ConnectionEvent::Writable,
             () = async { tokio::time::sleep_until(next_keep_alive_at.expect("checked by the guard")).await },
                 if next_keep_alive_at.is_some() => ConnectionEvent::KeepAlive,
-            () = tokio::time::sleep_until(next_sweep_at), if needs_sweep => ConnectionEvent::Sweep,
+            () = &mut self.sweep_timer, if needs_sweep => ConnectionEvent::Sweep,
         }
     }
 
@@ -383,7 +385,7 @@ impl NamenodeConnection {
 
     fn sweep(&mut self) {
         let now = Instant::now();
-        self.next_sweep_at = now + SWEEP_INTERVAL;
+        self.sweep_timer.as_mut().reset(now + SWEEP_INTERVAL);
         let search = &self.search;
         self.operations.sweep(now, || search.summary());
         if now.duration_since(self.started_at) >= self.config.op_timeout

@@ -1,11 +1,14 @@
 //! The credentials with which a client authenticates to namenodes.
 
+use std::sync::Arc;
+
 use nonpoison::RwLock;
+use proto::LocalNamenode;
 use tls::{ConnectError, Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint, Error};
 
 /// The connector with the credentials of this process.
-static PROCESS_CONNECTOR: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector(None));
+static PROCESS_CONNECTOR: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector { tls: None, local: None });
 
 /// Sets the credentials of the process.
 ///
@@ -18,8 +21,8 @@ pub fn use_credentials(credentials: &Credentials) {
 ///
 /// It has no effect unless [`use_credentials`] was called before.
 pub fn use_old_cluster_key(old: KeyPair) {
-    let NamenodeConnector(connector) = &mut *PROCESS_CONNECTOR.write();
-    *connector = connector.take().map(|connector| connector.with_old_key(Some(old)));
+    let mut connector = PROCESS_CONNECTOR.write();
+    connector.tls = connector.tls.take().map(|tls| tls.with_old_key(Some(old)));
 }
 
 /// Returns the key or TLS mismatch that caused a connection error, if any. Retrying does not resolve such errors.
@@ -44,15 +47,27 @@ pub(crate) fn is_key_invalid(refusal: &ConnectError) -> bool {
 
 /// Opens channels to namenodes: encrypted with credentials, and plain without.
 #[derive(Debug, Clone)]
-pub(crate) struct NamenodeConnector(Option<RpcConnector>);
+pub(crate) struct NamenodeConnector {
+    tls: Option<RpcConnector>,
+    /// The namenode in this process, whose metadata streams need no channel.
+    local: Option<Arc<dyn LocalNamenode>>,
+}
 
 impl NamenodeConnector {
     pub(crate) fn new(credentials: &Credentials) -> Self {
-        Self(Some(RpcConnector::new(credentials)))
+        Self { tls: Some(RpcConnector::new(credentials)), local: None }
+    }
+
+    pub(crate) fn with_local(self, namenode: Arc<dyn LocalNamenode>) -> Self {
+        Self { local: Some(namenode), ..self }
+    }
+
+    pub(super) fn local(&self) -> Option<&dyn LocalNamenode> {
+        self.local.as_deref()
     }
 
     pub(crate) const fn has_key(&self) -> bool {
-        self.0.is_some()
+        self.tls.is_some()
     }
 
     pub(crate) fn of_process() -> Self {
@@ -60,7 +75,7 @@ impl NamenodeConnector {
     }
 
     pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
-        match &self.0 {
+        match &self.tls {
             Some(connector) => endpoint.connect_with_connector(connector.clone()).await,
             None => endpoint.connect().await,
         }

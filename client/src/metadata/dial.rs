@@ -4,12 +4,13 @@ use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
-use proto::v1;
+use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::metadata_client::MetadataClient;
+use proto::{LocalNamenode, MessageStream, v1};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::metadata::credentials::{self, NamenodeConnector};
@@ -32,14 +33,13 @@ const KEY_ROUNDS: u32 = 3;
 const LONG_REASON: usize = 80;
 
 /// An open stream to a member that has accepted the handshake.
-#[derive(Debug)]
 pub(super) struct NamenodeStream {
     pub(super) address: String,
     pub(super) to: mpsc::Sender<v1::OpBatch>,
-    pub(super) from: Streaming<v1::ReplyBatch>,
+    pub(super) from: MessageStream<v1::ReplyBatch>,
     pub(super) welcome: v1::Welcome,
-    /// Keeps the connection of the stream open.
-    _client: MetadataClient<Channel>,
+    /// Keeps the connection of the stream open, if it has one.
+    _client: Option<MetadataClient<Channel>>,
 }
 
 /// The reason why a stream could not be opened.
@@ -55,6 +55,12 @@ pub(super) enum DialError {
     /// The key of this client is revoked or expired, which holds for every member.
     Revoked(String),
     Failed(String),
+}
+
+impl From<Status> for DialError {
+    fn from(status: Status) -> Self {
+        Self::Failed(status.message().to_owned())
+    }
 }
 
 /// Formats an error and all its causes as one line.
@@ -78,6 +84,9 @@ pub(super) async fn dial(
     hello: v1::Hello,
     timeout: Duration,
 ) -> (String, Result<Box<NamenodeStream>, DialError>) {
+    // The configuration may list the leader in this process under another name.
+    let local_leader = connector.local().filter(|local| local.leader() == Some(local.member()));
+    let address = local_leader.map_or(address, |local| local.address().to_owned());
     let attempt = open_stream(connector, address.clone(), hello);
     let outcome = match tokio::time::timeout(timeout, attempt).await {
         Ok(outcome) => outcome,
@@ -97,7 +106,7 @@ pub(super) async fn call_once(
     let ops = vec![v1::Op { tag: 1, sequence: 0, principal: None, kind: Some(op), relay: None }];
     stream.to.send(v1::OpBatch { hello: None, ops }).await.ok()?;
     loop {
-        if let Some(reply) = stream.from.message().await.ok()??.replies.pop() {
+        if let Some(reply) = stream.from.try_next().await.ok()??.replies.pop() {
             return reply.result;
         }
     }
@@ -108,6 +117,9 @@ async fn open_stream(
     address: String,
     hello: v1::Hello,
 ) -> Result<Box<NamenodeStream>, DialError> {
+    if let Some(local) = connector.local().filter(|local| local.address() == address) {
+        return open_local(local, hello).await;
+    }
     let dial_error = |text: String| DialError::Failed(text);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| dial_error(error_chain(&error)))?
@@ -124,7 +136,7 @@ async fn open_stream(
         _ => dial_error(error_chain(&error)),
     });
     let stream = match connect_result {
-        Ok(channel) => handshake(address.clone(), channel, hello).await,
+        Ok(channel) => open_remote(address.clone(), channel, hello).await,
         Err(error) => Err(error),
     };
     match stream {
@@ -136,24 +148,36 @@ async fn open_stream(
     }
 }
 
-async fn handshake(address: String, channel: Channel, hello: v1::Hello) -> Result<Box<NamenodeStream>, DialError> {
-    let dial_error = |text: String| DialError::Failed(text);
+async fn open_local(local: &dyn LocalNamenode, hello: v1::Hello) -> Result<Box<NamenodeStream>, DialError> {
+    let (to, batches) = outgoing(hello);
+    let mut from = local.stream(Box::pin(batches.map(Ok))).await?;
+    let welcome = receive_welcome(&mut from).await?;
+    Ok(Box::new(NamenodeStream { address: local.address().to_owned(), to, from, welcome, _client: None }))
+}
+
+async fn open_remote(address: String, channel: Channel, hello: v1::Hello) -> Result<Box<NamenodeStream>, DialError> {
+    let (to, batches) = outgoing(hello);
+    let mut client = MetadataClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
+    let mut from: MessageStream<v1::ReplyBatch> = Box::pin(client.stream(batches).await?.into_inner());
+    let welcome = receive_welcome(&mut from).await?;
+    Ok(Box::new(NamenodeStream { address, to, from, welcome, _client: Some(client) }))
+}
+
+/// Returns the queue of a new stream, with `hello` as its first batch.
+fn outgoing(hello: v1::Hello) -> (mpsc::Sender<v1::OpBatch>, ReceiverStream<v1::OpBatch>) {
     let (to, batches) = mpsc::channel(OUTGOING_CAPACITY);
     to.try_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).expect("a new channel has capacity");
-    let mut client = MetadataClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
-    let stream =
-        client.stream(ReceiverStream::new(batches)).await.map_err(|status| dial_error(status.message().to_owned()))?;
-    let mut from = stream.into_inner();
-    match from.message().await {
-        Ok(Some(v1::ReplyBatch { not_leader: Some(not_leader), .. })) => {
+    (to, ReceiverStream::new(batches))
+}
+
+async fn receive_welcome(from: &mut MessageStream<v1::ReplyBatch>) -> Result<v1::Welcome, DialError> {
+    match from.try_next().await? {
+        Some(v1::ReplyBatch { not_leader: Some(not_leader), .. }) => {
             Err(DialError::NotLeader { leader: not_leader.leader })
         }
-        Ok(Some(v1::ReplyBatch { welcome: Some(welcome), .. })) => {
-            Ok(Box::new(NamenodeStream { address, to, from, welcome, _client: client }))
-        }
-        Ok(Some(_)) => Err(dial_error("it did not reply to the handshake".to_owned())),
-        Ok(None) => Err(dial_error("it closed the stream".to_owned())),
-        Err(status) => Err(dial_error(status.message().to_owned())),
+        Some(v1::ReplyBatch { welcome: Some(welcome), .. }) => Ok(welcome),
+        Some(_) => Err(DialError::Failed("it did not reply to the handshake".to_owned())),
+        None => Err(DialError::Failed("it closed the stream".to_owned())),
     }
 }
 

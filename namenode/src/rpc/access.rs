@@ -123,6 +123,11 @@ impl AccessControl {
         }
     }
 
+    /// Returns the identity that this process proves on its connections: the cluster key, or else its user.
+    pub(super) fn own_identity(&self) -> PeerIdentity {
+        self.cluster_key.map_or_else(|| PeerIdentity::Process(rustix::process::geteuid().as_raw()), PeerIdentity::Key)
+    }
+
     async fn requester(&self, peer: Option<&RpcPeer>) -> Result<Requester, Status> {
         let uid = match peer.map(|peer| &peer.identity) {
             Some(PeerIdentity::Unchecked) => return Ok(Requester::Trusted(None)),
@@ -142,7 +147,12 @@ impl AccessControl {
     }
 
     /// Returns the requester, or an error if it may not call the method.
-    async fn admit(&self, method: &str, peer: Option<&RpcPeer>, has_leader: bool) -> Result<Requester, Status> {
+    pub(super) async fn admit(
+        &self,
+        method: &str,
+        peer: Option<&RpcPeer>,
+        has_leader: bool,
+    ) -> Result<Requester, Status> {
         let requester = self.requester(peer).await?;
         // Unknown methods are refused (invariant 3).
         let Some(required) = permission(method) else {

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures::TryStreamExt as _;
 use namespace::audit::AuditedOperation;
 use namespace::command::{
     Command, CompleteUpload, CreateUpload, Principal, Publish, PutInline, PutPart, Request, SetXattr,
@@ -23,8 +24,8 @@ use namespace::command::{
 use namespace::identity::SessionOwner;
 use namespace::query;
 use namespace::view::ViewError;
-use proto::v1;
 use proto::v1::metadata_server;
+use proto::{MessageStream, v1};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
@@ -53,12 +54,19 @@ pub(super) struct MetadataService(pub(super) Arc<ServiceContext>);
 
 #[tonic::async_trait]
 impl metadata_server::Metadata for MetadataService {
-    type StreamStream = ReceiverStream<Result<v1::ReplyBatch, Status>>;
+    type StreamStream = MessageStream<v1::ReplyBatch>;
 
     async fn stream(
         &self,
         request: tonic::Request<Streaming<v1::OpBatch>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
+        Ok(Response::new(self.open(request.map(|batches| Box::pin(batches) as MessageStream<_>))))
+    }
+}
+
+impl MetadataService {
+    /// Starts the task of an admitted stream, and returns its replies.
+    pub(super) fn open(&self, request: tonic::Request<MessageStream<v1::OpBatch>>) -> MessageStream<v1::ReplyBatch> {
         let (sender, receiver) = mpsc::channel(16);
         let (completion_tx, completion_rx) = mpsc::unbounded_channel();
         let requester = Requester::from_request(&request);
@@ -83,7 +91,7 @@ impl metadata_server::Metadata for MetadataService {
             changed: Arc::new(Notify::new()),
         };
         self.0.lifetime.tasks.spawn(client.run());
-        Ok(Response::new(ReceiverStream::new(receiver)))
+        Box::pin(ReceiverStream::new(receiver))
     }
 }
 
@@ -144,7 +152,7 @@ struct StreamIdentity {
 
 /// The channels to the client, and the one on which results arrive.
 struct StreamChannels {
-    batches: Streaming<v1::OpBatch>,
+    batches: MessageStream<v1::OpBatch>,
     replies: mpsc::Sender<Result<v1::ReplyBatch, Status>>,
     completion_tx: mpsc::UnboundedSender<StreamCompletion>,
     completion_rx: mpsc::UnboundedReceiver<StreamCompletion>,
@@ -193,7 +201,7 @@ impl ClientStream {
     async fn handshake(&mut self) -> Result<(), StreamEnd> {
         let batch = tokio::select! {
             () = self.service.lifetime.stop.cancelled() => return Err(StreamEnd::NotLeader),
-            batch = tokio::time::timeout(HELLO_TIMEOUT, self.channel.batches.message()) => batch,
+            batch = tokio::time::timeout(HELLO_TIMEOUT, self.channel.batches.try_next()) => batch,
         };
         let batch = match batch {
             Ok(Ok(Some(batch))) => batch,
@@ -271,7 +279,7 @@ impl ClientStream {
                     Some(completion) => self.handle_completions(completion).await,
                     None => Err(StreamEnd::Disconnected),
                 },
-                batch = self.channel.batches.message(), if self.work.in_flight < MAX_IN_FLIGHT => match batch {
+                batch = self.channel.batches.try_next(), if self.work.in_flight < MAX_IN_FLIGHT => match batch {
                     Ok(Some(batch)) if batch.hello.is_some() => {
                         Err(StreamEnd::Status(Status::invalid_argument("duplicate hello")))
                     }
