@@ -82,6 +82,11 @@ fn hdfs_clients_survive_killed_processes() -> Result<()> {
 }
 
 #[test]
+fn hdfs_is_served_by_namenodes() -> Result<()> {
+    run("hdfs/run.sh in_namenodes", &[])
+}
+
+#[test]
 fn hdfs_accepts_kerberos_and_tokens() -> Result<()> {
     run("hdfs/run.sh kerberos", &[])
 }

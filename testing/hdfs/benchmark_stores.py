@@ -15,6 +15,8 @@ from hadoop import HdfsCluster, real_hdfs
 REPLICAS = 3
 # The digit is the number of synced copies of the metadata log.
 STORES = ["ashlar-1", "hdfs-1", "ashlar-3", "hdfs-3", "hdfs-default"]
+# In "ashlar-N" the namenodes serve RPC and a separate gateway the data. In "gateway-N" that gateway serves both.
+ALL_STORES = [*STORES, "gateway-1", "gateway-3"]
 # The clock of a process's CPU time; see clock_getcpuclockid(3).
 CPU_CLOCK = 2
 
@@ -22,12 +24,16 @@ CPU_CLOCK = 2
 @dataclass
 class HdfsStore:
     name: str
-    url: str
+    find_url: Callable[[], str]
     # Contains the directories `dn*` of the datanodes.
     directory: Path
     # The role of each server, by process id.
     roles: dict[int, str]
     cluster: HdfsCluster | None = None
+
+    @property
+    def url(self) -> str:
+        return self.find_url()
 
     def cpu_seconds(self) -> dict[str, float]:
         """Returns the sum for each role."""
@@ -64,13 +70,15 @@ class HdfsStore:
 
 
 def start_store(stack: ExitStack, name: str, ashlar: str, directory: Path) -> HdfsStore:
-    """Starts one of `STORES`, which stops when the stack ends."""
+    """Starts one of `ALL_STORES`, which stops when the stack ends."""
     system, variant = name.split("-")
-    if system == "ashlar":
-        cluster = stack.enter_context(HdfsCluster(ashlar, directory, nodes=int(variant), gateways=1, datanodes=REPLICAS))
+    if system != "hdfs":
+        # The client has one address, so a redirect after an election would end the run.
+        cluster = HdfsCluster(ashlar, directory, nodes=int(variant), gateways=1, datanodes=REPLICAS, in_namenodes=system == "ashlar", redirects=False)
+        stack.enter_context(cluster)
         cluster.start()
         roles = {process.pid: role_of(server) for server, process in cluster.processes.items()}
-        return HdfsStore(name, f"hdfs://{cluster.address}", directory, roles, cluster)
+        return HdfsStore(name, lambda: f"hdfs://{cluster.rpc_address()}", directory, roles, cluster)
     hdfs = real_hdfs(directory, datanodes=REPLICAS, journalnodes=3 if variant == "3" else 0, sync_on_close=variant != "default")
     client, roles = stack.enter_context(hdfs)
-    return HdfsStore(name, client["fs.defaultFS"], directory, roles)
+    return HdfsStore(name, lambda: client["fs.defaultFS"], directory, roles)

@@ -121,17 +121,38 @@ def real_hdfs(directory: Path, datanodes: int = 1, journalnodes: int = 0, sync_o
 
 
 class HdfsCluster(Cluster):
-    """A cluster with gateways that are peers of each other."""
+    """A cluster with gateways that are peers of each other.
 
-    def __init__(self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False, datanodes: int = 0) -> None:
+    With `in_namenodes`, each namenode runs a further one. Without `redirects` these are not peers, so followers forward their calls."""
+
+    def __init__(
+        self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False, datanodes: int = 0,
+        in_namenodes: bool = False, redirects: bool = True,
+    ) -> None:
         super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else datanodes)
         self.nodes = nodes
-        self.ports = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
-        self.address = f"127.0.0.1:{self.ports['hd1']}"
-        peers = [f"127.0.0.1:{port}" for port in self.ports.values()]
+        separate = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
+        embedded = {f"nn{number + 1}": reserve_ports() for number in range(nodes) if in_namenodes}
+        self.ports = separate | embedded
+        # The gateways that clients are configured with.
+        self.rpc_ports = embedded or separate
+        self.address = f"127.0.0.1:{next(iter(self.rpc_ports.values()))}"
+        peers = [f"127.0.0.1:{port}" for port in (self.ports if redirects else separate).values()]
         for name, port in self.ports.items():
             section = f'listen = "127.0.0.1:{port}"\npeers = {peers}\n{settings}'
-            (root / f"node-{name}.toml").write_text(re.sub(r'listen = ".*:9820"', section, (root / "node-hdfs.toml").read_text()))
+            config = root / f"node-{name}.toml"
+            if name in embedded:
+                config.write_text(f"{config.read_text()}\n[hdfs]\nin_namenode = true\n{section}\n")
+            else:
+                config.write_text(re.sub(r'listen = ".*:9820"', section, (root / "node-hdfs.toml").read_text()))
+
+    def leader(self) -> str:
+        number = wait_until("the cluster has a leader", lambda: self.status().get("leader"))
+        return f"nn{number}"
+
+    def rpc_address(self) -> str:
+        """Returns the address at which the clients of a nameservice end up."""
+        return f"127.0.0.1:{self.ports[self.leader()]}" if "nn2" in self.ports else self.address
 
     def start(self) -> None:
         """Starts the processes that do not run, and waits until each gateway has found the others."""
@@ -151,9 +172,9 @@ class HdfsCluster(Cluster):
     def properties(self) -> dict[str, str]:
         """Returns the configuration of a client, with several gateways as one nameservice."""
         properties = {"fs.defaultFS": f"hdfs://{self.address}", "dfs.replication": str(self.nodes), "test.webhdfs": f"webhdfs://{self.address}"}
-        if len(self.ports) > 1:
-            properties |= {f"dfs.namenode.rpc-address.ashlar.{name}": f"127.0.0.1:{port}" for name, port in self.ports.items()}
-            properties |= {"fs.defaultFS": NAMESERVICE, "dfs.nameservices": "ashlar", "dfs.ha.namenodes.ashlar": ",".join(self.ports)}
+        if len(self.rpc_ports) > 1:
+            properties |= {f"dfs.namenode.rpc-address.ashlar.{name}": f"127.0.0.1:{port}" for name, port in self.rpc_ports.items()}
+            properties |= {"fs.defaultFS": NAMESERVICE, "dfs.nameservices": "ashlar", "dfs.ha.namenodes.ashlar": ",".join(self.rpc_ports)}
             properties["dfs.client.failover.proxy.provider.ashlar"] = "org.apache.hadoop.hdfs.server.namenode.ha.ConfiguredFailoverProxyProvider"
         return properties
 
@@ -166,7 +187,7 @@ class HdfsCluster(Cluster):
                     case ["CONTROL", "restart"]:
                         self.start()
                     case ["CONTROL", "kill", "leader"]:
-                        self.kill(f"nn{self.status()['leader']}")
+                        self.kill(self.leader())
                     case ["CONTROL", "kill", target]:
                         self.kill(next((name for name, port in self.ports.items() if str(port) == target), target))
                     case _:

@@ -14,6 +14,7 @@ from benchmark import benchmark
 from block_tokens import TokenClaims
 from clients import Claims
 from hadoop import TOOLS, Hadoop, HdfsCluster, real_hdfs
+from in_namenodes import NamenodeClaims
 from ports import reserve_ports
 from short_files import ShortFileClaims
 from stores import wait_until
@@ -52,6 +53,12 @@ def faults(ashlar: str, scratch: Path) -> None:
         hadoop = Hadoop(scratch / "hadoop", cluster.properties())
         hadoop.compile("FaultTests")
         cluster.serve_controls(hadoop.command("-XX:TieredStopAtLevel=1", "org.junit.runner.JUnitCore", "FaultTests"))
+
+
+def in_namenodes(ashlar: str, scratch: Path) -> None:
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=3, gateways=1, keys=True, in_namenodes=True) as cluster:
+        cluster.start()
+        claims.run(NamenodeClaims(cluster, scratch).all())
 
 
 def corrupt_files(ashlar: str, scratch: Path) -> None:
@@ -158,5 +165,5 @@ def migrate(hadoop: Hadoop, cluster: HdfsCluster, source: str, target: str) -> N
 
 
 if __name__ == "__main__":
-    SUITES = {suite.__name__: suite for suite in (benchmark, clients, comparison, contract, corrupt_files, faults, hbase, kerberos, mapreduce, reference, spark)}
+    SUITES = {suite.__name__: suite for suite in (benchmark, clients, comparison, contract, corrupt_files, faults, hbase, in_namenodes, kerberos, mapreduce, reference, spark)}
     SUITES[sys.argv[3]](sys.argv[1], Path(sys.argv[2]), *sys.argv[4:])

@@ -105,6 +105,9 @@ impl ConfigFile {
             datanode::DatanodeConfig { cluster, namenodes, credentials, settings }.check()?;
         }
         self.http.check()?;
+        if self.namenode.is_none() && self.hdfs.as_ref().is_some_and(|settings| settings.in_namenode) {
+            return Err("hdfs: in_namenode needs a [namenode] section in the same file".to_owned());
+        }
         self.hdfs
             .as_ref()
             .map_or(Ok(()), hdfs_gateway::HdfsSettings::check)

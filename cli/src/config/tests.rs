@@ -32,6 +32,12 @@ fn unknown_key_error_has_position_and_suggestion() {
 }
 
 #[test]
+fn gateway_in_namenode_needs_a_namenode() {
+    let file = read_text("[hdfs]\nin_namenode = true\n").expect("well-formed");
+    assert!(file.check(Path::new("d/node.toml")).is_err_and(|message| message.contains("[namenode]")));
+}
+
+#[test]
 fn invalid_value_error_has_position() {
     assert_eq!(
         error_of("[client]\nop_timeout = 3\n"),

@@ -1,10 +1,11 @@
-//! `ashlar hdfs`: runs an HDFS gateway. Also sets one up for `quickstart`.
+//! `ashlar hdfs`: runs an HDFS gateway. Also sets one up for `quickstart` and for a namenode.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use hdfs_gateway::{HdfsGateway, HdfsSettings};
+use hdfs_gateway::{EmbeddedGateway, HdfsGateway, HdfsSettings, HdfsStartError};
+use namenode::Namenode;
 
 use super::ServerArgs;
 use crate::base::exit::CliError;
@@ -17,6 +18,10 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("hdfs")?;
     let namenodes = file.required_namenodes(&path)?;
     let Some(settings) = file.hdfs else { return Err(file.wrong_role_error(&path, "hdfs").into()) };
+    if settings.in_namenode {
+        let path = path.display();
+        return Err(CliError::Usage(format!("{path} sets hdfs.in_namenode, so `ashlar namenode` runs this gateway")));
+    }
     let mut stop = ShutdownSignal::listen()?;
     let gateway = stop.run_startup(start(settings, client::Config { namenodes, ..file.client })).await?;
     readiness::announce("hdfs", "gateway", gateway.address())?;
@@ -27,7 +32,21 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
 }
 
 async fn start(settings: HdfsSettings, config: client::Config) -> Result<HdfsGateway, CliError> {
-    HdfsGateway::start(settings, config).await.map_err(|error| CliError::Failed(format!("hdfs gateway: {error}")))
+    HdfsGateway::start(settings, config).await.map_err(start_error)
+}
+
+fn start_error(error: HdfsStartError) -> CliError {
+    CliError::Failed(format!("hdfs gateway: {error}"))
+}
+
+/// Starts the gateway of a namenode, if configured.
+pub(super) async fn embed(
+    settings: Option<HdfsSettings>,
+    server: &Namenode,
+    config: client::Config,
+) -> Result<Option<EmbeddedGateway>, CliError> {
+    let Some(settings) = settings.filter(|settings| settings.in_namenode) else { return Ok(None) };
+    EmbeddedGateway::start(settings, config, server.local()).await.map(Some).map_err(start_error)
 }
 
 /// Returns the directory for `HADOOP_CONF_DIR`.

@@ -4,7 +4,7 @@ use futures::TryFutureExt as _;
 use namenode::{Namenode, NamenodeConfig};
 use prometheus_client::registry::Registry;
 
-use super::{ServerArgs, http};
+use super::{ServerArgs, hdfs, http};
 use crate::base::exit::CliError;
 use crate::base::readiness;
 use crate::base::stop::ShutdownSignal;
@@ -27,8 +27,12 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
             .map_err(failed);
     let server = stop.run_startup(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
-    let web = match http::namenode(&file.http, registry, &server, client).await {
-        Ok(web) => web,
+    let front_ends = async {
+        let web = http::namenode(&file.http, registry, &server, client.clone()).await?;
+        Ok::<_, CliError>((web, hdfs::embed(file.hdfs, &server, client).await?))
+    };
+    let (web, gateway) = match front_ends.await {
+        Ok(front_ends) => front_ends,
         Err(failure) => {
             server.shutdown().await;
             return Err(failure);
@@ -41,6 +45,9 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
             return Err(CliError::Failed(format!("namenode {name}: {failure}")));
         }
         reason = stop.recv() => tracing::info!(reason, "stopping"),
+    }
+    if let Some(gateway) = &gateway {
+        gateway.shutdown().await;
     }
     if let Some(web) = web {
         web.close().await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
-use client::Client;
+use client::{Client, LocalNamenode, Relay};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +32,8 @@ pub enum HdfsStartError {
     Kerberos(String),
     #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: std::io::Error },
+    #[error("cannot start its threads: {0}")]
+    Threads(std::io::Error),
     #[error(transparent)]
     Key(#[from] KeyError),
     #[error(transparent)]
@@ -47,21 +49,38 @@ pub struct HdfsGateway {
     client: Client,
 }
 
-impl HdfsGateway {
-    /// Connects to the cluster and begins to serve. The user of `config` must be allowed to act for the gateway's clients.
-    #[boxed]
-    pub async fn start(settings: HdfsSettings, config: client::Config) -> Result<Self, HdfsStartError> {
+/// A gateway that has its keys and its port, but no connection to the cluster yet.
+pub(crate) struct BoundGateway {
+    settings: HdfsSettings,
+    key: SigningKey,
+    kerberos: Option<Kerberos>,
+    pub(crate) listener: TcpListener,
+    address: SocketAddr,
+}
+
+impl BoundGateway {
+    pub(crate) async fn bind(settings: HdfsSettings) -> Result<Self, HdfsStartError> {
         settings.check().map_err(HdfsStartError::InvalidSettings)?;
         let key = SigningKey::load(&settings.key_file)?;
         let kerberos = settings.kerberos.as_ref().map(Kerberos::load).transpose().map_err(HdfsStartError::Kerberos)?;
         let cannot_listen = |error| HdfsStartError::Listen { address: settings.listen, error };
         let listener = TcpListener::bind(settings.listen).await.map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
+        Ok(Self { settings, key, kerberos, listener, address })
+    }
+
+    pub(crate) async fn serve(
+        self,
+        relay: Relay,
+        host: String,
+        namenode: Option<Arc<dyn LocalNamenode>>,
+    ) -> HdfsGateway {
+        let Self { settings, key, kerberos, listener, address } = self;
         let instance = hex::encode(random::<8>());
-        let host = config.host.clone();
-        let peers = PeerGateways::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint() });
-        let client = Client::connect(config).await?;
-        let relay = client.relay().await?;
+        let member = namenode.as_ref().map(|namenode| namenode.member());
+        let peers =
+            PeerGateways::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint(), member });
+        let client = relay.client().clone();
         let accounts = Accounts::new(client.clone(), settings.superusers.clone());
         let limits = settings.limits();
         let stop = CancellationToken::new();
@@ -69,6 +88,7 @@ impl HdfsGateway {
         let state = Arc::new(GatewayState {
             identity: Authenticator { settings, relay, accounts, key, kerberos },
             peers,
+            namenode,
             classes: client::ClassCache::new(client.admin()),
             metrics: HdfsMetrics::new(),
             streams: Default::default(),
@@ -79,7 +99,18 @@ impl HdfsGateway {
         let serve = move |stream, client| serve(state.clone(), stream, client);
         let accept_task = tokio::spawn(http_listener::accept(listener, limits, metrics, stop.clone(), serve));
         info!(%address, "HDFS gateway started");
-        Ok(Self { address, stop, accept_task, client })
+        HdfsGateway { address, stop, accept_task, client }
+    }
+}
+
+impl HdfsGateway {
+    /// Connects to the cluster and begins to serve. The user of `config` must be allowed to act for the gateway's clients.
+    #[boxed]
+    pub async fn start(settings: HdfsSettings, config: client::Config) -> Result<Self, HdfsStartError> {
+        let bound = BoundGateway::bind(settings).await?;
+        let host = config.host.clone();
+        let relay = Client::connect(config).await?.relay().await?;
+        Ok(bound.serve(relay, host, None).await)
     }
 
     pub fn address(&self) -> SocketAddr {

@@ -8,6 +8,7 @@
 //! 4. Input is bounded in size and time, and malformed input ends only its own connection.
 
 mod data;
+mod embedded;
 pub mod fuzzing;
 mod gateway;
 mod identity;
@@ -19,6 +20,7 @@ mod rpc;
 mod settings;
 mod web;
 
+pub use embedded::EmbeddedGateway;
 pub use gateway::{HdfsGateway, HdfsStartError};
 pub use identity::key::{KeyError, SigningKey};
 pub use settings::{HdfsSettings, KerberosSettings, SimpleRule};

@@ -16,7 +16,7 @@ mod xattr;
 
 use std::sync::Arc;
 
-use client::{CallId, ClassCache, Client, FileReader, Relay};
+use client::{CallId, ClassCache, Client, FileReader, LocalNamenode, Relay};
 use tokio_util::sync::CancellationToken;
 
 use crate::identity::accounts::Accounts;
@@ -36,6 +36,8 @@ pub(crate) use writing::{CREATE, OVERWRITE};
 pub(crate) struct GatewayState {
     pub(crate) identity: Authenticator,
     pub(crate) peers: PeerGateways,
+    /// The namenode that runs this gateway, if one does.
+    pub(crate) namenode: Option<Arc<dyn LocalNamenode>>,
     pub(crate) classes: ClassCache,
     pub(crate) metrics: HdfsMetrics,
     pub(crate) streams: streams::OpenStreams,

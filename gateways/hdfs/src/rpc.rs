@@ -2,15 +2,19 @@
 
 mod handshake;
 mod methods;
+mod standby;
 
+use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use client::CallId;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 use tracing::{debug, info};
 
 use crate::identity::{Endpoints, Login};
@@ -22,6 +26,8 @@ use crate::protocol::reader::{self, FrameReader, FrameWriter};
 
 /// The maximum number of concurrent calls per connection. Further ones wait in the socket.
 const CONCURRENT_CALLS: usize = 64;
+/// The size in bytes up to which finished replies are joined for one write.
+const JOINED_REPLIES: usize = 64 << 10;
 const CLIENT_PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
 /// The number of a reply that ends the connection.
 const NO_CALL: i32 = -1;
@@ -39,7 +45,7 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
         Err(error) => {
             state.metrics.refused_logins.inc();
             info!(client = %endpoints.client, %error, "connection refused");
-            Err(error)
+            Err(standby::fail_over_if_isolated(&state, error))
         }
     };
     if let Err(error) = ended {
@@ -51,6 +57,7 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
     }
 }
 
+/// Runs all calls on the task of the connection. Those that arrive together then share a batch of operations, and a write.
 async fn serve_calls(
     state: &Arc<GatewayState>,
     endpoints: Endpoints,
@@ -58,30 +65,56 @@ async fn serve_calls(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
 ) -> Result<()> {
-    let mut calls = JoinSet::new();
+    let mut calls = FuturesUnordered::new();
+    let mut replies: Vec<u8> = Vec::new();
+    let mut stopped = pin!(state.stop.cancelled());
     let mut is_open = true;
     while is_open || !calls.is_empty() {
         tokio::select! {
-            Some(reply) = calls.join_next() => {
-                let reply: Vec<u8> = reply.map_err(|_| ExceptionClass::Io.with("internal error; see the log of the gateway"))?;
-                writer.send(&reply[..]).await?;
-            }
+            biased;
+            () = &mut stopped, if is_open => is_open = false,
             frame = reader.next(frames::rpc_call), if is_open && calls.len() < CONCURRENT_CALLS => match frame? {
                 Some((header, _)) if header.call == PING => {}
-                Some((header, rest)) => drop(calls.spawn(handle_call(state.clone(), endpoints, login.clone(), header, rest))),
+                Some((header, rest)) => calls.push(handle_call(state, endpoints, login.clone(), header, rest)),
                 // Cancels the calls of a client that is gone. A call that waits out an outage could otherwise undo the
                 // work of its successor.
                 None => return Ok(()),
             },
-            () = state.stop.cancelled(), if is_open => is_open = false,
+            Some(reply) = calls.next() => replies = reply,
             () = tokio::time::sleep(state.settings().idle_timeout), if calls.is_empty() => is_open = false,
+        }
+        while !replies.is_empty() {
+            replies = send_replies(writer, replies, &mut calls).await?;
         }
     }
     Ok(())
 }
 
+/// Sends `replies` and those that are ready. Returns the replies of the calls that have finished during the write.
+async fn send_replies(
+    writer: &mut FrameWriter,
+    mut replies: Vec<u8>,
+    calls: &mut FuturesUnordered<impl Future<Output = Vec<u8>>>,
+) -> Result<Vec<u8>> {
+    while replies.len() < JOINED_REPLIES
+        && let Some(Some(reply)) = calls.next().now_or_never()
+    {
+        replies.extend(reply);
+    }
+    let mut sending = pin!(writer.send(&replies[..]));
+    let mut later = Vec::new();
+    loop {
+        tokio::select! {
+            biased;
+            sent = &mut sending => return sent.map(|()| later),
+            // A call may hold something that other connections need, so a slow client must not suspend it.
+            Some(reply) = calls.next() => later.extend(reply),
+        }
+    }
+}
+
 async fn handle_call(
-    state: Arc<GatewayState>,
+    state: &Arc<GatewayState>,
     endpoints: Endpoints,
     login: Login,
     header: CallHeader,
@@ -101,10 +134,14 @@ async fn handle_call(
         };
         let handler;
         (name, handler) = methods::find(&method).ok_or_else(unknown)?;
+        standby::check_active(state)?;
         let call = Call::new(state.clone(), endpoints, login, call_id(&header)).await?;
         handler(&call, rest).await
     };
-    let result = result.await;
+    let result = match AssertUnwindSafe(result).catch_unwind().await {
+        Ok(result) => result.map_err(|error| standby::fail_over_if_isolated(state, error)),
+        Err(_) => Err(ExceptionClass::Io.with("internal error; see the log of the gateway")),
+    };
     state.metrics.record_call(name, result.as_ref().map_or_else(|error| error.class.simple_name(), |_| "ok"), started);
     match result {
         Ok(body) => frames::rpc_reply(&success(&header), &body),

@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 pub struct HdfsSettings {
     /// Any other address than loopback needs `kerberos` or `simple`.
     pub listen: SocketAddr,
+    /// Whether the namenode of the same file runs this gateway in its own process.
+    pub in_namenode: bool,
     /// The file with the key that signs tokens. All gateways of a cluster need the same key.
     pub key_file: PathBuf,
     /// The other gateways, as `host:port`. The list may include this one.
@@ -107,6 +109,7 @@ impl Default for HdfsSettings {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 9820)),
+            in_namenode: false,
             key_file: PathBuf::from("hdfs.key"),
             peers: Vec::new(),
             write_locations: 3,

@@ -109,7 +109,7 @@ impl Call {
         Ok(BoolResponse { result: self.client().admin().writable(None).await?.is_safe_mode })
     }
 
-    /// Every gateway is active.
+    /// Every gateway that accepts calls is active.
     pub(crate) async fn service_state(&self, _: Empty) -> Result<NumberResponse> {
         Ok(NumberResponse { number: HA_ACTIVE })
     }

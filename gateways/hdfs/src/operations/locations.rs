@@ -47,10 +47,17 @@ fn hosts_of<'a>(extents: &'a [ExtentLocation], range: &Range<u64>) -> Vec<&'a st
 
 /// Pairs each host with its own gateway, or else with another one. Further gateways follow, for failover.
 fn nodes_for(hosts: &[&str], gateways: &[GatewayAddress]) -> Vec<Node> {
-    let mut unused: Vec<_> = gateways.iter().filter(|gateway| !hosts.contains(&gateway.host.as_str())).rev().collect();
+    // Beside separate gateways, those in namenodes serve only for failover.
+    let is_fallback = |gateway: &GatewayAddress| gateway.is_embedded() && !gateways[0].is_embedded();
+    let mut unused: Vec<_> = gateways
+        .iter()
+        .filter(|gateway| is_fallback(gateway) || !hosts.contains(&gateway.host.as_str()))
+        .rev()
+        .collect();
     let mut nodes = Vec::new();
     for host in hosts {
-        let gateway = gateways.iter().find(|gateway| gateway.host == *host).or_else(|| unused.pop());
+        let gateway =
+            gateways.iter().find(|gateway| gateway.host == *host && !is_fallback(gateway)).or_else(|| unused.pop());
         nodes.push(node(gateway.unwrap_or(&gateways[0]), host));
     }
     let is_listed = |gateway: &GatewayAddress, nodes: &[Node]| nodes.iter().any(|node| is_at(node, gateway));
@@ -59,6 +66,7 @@ fn nodes_for(hosts: &[&str], gateways: &[GatewayAddress]) -> Vec<Node> {
             nodes.push(node(gateway, &gateway.host));
         }
     }
+    nodes.sort_by_key(|node| gateways.iter().any(|gateway| is_fallback(gateway) && is_at(node, gateway)));
     nodes
 }
 
@@ -68,7 +76,7 @@ pub(super) fn is_at(node: &Node, gateway: &GatewayAddress) -> bool {
 
 impl Call {
     pub(super) fn gateways(&self) -> Vec<GatewayAddress> {
-        self.state.peers.all(self.endpoints.gateway)
+        self.state.peers.all(self.endpoints.gateway, self.endpoints.client)
     }
 
     /// Describes a block, with a token for the caller.
@@ -114,7 +122,7 @@ impl Call {
         let block = |index: u64, map_limit: usize| {
             let range = index * size..length.min((index + 1) * size);
             let mut nodes = nodes_for(&hosts_of(extents, &range), &gateways);
-            if self.endpoints.is_local() {
+            if self.endpoints.is_local() || gateways[0].address.ip() == self.endpoints.client_ip() {
                 nodes.sort_by_key(|node| !is_at(node, &gateways[0]));
             }
             let length = range.end - range.start;
@@ -179,8 +187,11 @@ mod tests {
 
     #[test]
     fn hosts_prefer_colocated_gateways() {
-        let gateway =
-            |host: &str, last| GatewayAddress { address: ([10, 0, 0, last], 9820).into(), host: host.to_owned() };
+        let gateway = |host: &str, last| GatewayAddress {
+            address: ([10, 0, 0, last], 9820).into(),
+            host: host.to_owned(),
+            member: None,
+        };
         let gateways = [gateway("edge", 1), gateway("b", 2), gateway("c", 3)];
         let pairs = |hosts: &[&str]| -> Vec<String> {
             nodes_for(hosts, &gateways)
@@ -191,5 +202,11 @@ mod tests {
         assert_eq!(pairs(&["a", "b"]), ["a 10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
         assert_eq!(pairs(&["c", "x", "y"]), ["c 10.0.0.3", "x 10.0.0.1", "y 10.0.0.2"]);
         assert_eq!(pairs(&[]), ["edge 10.0.0.1", "b 10.0.0.2", "c 10.0.0.3"]);
+
+        let mixed = [gateway("c", 3), GatewayAddress { member: Some(1), ..gateway("b", 2) }];
+        for hosts in [&["b"][..], &["b", "c"]] {
+            let addresses: Vec<_> = nodes_for(hosts, &mixed).into_iter().map(|node| node.address.ip).collect();
+            assert_eq!(addresses, ["10.0.0.3", "10.0.0.2"], "a namenode comes last");
+        }
     }
 }

@@ -143,7 +143,7 @@ impl Call {
             None => check_unwritten(&request.path, &granted_file)?,
         }
         let mut gateways = self.gateways();
-        let own = gateways[0].clone();
+        let own = self.state.peers.own_at(self.endpoints.gateway);
         gateways.retain(|gateway| !request.excluded.iter().any(|node| is_at(node, gateway)));
         gateways.truncate(self.state.settings().write_locations.min(file.replication.into()));
         // The client has just reached this gateway, whatever failed before.
@@ -278,7 +278,7 @@ impl Call {
             );
             return Err(ExceptionClass::IllegalArgument.with(message));
         }
-        self.check_no_writer_handle(&request.path).await?;
+        self.relay.check_no_writer_handle(&file).await.map_err(|error| error.about(&request.path))?;
         self.client()
             .truncate(file.inode, length, ContentOptions::default())
             .await

@@ -47,6 +47,7 @@ classes! {
     Snapshot = "org.apache.hadoop.hdfs.protocol.SnapshotException",
     SnapshotAccess = "org.apache.hadoop.hdfs.protocol.SnapshotAccessControlException",
     SpaceQuota = "org.apache.hadoop.hdfs.protocol.DSQuotaExceededException",
+    Standby = "org.apache.hadoop.ipc.StandbyException",
     Unsupported = "java.lang.UnsupportedOperationException",
     VersionMismatch = "org.apache.hadoop.ipc.RPC$VersionMismatch",
     XattrNotFound = "org.apache.hadoop.hdfs.protocol.XAttrNotFoundException",
