@@ -24,6 +24,7 @@ mod heartbeat;
 mod identity;
 mod inventory;
 mod local;
+mod memory;
 mod metrics;
 mod namenodes;
 mod node;

@@ -18,6 +18,7 @@ use types::{BlockId, ClusterId, GenStamp, NodeId, StorageId, Term};
 
 use crate::connection::PeerPool;
 use crate::foreground::LatencyCounters;
+use crate::memory::MemoryMonitor;
 use crate::metrics::DatanodeMetrics;
 use crate::namenodes::KnownNamenodes;
 use crate::pace::ByteRateLimiter;
@@ -47,6 +48,7 @@ pub(crate) struct NodeContext {
     /// The configured volumes that could not be opened.
     pub(crate) unavailable: Vec<UnavailableVolume>,
     pub(crate) buffers: Buffers,
+    pub(crate) memory: Arc<MemoryMonitor>,
     pub(crate) peers: PeerPool,
     /// Limits the threads of writers that sync often.
     pub(crate) sync_threads: Arc<Semaphore>,
@@ -194,6 +196,7 @@ impl NodeContext {
             volumes: opened,
             unavailable,
             buffers,
+            memory: Arc::new(MemoryMonitor::for_this_process()),
             peers,
             sync_threads: Arc::new(Semaphore::new(MAX_SYNC_THREADS)),
             pace: ByteRateLimiter::new(),

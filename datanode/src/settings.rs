@@ -49,6 +49,8 @@ pub struct DatanodeSettings {
     pub containers: bool,
     /// Whether large writes bypass the page cache.
     pub direct_writes: bool,
+    /// Whether the first replica of a new block uses the page cache despite `direct_writes`, while memory is plentiful.
+    pub cache_new_blocks: bool,
     /// The maximum number of concurrent connections. At the limit an idle one is closed, or else new ones wait.
     pub max_connections: usize,
     /// The time after which a connection without a request is closed.
@@ -86,6 +88,7 @@ impl Default for DatanodeSettings {
             reserve: ByteSize::gib(1),
             containers: true,
             direct_writes: true,
+            cache_new_blocks: true,
             max_connections: 1024,
             idle_timeout: Duration::from_secs(600),
             threads_per_volume: 4,

@@ -54,7 +54,10 @@ async fn write(
         let progress = SetupProgress::new();
         let local = async {
             let job_volume = Arc::clone(&volume);
-            let begin = move || if is_client { job_volume.begin_for_client(&begin) } else { job_volume.begin(&begin) };
+            let is_cached = node.settings.cache_new_blocks && setup.upstream_hops.is_none();
+            let cache = is_cached.then(|| Arc::clone(&node.memory));
+            let begin =
+                move || if is_client { job_volume.begin_for_client(&begin, cache) } else { job_volume.begin(&begin) };
             let result = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
             progress.mark_local_ready();
             result

@@ -18,6 +18,8 @@ use crate::{direct, write_behind};
 
 /// The bytes after which write-out is started, so that closing waits only for the tail.
 const WRITE_BEHIND: u64 = 8 << 20;
+/// The same for the cached replica, whose sync must not take much longer than those of the directly written ones.
+const CACHED_WRITE_BEHIND: u64 = 1 << 20;
 
 impl Volume {
     /// Enables direct writes of large packets, until the file system refuses one.
@@ -57,6 +59,9 @@ impl Volume {
         if !(is_enabled && extends_file && direct::is_suitable(&run[0].data)) {
             return Ok(0);
         }
+        if writing.cache.as_ref().is_some_and(|memory| memory.is_plentiful()) {
+            return Ok(0);
+        }
         let parts: Vec<_> = run.iter().map(|packet| IoSlice::new(&packet.data)).collect();
         match direct::write(file, &parts, writing.layout.data(offset)) {
             Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
@@ -92,7 +97,9 @@ impl Volume {
             unsynced.update(&packet.data[(writing.written.length - offset) as usize..]);
         }
         writing.written = Extent { length: packet.end(), partial };
-        if level != DurabilityLevel::Memory && packet.end() - writing.writeback_end.min(packet.end()) >= WRITE_BEHIND {
+        let is_cached = writing.cache.is_some() && skipped == 0 && direct::is_suitable(&packet.data);
+        let interval = if is_cached { CACHED_WRITE_BEHIND } else { WRITE_BEHIND };
+        if level != DurabilityLevel::Memory && packet.end() - writing.writeback_end.min(packet.end()) >= interval {
             write_behind::start(file, layout.data(writing.writeback_end), packet.end() - writing.writeback_end);
             writing.writeback_end = packet.end();
         }

@@ -59,6 +59,7 @@ impl Volume {
             name_synced: false,
             intact: false,
             zeros: if marks.digest.is_some() { ZerosAhead::on(None) } else { ZerosAhead::OFF },
+            cache: None,
         })
     }
 

@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
+use std::sync::Arc;
 
 use transfer::{DurabilityLevel, Extent, Flags, Packet, Resume};
 use types::checksum::{CHUNK, word};
@@ -12,6 +13,7 @@ use types::{BlockId, ByteSize, GenStamp};
 use super::StoreError;
 use super::error::io_context;
 use super::volume::Volume;
+use crate::memory::MemoryMonitor;
 use crate::replica::container::MAX_REPLICA;
 use crate::replica::{ReplicaFileState, ReplicaHeader, ReplicaLayout, SyncMarks, final_path, writing_path};
 use crate::store::read::read_checksum;
@@ -29,10 +31,16 @@ pub(crate) struct BeginWrite {
 
 impl Volume {
     /// Does the same as [`Self::begin`] for a client. A new replica of a client must leave the work reserve free.
-    pub(crate) fn begin_for_client(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
+    ///
+    /// With `cache`, the replica is written through the page cache while memory is plentiful.
+    pub(crate) fn begin_for_client(
+        &self,
+        begin: &BeginWrite,
+        cache: Option<Arc<MemoryMonitor>>,
+    ) -> Result<(Extent, AckedExtent), StoreError> {
         self.check_alive()?;
         self.check_space(begin.resume.is_none())?;
-        self.begin_unchecked(begin)
+        self.begin_unchecked(begin, cache)
     }
 
     /// Makes the caller the writer of a block (invariant 1). Returns the existing extent, and the cell in which the
@@ -40,10 +48,14 @@ impl Volume {
     pub(crate) fn begin(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
         self.check_alive()?;
         self.check_space(false)?;
-        self.begin_unchecked(begin)
+        self.begin_unchecked(begin, None)
     }
 
-    fn begin_unchecked(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
+    fn begin_unchecked(
+        &self,
+        begin: &BeginWrite,
+        cache: Option<Arc<MemoryMonitor>>,
+    ) -> Result<(Extent, AckedExtent), StoreError> {
         self.with_block(begin.block, |slot| {
             let final_generations = self.final_generations(begin.block)?;
             let newest = slot.iter().map(|replica| replica.generation).chain(final_generations.iter().copied()).max();
@@ -61,7 +73,7 @@ impl Volume {
                 Some(resumed_replica) => resumed_replica,
             };
             let result = (replica.written, replica.acked.clone());
-            *slot = Some(replica);
+            *slot = Some(IncompleteReplica { cache, ..replica });
             if begin.level == DurabilityLevel::Memory || !self.containers.accepts_records() {
                 self.create_deferred(begin.block, slot)?;
             }
@@ -89,6 +101,7 @@ impl Volume {
             name_synced: false,
             intact: true,
             zeros: ZerosAhead::OFF,
+            cache: None,
         })
     }
 

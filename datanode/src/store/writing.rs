@@ -7,6 +7,7 @@ use nonpoison::Mutex;
 use transfer::{DurabilityLevel, Extent};
 use types::{ByteSize, GenStamp};
 
+use crate::memory::MemoryMonitor;
 use crate::replica::{ReplicaLayout, SyncMarks};
 
 /// A replica that is not complete.
@@ -32,6 +33,8 @@ pub(crate) struct IncompleteReplica {
     /// Whether no bytes can have been lost, because this process received all of them or the replica was complete.
     pub(super) intact: bool,
     pub(super) zeros: ZerosAhead,
+    /// The monitor that decides whether large packets use the page cache. Only the first replica of a block has one.
+    pub(super) cache: Option<Arc<MemoryMonitor>>,
 }
 
 impl IncompleteReplica {

@@ -199,6 +199,7 @@ async fn zombie_writer_is_fenced_by_next_generation() {
                 offset: types::BlockOffset::new(offset),
             }),
             token: resume_token(),
+            upstream_hops: None,
         }))
     };
     connection.send(&setup(2, 5000)).await;

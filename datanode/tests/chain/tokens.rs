@@ -95,7 +95,17 @@ impl BlockOperation {
         };
         let downstream = Vec::new();
         let level = DurabilityLevel::Close;
-        Control::Setup(Setup { block, generation, storage, downstream, level, max_length: MAX, resume, token })
+        Control::Setup(Setup {
+            block,
+            generation,
+            storage,
+            downstream,
+            level,
+            max_length: MAX,
+            resume,
+            token,
+            upstream_hops: None,
+        })
     }
 
     /// Attempts the operation. Returns the error code, or `None` if the datanode accepts it.

@@ -147,6 +147,9 @@ pub struct Setup {
     /// The token that permits writing this generation of the block on this hop and all downstream hops.
     #[n(7)]
     pub token: Token,
+    /// The number of hops before this one. Clients omit it, as do datanodes before 0.4.0.
+    #[n(8)]
+    pub upstream_hops: Option<u8>,
 }
 
 impl Setup {
@@ -161,7 +164,8 @@ impl Setup {
         };
         let downstream = rest.iter().map(restrict).collect();
         let token = self.token.only_for(is_downstream);
-        Some((next, Self { storage: next.storage, downstream, token, ..self.clone() }))
+        let upstream_hops = Some(self.upstream_hops.unwrap_or(0).saturating_add(1));
+        Some((next, Self { storage: next.storage, downstream, token, upstream_hops, ..self.clone() }))
     }
 }
 
@@ -312,7 +316,7 @@ mod tests {
             key: Some([id; 32].into()),
             peer_token: Some(token(peers)),
         };
-        let setup = |id, downstream, nodes: &[u64]| Setup {
+        let setup = |id: u8, downstream, nodes: &[u64]| Setup {
             block: subject.block,
             generation: subject.generation,
             storage: storage(id),
@@ -321,6 +325,7 @@ mod tests {
             max_length: ByteSize::new(1),
             resume: None,
             token: token(nodes),
+            upstream_hops: (id > 1).then(|| id - 1),
         };
         let first = setup(1, vec![hop(2, &[1, 3]), hop(3, &[1, 2])], &[1, 2, 3]);
         let (next, second) = first.for_next().expect("a next hop");

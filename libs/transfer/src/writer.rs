@@ -338,6 +338,7 @@ impl WriteMachine {
             max_length: self.options.max_length,
             resume,
             token: self.token.clone(),
+            upstream_hops: None,
         }))));
         out.extend(self.unacked.iter().take(self.early_packets()).map(UnackedPacket::send));
     }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::*;
 use crate::direct::{ALIGNMENT, MIN_LENGTH, is_suitable};
+use crate::memory::MemoryMonitor;
 
 /// Returns the packet for a range of the content, with its data at a page boundary.
 fn aligned(from: usize, to: usize, flags: Flags) -> Packet {
@@ -43,6 +44,28 @@ fn write_and_verify(volume: &Volume) {
 #[test]
 fn direct_and_buffered_packets_alternate() {
     write_and_verify(&VolumeFixture::new().volume);
+}
+
+/// Returns whether a client's large packet attempts a direct write, which ramfs refuses.
+fn attempts_direct_write(cache: Option<MemoryMonitor>) -> Option<bool> {
+    let disk = SmallDisk::mount_as("ramfs", "4m")?;
+    crate::format(disk.0.path(), CLUSTER).expect("formats");
+    let volume = open(disk.0.path(), ByteSize::ZERO);
+    volume.allow_direct_writes();
+    let generation = GenStamp::FIRST;
+    let begin = BeginWrite { block: block(), generation, level: DurabilityLevel::Close, max_length: MAX, resume: None };
+    volume.begin_for_client(&begin, cache.map(Into::into)).expect("begins");
+    volume.append(block(), generation, &[aligned(0, MIN_LENGTH, Flags::FINISH)]).expect("stores");
+    volume.verify(block(), generation, ByteSize::new(MIN_LENGTH as u64)).expect("verifies");
+    Some(!volume.direct_allowed.load(Ordering::Relaxed))
+}
+
+#[test]
+fn first_replica_is_cached_only_while_memory_is_plentiful() {
+    let Some(later_replica_is_direct) = attempts_direct_write(None) else { return };
+    assert!(later_replica_is_direct);
+    assert_eq!(attempts_direct_write(Some(MemoryMonitor::fixed(true))), Some(false));
+    assert_eq!(attempts_direct_write(Some(MemoryMonitor::fixed(false))), Some(true));
 }
 
 #[test]

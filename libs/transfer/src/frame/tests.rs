@@ -55,6 +55,7 @@ fn controls() -> Vec<Control> {
             max_length: ByteSize::mib(128),
             resume: Some(Resume { from_generation: GenStamp::new(3), offset: BlockOffset::new(100) }),
             token: Token::from_bytes(b"token"),
+            upstream_hops: None,
         }),
         Control::Ready,
         Control::Failed(Failed::new(storage(1), Code::NoSpace, "full")),
@@ -107,6 +108,14 @@ fn hop_encoding_with_key_and_token_is_stable() {
     let bytes = minicbor::to_vec(&with_token).expect("encodes");
     assert_eq!(hex(&bytes), format!("85025002020202020202020202020202020202820082447f00000119268a{key}45746f6b656e"));
     assert_eq!(minicbor::decode::<Hop>(&bytes).expect("a hop"), with_token);
+}
+
+#[test]
+fn upstream_hops_follow_the_fields_of_earlier_versions() {
+    let Control::Setup(setup) = controls().remove(2) else { panic!("the third message is a setup") };
+    let earlier = minicbor::to_vec(&setup).expect("encodes");
+    let forwarded = minicbor::to_vec(Setup { upstream_hops: Some(2), ..setup }).expect("encodes");
+    assert_eq!(hex(&forwarded), format!("89{}02", hex(&earlier[1..])));
 }
 
 const GOLDEN_CONTROLS: [&str; 11] = [

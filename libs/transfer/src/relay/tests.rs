@@ -28,6 +28,7 @@ fn relay(has_downstream: bool, start: Extent) -> RelayMachine {
         max_length: ByteSize::new(5 * CHUNK as u64),
         resume: None,
         token: Token::default(),
+        upstream_hops: None,
     };
     RelayMachine::new(&setup, start)
 }

@@ -47,6 +47,7 @@ fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> WriterOutput {
         max_length: ByteSize::mib(1),
         resume,
         token: token(generation),
+        upstream_hops: None,
     })))
 }
 
