@@ -7,12 +7,13 @@ use std::fs::File;
 use std::io::{IoSlice, Write as _};
 use std::mem::MaybeUninit;
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use client::{Client, Config};
+use client::{Client, Config, FileReader};
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
@@ -29,7 +30,7 @@ use cluster::{
     MockAction, MockDataConnection, MockDatanode, MockNamenode, config, content, done, file, location, path, storage,
 };
 
-const LENGTH: usize = 3_000_000;
+const LENGTH: usize = 5_000_000;
 const PIECE: usize = 1 << 20;
 const TOKEN: &[u8] = b"to read";
 
@@ -145,7 +146,7 @@ struct LocalReadFixture {
     local_opens: Arc<AtomicUsize>,
     network_reads: Arc<AtomicUsize>,
     _datanode: MockDatanode,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl LocalReadFixture {
@@ -206,16 +207,15 @@ impl LocalReadFixture {
         })
         .await;
         let client = Client::connect(configure(config(&[&namenode.address]))).await.expect("the client connects");
-        Self { client, namenode, local_opens, network_reads, _datanode: datanode, _directory: directory }
+        Self { client, namenode, local_opens, network_reads, _datanode: datanode, directory }
     }
 
     async fn read_all(&self) -> Result<Vec<u8>, client::Error> {
-        let mut reader = self.client.open(&path("/file")).await?;
-        let mut data = Vec::new();
-        while let Some(chunk) = reader.next_chunk().await? {
-            data.extend_from_slice(&chunk);
-        }
-        Ok(data)
+        read_to_end(&mut self.client.open(&path("/file")).await?).await
+    }
+
+    async fn open_on_demand(&self) -> FileReader {
+        self.client.open(&path("/file")).await.expect("open succeeds").with_local_reads_on_demand()
     }
 
     fn counts(&self) -> (usize, usize) {
@@ -225,6 +225,14 @@ impl LocalReadFixture {
     fn report_count(&self) -> usize {
         self.namenode.received().iter().filter(|received| matches!(received.op, Op::ReportBadReplica(_))).count()
     }
+}
+
+async fn read_to_end(reader: &mut FileReader) -> Result<Vec<u8>, client::Error> {
+    let mut data = Vec::new();
+    while let Some(chunk) = reader.next_chunk().await? {
+        data.extend_from_slice(&chunk);
+    }
+    Ok(data)
 }
 
 /// Parses a UUID into its bytes.
@@ -299,4 +307,44 @@ async fn local_reads_can_be_disabled() {
         LocalReadFixture::start(&content, LocalReadFault::None, |config| Config { local_reads: false, ..config }).await;
     assert!(cluster.read_all().await.expect("read succeeds") == content);
     assert_eq!(cluster.counts().0, 0);
+}
+
+#[tokio::test]
+async fn on_demand_read_returns_cold_ranges() {
+    let content = content(LENGTH);
+    let cluster = LocalReadFixture::start(&content, LocalReadFault::None, unchanged).await;
+    let replica = File::open(cluster.directory.path().join("replica")).expect("open succeeds");
+    replica.sync_all().expect("sync succeeds");
+    let mut reader = cluster.open_on_demand().await;
+    for (range, evicted_from) in [(0..LENGTH, 0), (4095..4097, 0), (1_234_567..LENGTH - 1, 2 << 20)] {
+        rustix::fs::fadvise(&replica, evicted_from, None, rustix::fs::Advice::DontNeed).expect("evicts");
+        reader.limit(range.end as u64);
+        reader.seek(range.start as u64);
+        assert!(read_to_end(&mut reader).await.expect("read succeeds") == content[range]);
+    }
+    assert_eq!(cluster.counts(), (1, 0));
+}
+
+/// A reader with parts would have read the damaged bytes while they were still intact.
+#[tokio::test]
+async fn on_demand_read_detects_damage_in_its_next_piece() {
+    let content = content(LENGTH);
+    let cluster = LocalReadFixture::start(&content, LocalReadFault::None, unchanged).await;
+    let mut reader = cluster.open_on_demand().await;
+    reader.limit(PIECE as u64);
+    let first = reader.next_chunk().await.expect("read succeeds").expect("a chunk");
+    let replica = File::options().write(true).open(cluster.directory.path().join("replica")).expect("open succeeds");
+    replica.write_all_at(b"damage", 900_000).expect("write succeeds");
+    assert!(read_to_end(&mut reader).await.expect("read succeeds") == content[first.len()..PIECE]);
+    assert_eq!(cluster.report_count(), 1);
+}
+
+#[tokio::test]
+async fn on_demand_read_falls_back_to_network() {
+    let content = content(LENGTH);
+    for fault in [LocalReadFault::AnotherMachine, LocalReadFault::NoSocket, LocalReadFault::Truncated] {
+        let cluster = LocalReadFixture::start(&content, fault, unchanged).await;
+        assert!(read_to_end(&mut cluster.open_on_demand().await).await.expect("read succeeds") == content, "{fault:?}");
+        assert_eq!(cluster.report_count(), 0, "{fault:?}");
+    }
 }

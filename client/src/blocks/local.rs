@@ -13,7 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use rustix::fs::{Mode, OFlags};
+use nonpoison::Mutex;
+use rustix::fs::{Advice, Mode, OFlags};
 use rustix::io::ReadWriteFlags;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 use tokio::io::{AsyncWriteExt, Interest};
@@ -28,6 +29,9 @@ use types::{BlockId, ClusterId};
 const MAX_SHORT_READ: u64 = 64 << 10;
 /// The number of bytes that are read and verified at a time, chosen to fit in the CPU cache.
 pub(crate) const LOCAL_PIECE_BYTES: usize = 512 << 10;
+/// The number of bytes whose checksums are read together. A jump to the checksums before each piece would keep the kernel
+/// from detecting a sequential read.
+const CHECKSUM_BATCH_BYTES: u64 = 4 << 20;
 /// The maximum length of a reply on the local socket.
 const MAX_REPLY_BYTES: usize = 4 << 10;
 
@@ -58,6 +62,8 @@ pub(crate) struct LocalReplica {
     layout: OpenedLocal,
     /// The flags for a read that does not wait for the disk.
     flags: ReadWriteFlags,
+    /// The last batch of checksums, with its offset in the file.
+    checksum_batch: Mutex<(u64, Bytes)>,
 }
 
 /// Requests the file descriptor of a replica from its datanode.
@@ -103,7 +109,13 @@ async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalRepli
                 // Only in-memory files, such as the copy of a container record, support seals. They reject `NOWAIT`.
                 let is_in_memory = rustix::fs::fcntl_get_seals(&descriptor).is_ok();
                 let flags = if is_in_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
-                return Ok(LocalReplica { file: descriptor.into(), block, layout, flags });
+                return Ok(LocalReplica {
+                    file: descriptor.into(),
+                    block,
+                    layout,
+                    flags,
+                    checksum_batch: Mutex::default(),
+                });
             }
             Ok(Some(_)) => return Err(LocalError::Protocol("unexpected reply")),
             Ok(None) if buffer.len() > MAX_REPLY_BYTES => return Err(LocalError::Protocol("the reply is too long")),
@@ -137,6 +149,11 @@ async fn receive(stream: &UnixStream, buffer: &mut BytesMut, descriptor: &mut Op
 }
 
 impl LocalReplica {
+    /// Doubles the kernel's read-ahead. This is only advice, so errors are ignored.
+    pub(crate) fn advise_sequential(&self) {
+        let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::Sequential);
+    }
+
     /// Reads and verifies a range of the block. Fails if the range extends beyond the replica.
     pub(crate) async fn read(
         self: &Arc<Self>,
@@ -156,16 +173,19 @@ impl LocalReplica {
         }
         let (start, end) = self.chunk_bounds(offset, length);
         let mut buffer = buffers.take_filled((end - start) as usize);
-        let mut checksums = vec![0; 4 * chunks_in(end - start) as usize];
         // Reading from the page cache is faster than waking another thread.
-        let is_cached = self.fill_from_cache(&mut checksums, self.checksum_offset(start))?
-            && self.fill_from_cache(buffer.as_mut(), self.layout.data + start)?;
+        let checksums = self.checksums(start, end, false)?;
+        let cached_length =
+            if checksums.is_some() { self.read_from_cache(buffer.as_mut(), self.layout.data + start)? } else { 0 };
+        let is_cached = checksums.is_some() && cached_length == buffer.len();
         let replica = Arc::clone(self);
         let finish = move || {
-            if !is_cached {
-                replica.file.read_exact_at(&mut checksums, replica.checksum_offset(start)).map_err(LocalError::Read)?;
-                replica.file.read_exact_at(buffer.as_mut(), replica.layout.data + start).map_err(LocalError::Read)?;
-            }
+            let checksums = match checksums {
+                Some(checksums) => checksums,
+                None => replica.checksums(start, end, true)?.expect("a blocking read has a result"),
+            };
+            let position = replica.layout.data + start + cached_length as u64;
+            replica.file.read_exact_at(&mut buffer.as_mut()[cached_length..], position).map_err(LocalError::Read)?;
             checksum::verify(replica.block, start / CHUNK as u64, buffer.as_ref(), &checksums)
                 .map_err(LocalError::Corrupt)?;
             Ok(buffer.freeze().slice((offset - start) as usize..(offset - start + length) as usize))
@@ -179,6 +199,29 @@ impl LocalReplica {
             Err(error) if error.is_cancelled() => std::future::pending().await,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
+    }
+
+    /// Returns the checksums of whole chunks, or `None` if they are not cached and `may_block` is not set.
+    fn checksums(&self, start: u64, end: u64, may_block: bool) -> Result<Option<Bytes>, LocalError> {
+        let position = self.checksum_offset(start);
+        let length = 4 * chunks_in(end - start) as usize;
+        let (batch_position, batch) = self.checksum_batch.lock().clone();
+        if let Some(skipped) = position.checked_sub(batch_position)
+            && skipped + length as u64 <= batch.len() as u64
+        {
+            return Ok(Some(batch.slice(skipped as usize..skipped as usize + length)));
+        }
+        let batch_bytes = if end - start > MAX_SHORT_READ { CHECKSUM_BATCH_BYTES } else { 0 };
+        let batch_end = (start + batch_bytes).clamp(end, self.layout.length.get());
+        let mut batch = vec![0; 4 * chunks_in(batch_end - start) as usize];
+        if may_block {
+            self.file.read_exact_at(&mut batch, position).map_err(LocalError::Read)?;
+        } else if !self.fill_from_cache(&mut batch, position)? {
+            return Ok(None);
+        }
+        let batch = Bytes::from(batch);
+        *self.checksum_batch.lock() = (position, batch.clone());
+        Ok(Some(batch.slice(..length)))
     }
 
     /// Reads and verifies a short range from the page cache. Returns `None` if it would have to wait for the disk.
@@ -198,12 +241,16 @@ impl LocalReplica {
 
     /// Fills a buffer from the page cache. Returns `false` if some of the bytes are not cached.
     fn fill_from_cache(&self, buffer: &mut [u8], offset: u64) -> Result<bool, LocalError> {
-        let length = buffer.len();
+        Ok(self.read_from_cache(buffer, offset)? == buffer.len())
+    }
+
+    /// Reads the cached prefix of a range, and returns its length.
+    fn read_from_cache(&self, buffer: &mut [u8], offset: u64) -> Result<usize, LocalError> {
         let result = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, self.flags);
         match result {
-            Ok(count) => Ok(count == length),
+            Ok(count) => Ok(count),
             // Some file systems do not support non-blocking reads.
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::INTR) => Ok(false),
+            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::INTR) => Ok(0),
             Err(errno) => Err(LocalError::Read(errno.into())),
         }
     }

@@ -7,6 +7,7 @@ mod flushed;
 mod gather;
 mod local;
 mod map;
+mod on_demand;
 mod race;
 mod range;
 mod read_ahead;
@@ -44,6 +45,7 @@ pub struct FileReader {
     buffered: Bytes,
     /// The read-ahead, which continues after `buffered`.
     ahead: Option<ReadAheadStream>,
+    is_on_demand: bool,
 }
 
 impl FileReader {
@@ -78,13 +80,22 @@ impl FileReader {
         attributes: Attributes,
         opened: v1::Opened,
     ) -> Result<Self, Fault> {
-        ReaderFileState::object(client, subject, attributes, opened).map(Self::new)
+        ReaderFileState::object(client, subject, attributes, opened)
+            .map(|file| Self::new(file).with_local_reads_on_demand())
     }
 
     fn new(file: impl Into<Arc<ReaderFileState>>) -> Self {
         let file = file.into();
         let end = file.length();
-        Self { file, position: 0, end, buffered: Bytes::new(), ahead: None }
+        Self { file, position: 0, end, buffered: Bytes::new(), ahead: None, is_on_demand: false }
+    }
+
+    /// Makes sequential reads of replicas on this machine run on the caller's task, with only the kernel's read-ahead.
+    ///
+    /// That takes less CPU time and memory, but one reader uses only one core. It suits a server that sends the bytes to a socket.
+    #[must_use]
+    pub fn with_local_reads_on_demand(self) -> Self {
+        Self { is_on_demand: true, ..self }
     }
 
     /// Ends sequential reads, and their read-ahead, at the offset `end` or at the end of the file.
@@ -252,8 +263,9 @@ impl FileReader {
             self.buffered = content.slice(self.position as usize..self.end as usize);
             return Ok(true);
         }
-        let ahead =
-            self.ahead.get_or_insert_with(|| ReadAheadStream::new(Arc::clone(&self.file), self.position, self.end));
+        let ahead = self.ahead.get_or_insert_with(|| {
+            ReadAheadStream::new(Arc::clone(&self.file), self.position, self.end, self.is_on_demand)
+        });
         let next = ahead.next().await;
         let next = next.and_then(|bytes| bytes.ok_or_else(|| Fault::Broken("read-ahead ended early".to_owned())));
         match next {

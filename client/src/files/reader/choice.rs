@@ -1,7 +1,23 @@
 //! Orders the replicas of a block for a read.
 
+use std::time::Duration;
+
 use crate::blocks::datanode::DatanodeEstimate;
 use crate::model::wire::ReplicaSource;
+
+/// The age of a file up to which the first replicas of its blocks are probably in the page cache.
+const CACHED_AGE: Duration = Duration::from_secs(600);
+/// The latency that a cached replica may have without losing reads to an idle or unmeasured datanode.
+const CACHED_ALLOWANCE: Duration = Duration::from_millis(20);
+/// The factor by which a read from the page cache is assumed to be faster than one from a disk.
+const CACHED_SPEEDUP: u32 = 4;
+
+/// Lowers the expected latency of the first replica if its file is new. An overloaded datanode still loses reads.
+pub(super) fn favor_cached(estimates: &mut [DatanodeEstimate], file_age: Duration) {
+    if let Some(first) = estimates.first_mut().filter(|first| file_age < CACHED_AGE && !first.late) {
+        first.wait = first.wait.saturating_sub(CACHED_ALLOWANCE) / CACHED_SPEEDUP;
+    }
+}
 
 /// The sort key of a replica; lower is better. It compares recent health, then distance, then latency. Ties keep the
 /// namenode's order.
@@ -48,7 +64,6 @@ pub(super) fn order(replicas: &[(&ReplicaSource, DatanodeEstimate)]) -> Vec<usiz
 #[cfg(test)]
 mod tests {
     use std::net::{Ipv4Addr, SocketAddr};
-    use std::time::Duration;
 
     use transfer::Hop;
     use types::{NodeId, StorageId};
@@ -108,6 +123,23 @@ mod tests {
         assert_eq!(order_with(replica(SAME_HOST, true), healthy_node), [2, 0, 1]);
         assert_eq!(order_with(replica(SAME_HOST, false), failed_node), [2, 0, 1]);
         assert_eq!(order_with(replica(SAME_HOST, false), late_node), [2, 0, 1]);
+    }
+
+    #[test]
+    fn first_replica_of_a_new_file_is_preferred_unless_overloaded() {
+        let source = replica(REMOTE, false);
+        for (age, late, latencies_ms, expected) in [
+            (Duration::ZERO, false, [10, 0], 0),
+            (Duration::ZERO, false, [100, 30], 0),
+            (Duration::ZERO, false, [100, 5], 1),
+            (Duration::ZERO, true, [10, 0], 1),
+            (CACHED_AGE, false, [10, 0], 1),
+        ] {
+            let mut estimates =
+                latencies_ms.map(Duration::from_millis).map(|wait| DatanodeEstimate { suspect: false, late, wait });
+            favor_cached(&mut estimates, age);
+            assert_eq!(order(&estimates.map(|node| (&source, node)))[0], expected, "{age:?}, {late}, {latencies_ms:?}");
+        }
     }
 
     #[test]

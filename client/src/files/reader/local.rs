@@ -79,8 +79,22 @@ impl LocalReplicas {
         Ok(file)
     }
 
+    /// Returns the first replica that can be read from its file.
+    pub(super) fn choose<'a>(
+        &self,
+        client: &Client,
+        block: BlockId,
+        replicas: &'a [ReplicaSource],
+    ) -> Option<&'a ReplicaSource> {
+        let is_healthy =
+            |replica: &ReplicaSource| !replica.silent && !client.0.datanodes.is_suspect(replica.hop.address);
+        replicas
+            .iter()
+            .find(|replica| client.0.config.local_reads && is_healthy(replica) && self.may_open(block, replica))
+    }
+
     /// Returns whether a replica is local and has not failed recently.
-    pub(super) fn may_open(&self, block: BlockId, replica: &ReplicaSource) -> bool {
+    fn may_open(&self, block: BlockId, replica: &ReplicaSource) -> bool {
         let storage = replica.hop.storage;
         let state = self.state();
         let has_recent_failure = |block| {

@@ -1,7 +1,7 @@
 //! Reads a range of a file in order, failing over between replicas.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -181,14 +181,7 @@ impl RangeReader {
             range.length = range.length.min(end - offset);
             candidates.push(replica);
         }
-        let pool = &self.file.client.0.datanodes;
-        let may_open = |replica: &&ReplicaSource| {
-            let is_healthy = !replica.silent && !pool.is_suspect(replica.hop.address);
-            is_healthy && self.file.local_replicas.may_open(block.block, replica)
-        };
-        if self.file.client.0.config.local_reads
-            && let Some(replica) = candidates.iter().find(may_open)
-        {
+        if let Some(replica) = self.file.local_replicas.choose(&self.file.client, block.block, &candidates) {
             match self.file.local_replicas.open(&self.file.client, &block, replica).await {
                 Ok(file) => {
                     let read = LocalBlockRead::new(file, Arc::clone(&block), replica.clone(), range);
@@ -249,7 +242,11 @@ impl RangeReader {
         let timeout = self.file.client.0.config.read_timeout;
         let class = ReadSizeClass::from_length(range.length);
         let addresses: Vec<_> = replicas.iter().map(|replica| replica.hop.address).collect();
-        let (estimates, hedge_delay) = pool.estimate(&addresses, class);
+        let (mut estimates, hedge_delay) = pool.estimate(&addresses, class);
+        if class == ReadSizeClass::Long {
+            let file_age = SystemTime::from(self.file.attributes.ctime).elapsed().unwrap_or_default();
+            choice::favor_cached(&mut estimates, file_age);
+        }
         let order = choice::order(&replicas.iter().zip(estimates).collect::<Vec<_>>());
 
         type Attempt = BoxFuture<'static, (usize, Result<(BlockRead, Bytes), ReplicaError>)>;

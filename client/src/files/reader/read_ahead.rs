@@ -14,7 +14,9 @@ use tokio_util::task::AbortOnDropHandle;
 use transfer::frame::MAX_DATA;
 
 use super::blocks::ReaderFileState;
+use super::on_demand::OnDemandRead;
 use super::range::RangeReader;
+use crate::blocks::local::LOCAL_PIECE_BYTES;
 use crate::blocks::memory::MemoryShare;
 use crate::boxed;
 use crate::model::error::Fault;
@@ -83,6 +85,8 @@ pub(super) struct ReadAheadStream {
     file: Arc<ReaderFileState>,
     memory: MemoryShare,
     plan: ReadAheadPlan,
+    /// The read that precedes the first part, for as long as the replicas are local.
+    on_demand: Option<OnDemandRead>,
     /// The requested parts, in file order.
     parts: VecDeque<ReadAheadPart>,
 }
@@ -95,10 +99,10 @@ struct ReadAheadPart {
 }
 
 impl ReadAheadStream {
-    pub(super) fn new(file: Arc<ReaderFileState>, position: u64, end: u64) -> Self {
+    pub(super) fn new(file: Arc<ReaderFileState>, position: u64, end: u64, is_on_demand: bool) -> Self {
         let memory = file.client.0.read_memory.join();
         let plan = ReadAheadPlan::new(position, end, file.client.0.config.read_ahead.get());
-        Self { file, memory, plan, parts: VecDeque::new() }
+        Self { file, memory, plan, on_demand: is_on_demand.then(OnDemandRead::default), parts: VecDeque::new() }
     }
 
     /// Returns the next bytes, or `None` at the end. It must not be called again after an error.
@@ -106,6 +110,16 @@ impl ReadAheadStream {
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         // The other half is for the chunk that the application still holds.
         self.plan.set_max_window(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64 / 2));
+        if let Some(read) = &mut self.on_demand
+            && self.plan.next < self.plan.end
+        {
+            let max_length = LOCAL_PIECE_BYTES.min(self.plan.max_window as usize);
+            if let Some(chunk) = read.next(&self.file, self.plan.next..self.plan.end, max_length).await? {
+                self.plan.next += chunk.len() as u64;
+                return Ok(Some(chunk));
+            }
+            self.on_demand = None;
+        }
         loop {
             while let Some((from, to)) = self.plan.next() {
                 self.parts.push_back(ReadAheadPart::start(Arc::clone(&self.file), from, to));

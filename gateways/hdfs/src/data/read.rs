@@ -80,7 +80,7 @@ impl DataConnection<'_> {
                 relay.open_flushed(target, claims.start.saturating_add(claims.length)).await?
             }
         };
-        Ok(OpenBlock { file, header, claims, opened_at: Instant::now() })
+        Ok(OpenBlock { file: file.with_local_reads_on_demand(), header, claims, opened_at: Instant::now() })
     }
 
     /// Returns whether the client has read everything and keeps the connection.
