@@ -110,7 +110,7 @@ pub(crate) struct FileTable {
     pub(crate) holds: Arc<HoldRegistry>,
     pub(crate) accesses: Arc<AccessTimeBuffer>,
     pub(crate) locks: Arc<LockManager>,
-    pub(crate) admission: WriteAdmission,
+    pub(crate) admission: Arc<WriteAdmission>,
     /// The ledger of writers; `None` without a keeper.
     pub(crate) writers: Option<Arc<WriterLedger>>,
 }
