@@ -101,6 +101,8 @@ pub(super) struct WatchedDirectory {
     /// The ticket of the last complete listing, and the time since which the kernel has had the attributes of all its
     /// entries.
     pub(super) listing: Option<(CacheTicket, Instant)>,
+    /// Whether the attributes that were granted the long lifetime show no access ACL; `false` after an invalidation.
+    pub(super) has_no_access_acl: bool,
 }
 
 impl WatchedDirectory {
@@ -115,6 +117,7 @@ impl WatchedDirectory {
             refused_at: None,
             names: HashMap::new(),
             listing: None,
+            has_no_access_acl: false,
         }
     }
 
@@ -335,6 +338,9 @@ impl CacheState {
         if let Some(node) = self.nodes.get_mut(&attributes.inode) {
             node.cached_attributes = Some(CachedAttributes { cached_at, has_no_xattrs });
         }
+        if let Some(watch) = self.directories.get_mut(&attributes.inode) {
+            watch.has_no_access_acl = !attributes.access_acl && self.last_xattr_change <= ticket.0;
+        }
     }
 
     /// Returns whether an inode is known to have neither extended attributes nor access control lists.
@@ -356,6 +362,9 @@ impl CacheState {
     /// Marks the attributes of an inode as no longer cached.
     fn clear_attributes(&mut self, inode: InodeId) {
         self.no_xattr_cache.forget(inode);
+        if let Some(watch) = self.directories.get_mut(&inode) {
+            watch.has_no_access_acl = false;
+        }
         if let Some(node) = self.nodes.get_mut(&inode) {
             node.cached_attributes = None;
         }
@@ -537,6 +546,7 @@ impl CacheState {
         let directories: Vec<InodeId> = self.directories.keys().copied().collect();
         for directory in directories {
             invalidations.attributes.push(directory);
+            self.clear_attributes(directory);
             invalidations.append(self.remove_names(directory));
         }
         invalidations

@@ -244,6 +244,12 @@ impl Coherence {
         state.has_no_xattrs(inode) || state.no_xattr_cache.contains(inode, Instant::now(), self.short_ttl)
     }
 
+    /// Returns whether a directory is watched and known to have no access ACL. Unlike [`Self::has_no_xattrs`], this
+    /// needs no tracked name, which the mounted directory lacks.
+    pub(crate) fn has_no_access_acl(&self, directory: InodeId) -> bool {
+        self.lock().directories.get(&directory).is_some_and(|watch| watch.has_no_access_acl)
+    }
+
     /// Records that the kernel has received a complete listing.
     pub(crate) fn record_listing(&self, directory: InodeId, listing: CompleteListing) {
         let CompleteListing { ticket, since, entries } = listing;

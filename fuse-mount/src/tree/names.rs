@@ -232,10 +232,22 @@ impl MountedTree {
         Some(file)
     }
 
+    /// Returns the attributes of the mounted directory, or the last known ones if no namenode responds in time.
+    async fn root_attributes(&self, user: &User) -> Result<Attributes, FuseError> {
+        let client = self.client_for(user);
+        let mut is_current = false;
+        let query = async { Ok(client.lstat(self.ids.root).await.inspect(|_| is_current = true)?) };
+        let result = self.root.refresh(query).await;
+        if !is_current {
+            // Old attributes must not be cached as proof that there is no ACL.
+            self.files.coherence.mark_xattrs_changing(self.ids.root);
+        }
+        result
+    }
+
     pub(crate) async fn attributes(&self, user: &User, inode: INodeNo) -> Result<Attributes, FuseError> {
         if inode == INodeNo::ROOT {
-            let client = self.client_for(user);
-            return self.root.refresh(async { Ok(client.lstat(self.ids.root).await?) }).await;
+            return self.root_attributes(user).await;
         }
         let inode = self.ids.to_inode(inode);
         if let Some(attributes) = self.removed.with_directory(inode, |directory| directory.attributes.clone()) {

@@ -7,6 +7,7 @@ use types::Code;
 use crate::model::errno::FuseError;
 use crate::tree::names::MountedTree;
 
+const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
 const CAPABILITY: &[u8] = b"security.capability";
 const LABEL: &[u8] = b"security.selinux";
 const CREATE_AND_REPLACE: i32 = libc::XATTR_CREATE | libc::XATTR_REPLACE;
@@ -34,6 +35,10 @@ fn missing_errno(name: &[u8]) -> Errno {
 impl MountedTree {
     /// Returns the error for an attribute that is known to be missing, without a request or a permission check.
     pub(crate) fn missing_xattr(&self, inode: INodeNo, name: &[u8]) -> Option<Errno> {
+        // The kernel may not cache the ACL of the root, and then requests it for every path of a user other than its owner.
+        if inode == INodeNo::ROOT && name == ACCESS_ACL && self.files.coherence.has_no_access_acl(self.ids.root) {
+            return Some(Errno::ENODATA);
+        }
         let is_missing = is_supported(name) && self.files.coherence.has_no_xattrs(self.ids.to_inode(inode));
         (is_missing && check_name(name).is_ok()).then(|| missing_errno(name))
     }
