@@ -9,7 +9,8 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount, until};
 
-use crate::requests::{count_requests, requests};
+use crate::requests::{count_requests, requests, total_requests};
+use crate::shared::{ANN, BOB, run_as};
 
 /// Changes of the file `$1`, which has neighbours in its directory.
 const CHANGES: [&str; 14] = [
@@ -78,8 +79,11 @@ fn apply(change: &str, path: &Path) -> Result<()> {
 
 /// Starts a cluster whose files no running mount has seen.
 async fn old_tree(fill: impl FnOnce(&Path) -> Result<()>) -> Result<TestCluster> {
-    let cluster =
-        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    old_tree_with(ClusterOptions::default(), fill).await
+}
+
+async fn old_tree_with(options: ClusterOptions, fill: impl FnOnce(&Path) -> Result<()>) -> Result<TestCluster> {
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..options }).await?;
     let earlier = TestMount::start(&cluster, &["-o", "durability=fsync"])?;
     fill(earlier.path())?;
     earlier.finish().await?;
@@ -89,7 +93,7 @@ async fn old_tree(fill: impl FnOnce(&Path) -> Result<()>) -> Result<TestCluster>
 /// Visits the first entries of a directory, and waits until the mount has sent `operation` for as many others.
 async fn start_scan(cluster: &TestCluster, directory: &Path, operation: &str) -> Result<()> {
     let entries = sorted_entries(directory)?;
-    let count = async || anyhow::Ok(requests(cluster).await?.get(operation).copied().unwrap_or(0));
+    let count = async || total_requests(cluster, operation).await;
     let before = count().await?;
     entries[..LEAD].iter().try_for_each(|entry| describe(entry).map(drop))?;
     until("the mount fetches ahead", async || Ok(count().await? - before >= 2 * LEAD as u64)).await
@@ -199,6 +203,88 @@ async fn opens_out_of_order_fetch_nothing_ahead() -> Result<()> {
     let sample = move || paths.iter().step_by(5).try_for_each(|path| Ok(fs::read(path).map(drop)?));
     let (counts, ()) = count_requests(&cluster, &["Open"], sample).await?;
     ensure!(counts == [10], "{counts:?}");
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn prefetched_files_serve_only_the_scanning_user() -> Result<()> {
+    if crate::skipped("prefetched_files_serve_only_the_scanning_user") {
+        return Ok(());
+    }
+    let cluster = old_tree(|root| write_sized_files(root, &[100; 10])).await?;
+    let mount = TestMount::start(&cluster, &["-o", "allow_other"])?;
+    let before = total_requests(&cluster, "Open").await?;
+    ensure!(run_as(ANN, &mount, "cat files/00[0-5] | wc -c")? == "600\n");
+    until("all files are fetched", async || Ok(total_requests(&cluster, "Open").await? - before >= 10)).await?;
+    for (uid, number, expected) in [(ANN, 7, 0), (BOB, 9, 1)] {
+        let before = total_requests(&cluster, "Open").await?;
+        ensure!(run_as(uid, &mount, &format!("cat files/{} | wc -c", name(number)))? == "100\n");
+        let opens = total_requests(&cluster, "Open").await? - before;
+        ensure!(opens == expected, "{opens} requests for user {uid}");
+    }
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+/// Writes a file of each length into `root`/files.
+fn write_sized_files(root: &Path, lengths: &[usize]) -> Result<()> {
+    let directory = root.join("files");
+    fs::create_dir(&directory)?;
+    for (number, length) in lengths.iter().enumerate() {
+        fs::write(directory.join(name(number)), Pattern(0).bytes(0, *length))?;
+    }
+    Ok(())
+}
+
+fn open_all(paths: &[PathBuf]) -> Result<Vec<File>> {
+    paths.iter().map(|path| Ok(File::open(path)?)).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn content_is_prefetched_up_to_256_kib() -> Result<()> {
+    const LIMIT: usize = 256 << 10;
+    if crate::skipped("content_is_prefetched_up_to_256_kib") {
+        return Ok(());
+    }
+    let mut cluster = old_tree(|root| write_sized_files(root, &[1, 1, 1, 1, LIMIT, LIMIT + 1])).await?;
+    let mount = TestMount::start(&cluster, &["-o", "timeout=2s"])?;
+    let files = open_all(&sorted_entries(&mount.path().join("files"))?)?;
+    cluster.kill("dn1")?;
+    let mut actual = vec![0; LIMIT];
+    (&files[4]).read_exact(&mut actual)?;
+    ensure!(actual == Pattern(0).bytes(0, LIMIT));
+    ensure!((&files[5]).read_exact(&mut [0]).is_err(), "the longer file was read without its datanode");
+    drop(files);
+    cluster.spawn("dn1")?;
+    cluster.until_healthy().await?;
+    mount.finish().await?;
+    cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_files_keep_at_most_read_memory_of_prefetched_content() -> Result<()> {
+    /// The number of files that fill `read_memory`, and the two that precede the scan.
+    const FITTING: usize = 128 + 2;
+    if crate::skipped("open_files_keep_at_most_read_memory_of_prefetched_content") {
+        return Ok(());
+    }
+    let options = ClusterOptions::default().with("ASHLAR_CLIENT__READ_MEMORY", "2MiB");
+    let cluster = old_tree_with(options, |root| write_sized_files(root, &[16 << 10; FITTING + 10])).await?;
+    let mount = TestMount::start(&cluster, &[])?;
+    let paths = sorted_entries(&mount.path().join("files"))?;
+    let before = total_requests(&cluster, "Open").await?;
+    let opens = async || anyhow::Ok(total_requests(&cluster, "Open").await? - before);
+    let fitting = open_all(&paths[..FITTING])?;
+    until("all files are fetched", async || Ok(opens().await? >= paths.len() as u64)).await?;
+
+    let prefetches = opens().await?;
+    let excess = open_all(&paths[FITTING..FITTING + 5])?;
+    ensure!(opens().await? == prefetches + 5, "files beyond the limit must not use their prefetch");
+
+    drop((fitting, excess));
+    drop(open_all(&paths[FITTING + 5..])?);
+    ensure!(opens().await? == prefetches + 5, "closed files must return their memory");
     mount.finish().await?;
     cluster.finish(&[]).await
 }

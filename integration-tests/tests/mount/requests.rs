@@ -26,6 +26,11 @@ pub(crate) async fn requests(cluster: &TestCluster) -> Result<Requests> {
     Ok(requests)
 }
 
+/// Returns the number of requests of one operation so far.
+pub(crate) async fn total_requests(cluster: &TestCluster, operation: &str) -> Result<u64> {
+    Ok(requests(cluster).await?.get(operation).copied().unwrap_or(0))
+}
+
 /// Runs `work`, and returns the number of requests that it caused for each of `operations`, along with its result.
 pub(crate) async fn count_requests<T: Send + 'static>(
     cluster: &TestCluster,

@@ -6,13 +6,13 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use integration_tests::{ClusterOptions, TestCluster, TestMount, manual};
 
-const ANN: u32 = 1001;
-const BOB: u32 = 1002;
+pub(crate) const ANN: u32 = 1001;
+pub(crate) const BOB: u32 = 1002;
 /// A uid for which the host's key may not act.
 const DAEMON: u32 = 500;
 
 /// Runs a script in the mount, and returns all that it prints.
-fn run_as(uid: u32, mount: &TestMount, script: &str) -> Result<String> {
+pub(crate) fn run_as(uid: u32, mount: &TestMount, script: &str) -> Result<String> {
     let mut shell = Command::new("sh");
     shell.args(["-ec", &format!("exec 2>&1; {script}")]).current_dir(mount.path()).env("LC_ALL", "C");
     Ok(String::from_utf8(shell.uid(uid).gid(uid).output()?.stdout)?)
