@@ -18,6 +18,7 @@ mod s3;
 mod small;
 mod start;
 mod testbed;
+mod user;
 mod write;
 
 use types::ByteSize;
@@ -70,6 +71,9 @@ struct LimitsArgs {
     /// Bytes to transfer per run
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
+    /// Run only the measurements with this name
+    #[arg(long, value_name = "METRIC", value_parser = clap::builder::PossibleValuesParser::new(limits::metrics()))]
+    only: Vec<String>,
     #[command(flatten)]
     scratch: ScratchDirArgs,
 }
@@ -119,7 +123,7 @@ async fn measure_limits(args: LimitsArgs, mut reporter: BenchReporter) -> anyhow
     let dir = args.scratch.create(&reporter)?;
     until_ctrl_c(move |stop| {
         let target = BenchTarget { dir: dir.path(), bytes: args.size, stop };
-        let result = limits::run(&target, args.runs as usize, &mut reporter);
+        let result = limits::run(&target, &args.only, args.runs as usize, &mut reporter);
         dir.close()?;
         result
     })

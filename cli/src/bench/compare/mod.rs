@@ -15,6 +15,7 @@ use types::ByteSize;
 
 use super::limits::InterruptFlag;
 use super::report::{BenchSample, Measurement};
+use super::user::WorkloadUser;
 use workloads::{Workload, WorkloadRunner};
 
 #[derive(Debug, clap::Args)]
@@ -39,6 +40,8 @@ pub(super) struct CompareArgs {
     /// Size of the large file, rounded up to whole MiB
     #[arg(long, default_value = "512MiB")]
     size: ByteSize,
+    #[command(flatten)]
+    user: WorkloadUser,
 }
 
 /// The samples of one workload, by directory and run.
@@ -53,6 +56,12 @@ struct ComparisonRowJson<'a> {
 
 impl CompareArgs {
     pub(super) fn run(&self, json: bool, stop: &InterruptFlag) -> anyhow::Result<()> {
+        // The caller's rights decide which workloads are possible.
+        let workloads = self.workloads();
+        self.user.run(|| self.run_workloads(workloads, json, stop))
+    }
+
+    fn run_workloads(&self, workloads: BTreeSet<Workload>, json: bool, stop: &InterruptFlag) -> anyhow::Result<()> {
         let mut out = std::io::stdout();
         let names: Vec<_> = self.directories.iter().map(|directory| directory.display().to_string()).collect();
         let format_row = |labels: [&str; 2], cells: &[String]| {
@@ -77,7 +86,7 @@ impl CompareArgs {
             anyhow::Ok(())
         };
         let (aged_workloads, fresh_workloads): (Vec<_>, Vec<_>) =
-            self.workloads().into_iter().partition(|workload| workload.needs_old_files());
+            workloads.into_iter().partition(|workload| workload.needs_old_files());
         for workload in fresh_workloads {
             print(workload, self.measure(workload, stop)?)?;
         }
@@ -175,6 +184,7 @@ mod tests {
             runs: 1,
             files: 7,
             size: ByteSize::ZERO,
+            user: WorkloadUser::default(),
         };
         // Other tests rely on the names that the kernel has cached.
         for workload in args.workloads().into_iter().filter(|workload| !workload.needs_root()) {
@@ -196,7 +206,14 @@ mod tests {
         let dirs = [tempfile::tempdir()?, tempfile::tempdir()?];
         let trees = || dirs.each_ref().map(|dir| dir.path().read_dir().expect("listed").count());
         let directories = dirs.iter().map(|dir| dir.path().into()).collect();
-        let args = CompareArgs { directories, only: Vec::new(), runs: 2, files: 7, size: ByteSize::ZERO };
+        let args = CompareArgs {
+            directories,
+            only: Vec::new(),
+            runs: 2,
+            files: 7,
+            size: ByteSize::ZERO,
+            user: WorkloadUser::default(),
+        };
         let workloads: Vec<_> =
             Workload::value_variants().iter().copied().filter(|workload| workload.needs_old_files()).collect();
         let trees_when_aged = std::cell::Cell::new(None);

@@ -6,16 +6,14 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
-
 use super::workloads::{PAGE, WorkloadRunner};
 use crate::bench::limits::InterruptFlag;
+use crate::bench::user::KernelCaches;
 
 /// The minimum age of old files. A mount keeps an idle delegation for four seconds, and pins a closed file for up to
 /// eleven.
 const MIN_AGE: Duration = Duration::from_secs(12);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const DROP_CACHES: &str = "/proc/sys/vm/drop_caches";
 /// The number of entries in each directory of a tree.
 const FAN_OUT: u32 = 16;
 /// One in this many files of a tree is too large to be stored inline.
@@ -33,7 +31,7 @@ pub(super) fn age(stop: &InterruptFlag) -> anyhow::Result<()> {
         stop.check()?;
         std::thread::sleep(POLL_INTERVAL);
     }
-    fs::write(DROP_CACHES, "3").context(DROP_CACHES)
+    KernelCaches::All.evict()
 }
 
 impl WorkloadRunner<'_> {

@@ -10,7 +10,7 @@ use rustix::fs::{Advice, fadvise};
 use types::ByteSize;
 
 use crate::bench::limits::InterruptFlag;
-use crate::bench::mount::drop_dentry_cache;
+use crate::bench::user::KernelCaches;
 
 pub(super) const PAGE: usize = 4096;
 /// The page size of PostgreSQL.
@@ -179,7 +179,7 @@ impl WorkloadRunner<'_> {
             self.commit_deferred_changes()?;
         }
         if workload == Workload::StatCold {
-            drop_dentry_cache()?;
+            KernelCaches::Names.evict()?;
         }
         Ok(())
     }

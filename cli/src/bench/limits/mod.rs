@@ -96,9 +96,22 @@ impl BaselineBenchmark {
     }
 }
 
-/// Measures every limit `runs` times and prints each result when it is ready. Blocks the thread.
-pub(crate) fn run(target: &BenchTarget, runs: usize, reporter: &mut BenchReporter) -> anyhow::Result<()> {
+/// Returns the names of all limits.
+pub(crate) fn metrics() -> impl Iterator<Item = &'static str> {
+    ALL.into_iter().map(|baseline| baseline.metric)
+}
+
+/// Measures the limits in `only`, or all if it is empty, and prints each result when it is ready. Blocks the thread.
+pub(crate) fn run(
+    target: &BenchTarget,
+    only: &[String],
+    runs: usize,
+    reporter: &mut BenchReporter,
+) -> anyhow::Result<()> {
     for baseline in ALL {
+        if !only.is_empty() && !only.iter().any(|name| name == baseline.metric) {
+            continue;
+        }
         baseline.run_once(target)?;
         let samples: Vec<BenchSample> = (0..runs).map(|_| baseline.run_once(target)).collect::<anyhow::Result<_>>()?;
         reporter.print(&baseline.measurement(&samples))?;

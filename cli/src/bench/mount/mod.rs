@@ -6,8 +6,9 @@ mod passthrough;
 mod workloads;
 
 use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::{DirBuilderExt as _, chown};
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, ensure};
@@ -18,6 +19,7 @@ use types::ByteSize;
 use super::cost::CostMeter;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
+use super::user::WorkloadUser;
 use workloads::MountWorkload;
 
 #[derive(Debug, clap::Args)]
@@ -37,6 +39,11 @@ pub(crate) struct MountBenchArgs {
     /// Run only the measurements with this name, such as mount.read
     #[arg(long, value_name = "METRIC")]
     only: Vec<String>,
+    /// Durability mode of the mount
+    #[arg(long, value_name = "MODE", default_value = "close", value_parser = ["close", "fsync"])]
+    durability: String,
+    #[command(flatten)]
+    user: WorkloadUser,
     /// Mount this directory as the FUSE passthrough
     #[arg(long, hide = true, num_args = 2, value_names = ["DIR", "MOUNTPOINT"])]
     passthrough: Option<Vec<PathBuf>>,
@@ -89,7 +96,10 @@ impl MountBenchArgs {
             let _ = std::io::Write::write_fmt(&mut out, format_args!("mounted on {}\n", mountpoint.display()));
             let _ = std::io::Write::flush(&mut out);
         };
-        Some(passthrough::serve(source, mountpoint, ready).context("the passthrough file system"))
+        Some(
+            passthrough::serve(source, mountpoint, self.user.uid.is_some(), ready)
+                .context("the passthrough file system"),
+        )
     }
 
     pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
@@ -128,13 +138,16 @@ impl MountBenchArgs {
             files: self.files,
         };
         let servers: Vec<u32> = testbed.servers().iter().copied().chain([mount.daemon.id()]).collect();
+        let user = self.user;
         // Blocking calls to the mount must not stall the servers in this process, which serve them.
         tokio::task::spawn_blocking(move || {
-            workload.prepare(&target)?;
-            let meter = CostMeter::start_with(&servers);
-            let outcome = workload.run(&target)?;
-            let cost = meter.stop();
-            Ok(outcome.sample(cost))
+            user.run(|| {
+                workload.prepare(&target)?;
+                let meter = CostMeter::start_with(&servers);
+                let outcome = workload.run(&target)?;
+                let cost = meter.stop();
+                Ok(outcome.sample(cost))
+            })
         })
         .await?
     }
@@ -146,7 +159,8 @@ impl MountBenchArgs {
             "this benchmark needs root, to mount and to drop the caches of the kernel"
         );
         let client = testbed.connect().await?;
-        client.mkdir(testbed.base(), MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
+        let uid = self.user.uid;
+        client.mkdir(testbed.base(), MkdirOptions { parents: true, uid, gid: uid, ..MkdirOptions::default() }).await?;
         client.close().await?;
         let local_dir = testbed.local().to_owned();
         let create_dir = |name: &str| -> anyhow::Result<PathBuf> {
@@ -155,14 +169,20 @@ impl MountBenchArgs {
             Ok(path)
         };
         let mountpoint = create_dir("mounted")?;
-        let source = create_dir("source")?;
+        // The passthrough opens these files as root, so the user must not be able to replace them with links.
+        std::fs::DirBuilder::new().mode(0o700).create(local_dir.join("private"))?;
+        let source = create_dir("private/source")?;
+        chown(&source, uid, uid)?;
         let baseline_mountpoint = create_dir("passthrough")?;
         let program = std::env::current_exe()?;
         let mut mount_command = Command::new(&program);
         mount_command.arg("mount").arg(&mountpoint).args(["--foreground", "--subdir", &testbed.base().to_string()]);
         mount_command.args(["--cluster", &testbed.addresses().join(",")]);
+        let access = if uid.is_some() { ",allow_other" } else { "" };
+        mount_command.args(["-o", &format!("durability={}{access}", self.durability)]);
         let mut baseline_command = Command::new(&program);
         baseline_command.args(["bench", "mount", "--passthrough"]).args([&source, &baseline_mountpoint]);
+        baseline_command.args(uid.map(|uid| format!("--uid={uid}")));
         let mount_task = tokio::task::spawn_blocking(move || {
             anyhow::Ok([
                 BenchMount::start(mount_command, mountpoint)?,
@@ -171,10 +191,4 @@ impl MountBenchArgs {
         });
         mount_task.await?
     }
-}
-
-/// Drops the kernel's dentry and inode caches. Requires root.
-pub(super) fn drop_dentry_cache() -> anyhow::Result<()> {
-    let path = Path::new("/proc/sys/vm/drop_caches");
-    std::fs::write(path, "2").with_context(|| path.display().to_string())
 }

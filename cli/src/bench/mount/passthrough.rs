@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -15,7 +15,7 @@ use std::time::{Duration, SystemTime};
 use fuser::{
     Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags, Generation, INodeNo, InitFlags, KernelConfig,
     LockOwner, MountOption, OpenFlags, Owner, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyDirectoryPlus,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, Session, WriteFlags,
+    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyWrite, Request, Session, SessionACL, WriteFlags,
 };
 use nonpoison::Mutex;
 
@@ -26,9 +26,10 @@ const MAX_BACKGROUND: u16 = 256;
 const THREADS: usize = 4;
 
 /// Serves `source` at `mountpoint` until it is unmounted. Calls `on_mounted` once it is mounted.
-pub(super) fn serve(source: &Path, mountpoint: &Path, on_mounted: impl FnOnce()) -> io::Result<()> {
+pub(super) fn serve(source: &Path, mountpoint: &Path, allow_other: bool, on_mounted: impl FnOnce()) -> io::Result<()> {
     let mut config = fuser::Config::default();
     config.mount_options = vec![MountOption::FSName("passthrough".to_owned()), MountOption::DefaultPermissions];
+    config.acl = if allow_other { SessionACL::All } else { SessionACL::Owner };
     config.n_threads = Some(THREADS);
     config.clone_fd = true;
     // Resolve the path before mounting: afterwards the lookup would block until the mount is served.
@@ -182,10 +183,20 @@ impl Filesystem for Passthrough {
         respond!(reply, stat(), |attr| reply.attr(&CACHE_TTL, &attr));
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, _: Owner, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        request: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        mode: u32,
+        umask: u32,
+        _: Owner,
+        reply: ReplyEntry,
+    ) {
         let create = || {
             let path = self.child(parent, name)?;
             fs::create_dir(&path)?;
+            lchown(&path, request.uid(), request.gid())?;
             fs::set_permissions(&path, fs::Permissions::from_mode(mode & !umask))?;
             self.entry(&path)
         };
@@ -214,7 +225,7 @@ impl Filesystem for Passthrough {
 
     fn create(
         &self,
-        _: &Request,
+        request: &Request,
         parent: INodeNo,
         name: &OsStr,
         mode: u32,
@@ -227,6 +238,7 @@ impl Filesystem for Passthrough {
         let create_file = || {
             let path = self.child(parent, name)?;
             let file = OpenOptions::new().read(true).write(true).create(true).mode(mode & !umask).open(&path)?;
+            fchown(&file, request.uid(), request.gid())?;
             Ok((self.entry(&path)?, self.open(file)))
         };
         respond!(reply, create_file(), |(attr, handle)| {

@@ -10,7 +10,7 @@ use rustix::fs::{Advice, fadvise};
 
 use super::super::cost::BenchCost;
 use super::super::report::{BenchSample, latencies};
-use super::drop_dentry_cache;
+use super::super::user::KernelCaches;
 
 /// The size of each sequential read and write in bytes.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -78,6 +78,11 @@ impl MountWorkloadTarget {
         self.tree().join((index / FILES_PER_DIRECTORY).to_string()).join(index.to_string())
     }
 
+    /// Syncs the tree's directory, which with `durability=fsync` waits for all earlier changes.
+    fn commit_deferred_changes(&self) -> std::io::Result<()> {
+        File::open(self.tree())?.sync_all()
+    }
+
     fn is_written(&self) -> bool {
         fs::metadata(self.large_file()).is_ok_and(|metadata| metadata.size() == self.bytes)
     }
@@ -141,6 +146,7 @@ impl MountWorkload {
                 for directory in 0..target.files.div_ceil(FILES_PER_DIRECTORY) {
                     fs::create_dir_all(target.tree().join(directory.to_string()))?;
                 }
+                target.commit_deferred_changes()?;
             }
             Self::WalkCold | Self::Walk => {
                 if !target.small_file(target.files - 1).exists() {
@@ -148,7 +154,7 @@ impl MountWorkload {
                     create(target)?;
                 }
                 match self {
-                    Self::WalkCold => drop_dentry_cache()?,
+                    Self::WalkCold => KernelCaches::Names.evict()?,
                     _ => drop(walk(&target.tree())?),
                 }
             }
@@ -249,6 +255,7 @@ fn create(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
     for latencies in histograms? {
         merged_histogram.add(latencies)?;
     }
+    target.commit_deferred_changes()?;
     Ok(WorkloadOutcome::ops(target.files.into(), Some(merged_histogram)))
 }
 
