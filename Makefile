@@ -71,9 +71,9 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench read
 	"$(optimized_binary)" bench meta
 
-bench-docs: build wheel ## run all benchmarks as root, and write their tables into docs/benchmarks/ and the README
+bench-docs: build wheel ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
 	@scripts/tools.sh bench hdfs interfaces
-	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py
+	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
 
 picture: debug ## take the README's picture of the web page
 	@scripts/tools.sh web

@@ -200,10 +200,10 @@ def profile(cluster: Cluster, workload: Callable[[Path, Meter], None], mounted: 
 
 def bare_pipeline(ashlar: str, nodes: int, scratch: Path) -> Measurement:
     """Measures a synced append without FUSE, checksums and a namenode."""
-    command = [ashlar, "bench", "limits", "--json", "--runs=3", "--size=64MiB", f"--dir={scratch}"]
-    limits = {found["metric"]: found["value"] for found in parse(subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout)}
     metric = "limit.sync_chain" if nodes == 1 else "limit.sync_chain3"
-    return report(metric, "us", [1e6 / limits[metric]], column="append-fsync")
+    command = [ashlar, "bench", "limits", "--json", "--runs=1", f"--only={metric}", f"--dir={scratch}"]
+    [limit] = parse(subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout)
+    return report(metric, "us", [1e6 / limit["value"]], column="append-fsync")
 
 
 def main() -> None:
@@ -211,6 +211,7 @@ def main() -> None:
     parser.add_argument("ashlar", help="the binary to measure")
     parser.add_argument("--nodes", type=int, choices=[1, 3], default=1, help="the number of namenodes, and of datanodes")
     parser.add_argument("--durability", choices=DURABILITY_MODES, default="fsync", help="the mode of the mount")
+    parser.add_argument("--only", nargs="+", default=[], metavar="COLUMN", help="default: all")
     parser.add_argument("--dir", help="a directory on the disk to measure, which all users can reach")
     arguments = parser.parse_args()
 
@@ -231,13 +232,15 @@ def main() -> None:
             "mixed-old": mixed_old,
             "write-large": write_large,
         }
+        if not workloads.keys() >= set(arguments.only):
+            parser.error(f"--only accepts {', '.join(workloads)}")
         results: list[Measurement] = []
         with Cluster(arguments.ashlar, scratch / "cluster", arguments.nodes, arguments.durability) as cluster:
             cluster.start()
             point = cluster.mount()
-            for column, workload in workloads.items():
+            for column in arguments.only or workloads:
                 os.sync()
-                costs = profile(cluster, workload, point / column, scratch / column)
+                costs = profile(cluster, workloads[column], point / column, scratch / column)
                 results += [report(metric, unit, [costs[metric]], column=column) for metric, unit in UNITS.items()]
         results.append(bare_pipeline(arguments.ashlar, arguments.nodes, scratch))
     print(tables.comparison(results), end="", file=sys.stderr)

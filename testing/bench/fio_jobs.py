@@ -7,7 +7,7 @@ from pathlib import Path
 from nbd_servers import run
 
 MIB = 1 << 20
-FIO_SECONDS = 6
+FIO_SECONDS = 1
 # The unit and the options of each job of fio.
 FIO_JOBS = {
     "sequential write, 1 MiB": ("MiB/s", "--rw=write --bs=1M --iodepth=8 --end_fsync=1"),

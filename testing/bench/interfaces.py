@@ -1,4 +1,4 @@
-"""Measures the interfaces on one namenode and one datanode: interfaces.py ASHLAR overview|python|nbd
+"""Measures the interfaces on one namenode and one datanode: interfaces.py ASHLAR overview|python|nbd|nbd-aging
 
 It needs root, and the Python of `scripts/tools.sh interfaces` with the wheel of `make wheel`; interfaces.sh provides that.
 """
@@ -29,8 +29,10 @@ from stores import wait_until
 
 MIB = 1 << 20
 ROUNDS = 3
-LARGE_MIB = 512
-SMALL_FILES = 1000
+LARGE_MIB = 256
+SMALL_FILES = 500
+# The files of one call, by column.
+BATCH_FILES = {"Python": 3000, "S3 (s3fs)": 300, "local disk": 3000}
 SMALL_CONTENT = os.urandom(4096)
 AGING_SECONDS = int(os.environ.get("ASHLAR_AGING_SECONDS", "600"))
 
@@ -110,9 +112,9 @@ def python(cluster: Cluster, samples: Samples) -> None:
                 scan = seconds(lambda: pyarrow.dataset.dataset(f"{root}/t", filesystem=fs).to_table(columns=columns))
                 samples[metric, "Mrows/s", column].append(len(table) / scan / 1e6)
             for size, content in (("4 KiB", SMALL_CONTENT), ("64 KiB", SMALL_CONTENT * 16)):
-                files = {f"{root}/{turn}-{len(content)}/{number}": content for number in range(SMALL_FILES)}
-                samples[f"pipe, files of {size}", "files/s", column].append(SMALL_FILES / seconds(lambda: fs.pipe(files)))
-                samples[f"cat, files of {size}", "files/s", column].append(SMALL_FILES / seconds(lambda: fs.cat(list(files))))
+                files = {f"{root}/{turn}-{len(content)}/{number}": content for number in range(BATCH_FILES[column])}
+                samples[f"pipe, files of {size}", "files/s", column].append(len(files) / seconds(lambda: fs.pipe(files)))
+                samples[f"cat, files of {size}", "files/s", column].append(len(files) / seconds(lambda: fs.cat(list(files))))
 
 
 def nbd(cluster: Cluster, samples: Samples) -> None:
@@ -128,6 +130,13 @@ def nbd(cluster: Cluster, samples: Samples) -> None:
                 for column, uri in (("Ashlar", server.uri()), ("qemu-nbd", f"nbd+unix:///?socket={socket}")):
                     samples[metric, unit, column].append(fio(uri, unit, options))
             qemu.terminate()
+
+
+def nbd_aging(cluster: Cluster, samples: Samples) -> None:
+    """Measures sequential reads of a disk that random writes have fragmented."""
+    cluster.run("fs", "truncate", "--size=1GiB", "/disk")
+    server = NbdServer(cluster, "/disk")
+    fio(server.uri(), *FIO_JOBS["sequential write, 1 MiB"])
     aging = f"--rw=randwrite --bs=4k --iodepth=16 --fsync=64 --time_based --runtime={AGING_SECONDS}"
     samples["random write, a flush after 64", "ops/s", "Ashlar"].append(fio(server.uri(), "ops/s", aging))
     end = time.monotonic()
@@ -142,7 +151,7 @@ def main() -> None:
     samples: Samples = defaultdict(list)
     with tempfile.TemporaryDirectory() as scratch, HdfsCluster(ashlar, Path(scratch) / "c", nodes=1, gateways=1) as cluster:
         cluster.start()
-        {"overview": overview, "python": python, "nbd": nbd}[part](cluster, samples)
+        {"overview": overview, "python": python, "nbd": nbd, "nbd-aging": nbd_aging}[part](cluster, samples)
         results = [report(metric, unit, values, column=column) for (metric, unit, column), values in samples.items()]
     print(tables.comparison(results), end="", file=sys.stderr)
 

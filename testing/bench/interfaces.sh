@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# interfaces.sh overview|python|nbd: runs interfaces.py with the wheel in dist/. ASHLAR names the binary.
+# interfaces.sh overview|python|nbd|nbd-aging: runs interfaces.py with the wheel in dist/. ASHLAR names the binary.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
-"$tools/interfaces/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" dist/ashlar_fs-*.whl
+[[ ${1:-} == nbd* ]] || "$tools/interfaces/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" dist/ashlar_fs-*.whl
 PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:testing/hdfs:testing/nbd:testing/s3 \
     "$tools/interfaces/bin/python" testing/bench/interfaces.py "$ashlar" "$@"

@@ -18,6 +18,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 
 from results import parse, report
 
@@ -182,16 +183,16 @@ def slow_links(runs):
                 report(f"link.{name}", "MB/s", samples, case=case, limit=statistics.median(tcp), limit_metric="limit.link_tcp")
 
 
-def throughput(runs):
-    for datanodes in (1, 3):
+def throughput(runs: int | None, replicas: tuple[int, ...] = (1, 3), levels: tuple[str, ...] = ("memory", "close")) -> None:
+    for datanodes in replicas:
         with Cluster() as cluster:
             cluster.start(1, datanodes)
             config = f"--config={cluster.dir}/client.toml"
             outputs = (cluster.ashlar("bench", *bench, f"--runs={runs or 3}", "--size=512MiB", "--json")
-                       for bench in (["limits"], ["write", config], ["read", config]))
+                       for bench in (["limits", "--only=limit.tls"], ["write", config, *(f"--level={level}" for level in levels)], ["read", config, "--count=1"]))
             found = {each["metric"]: each for output in outputs for each in parse(output.decode())}
             limit = {"limit": found["limit.tls"]["value"], "limit_metric": "limit.tls"}
-            for metric in ("write.memory", "write.close", "read.sequential"):
+            for metric in (*(f"write.{level}" for level in levels), "read.sequential"):
                 case = {"case": "1 replica" if datanodes == 1 else f"{datanodes} replicas", "ratio": found[metric]["value"] / limit["limit"]}
                 print(json.dumps(found[metric] | limit | case), flush=True)
 
@@ -241,8 +242,9 @@ def lost_hosts(runs, name, shape, *args):
         report(name, "s", [next(trials) for _ in range(runs or 100)])
 
 
-BENCHMARKS = {
+BENCHMARKS: dict[str, Callable[[int | None], None]] = {
     "throughput": throughput,
+    "durable-throughput": lambda runs: throughput(runs, (3,), ("close",)),
     "slow-links": slow_links,
     "lost-leader": lambda runs: lost_hosts(runs, "lost.leader", (3, 1)),
     "lost-in-read": lambda runs: lost_hosts(runs, "lost.in_read", (1, 3), False),

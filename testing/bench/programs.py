@@ -159,13 +159,14 @@ def summary(results: list[Measurement]) -> str:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("ashlar", help="the binary to measure")
-    parser.add_argument("--short", action="store_true", help="one run with 10 s of pgbench, instead of three with 30 s")
+    parser.add_argument("--short", action="store_true", help="one run with 10 s of pgbench, instead of three")
+    parser.add_argument("--seconds", type=int, default=30, help="the time of each of the three runs of pgbench; SQLite gets half; default: %(default)s")
     parser.add_argument("--only", nargs="+", choices=list(WORKLOADS), default=list(WORKLOADS), help="the workloads to run")
     parser.add_argument("--nodes", nargs="+", type=int, choices=[1, 3], default=[1, 3], help="the sizes of the clusters")
     parser.add_argument("--durability", nargs="+", choices=DURABILITY_MODES, default=DURABILITY_MODES, help="the modes of the mounts")
     parser.add_argument("--dir", help="a directory on the disk to measure, which all users can reach")
     arguments = parser.parse_args()
-    runs, seconds = (1, 10) if arguments.short else (3, 30)
+    runs, seconds = (1, 10) if arguments.short else (3, arguments.seconds)
 
     os.umask(0o022)
     with ExitStack() as stack:

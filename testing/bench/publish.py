@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
-"""Runs all benchmarks, and writes their tables into docs/benchmarks/ and the README: `make bench-docs`. ASHLAR names the program.
+"""Runs the benchmarks, and writes their tables into docs/ and the README: `make bench-docs`. ASHLAR names the program.
 
-Results are kept in target/bench/, by the hash of the program, and a second run measures only the missing ones."""
+Results are kept in target/bench/, by the hash of the program. A table without a result of this program is emptied, so the pages never mix builds."""
 
+import argparse
 import hashlib
 import json
 import os
@@ -12,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import traceback
 from pathlib import Path
 
 import tables
@@ -38,34 +40,57 @@ def describe_run(ashlar: str) -> str:
     return tables.table(["part", "value"], rows)
 
 
-def measure(ashlar: str, suite: str, stored: Path) -> list[Measurement]:
-    if not stored.exists():
-        begun = time.monotonic()
-        # The writeback of the previous suite would compete for the disk.
-        os.sync()
-        with tempfile.TemporaryDirectory(prefix="ashlar-bench-") as scratch:
-            results = SUITES[suite](Suites(ashlar, Path(scratch)))
-        stored.write_text(json.dumps(results, indent=1))
-        print(f"{suite}: {time.monotonic() - begun:.0f} s", flush=True)
-    return json.loads(stored.read_text())
+def measure(ashlar: str, suite: str) -> list[Measurement]:
+    # The writeback of the previous suite would compete for the disk.
+    os.sync()
+    with tempfile.TemporaryDirectory(prefix="ashlar-bench-") as scratch:
+        results = SUITES[suite](Suites(ashlar, Path(scratch)))
+    if not results:
+        raise RuntimeError(f"{suite} measured nothing; is one of its tools missing?")
+    return results
+
+
+def render(directory: Path) -> dict[str, str]:
+    """Returns the generated parts of the pages, by name."""
+    paths = {suite: directory / f"{suite}.json" for suite in SUITES}
+    results: dict[str, list[Measurement]] = {suite: json.loads(path.read_text()) if path.exists() else [] for suite, path in paths.items()}
+    parts = {suite: (tables.comparison if found and "column" in found[0] else tables.measurements)(found) for suite, found in results.items()}
+    parts["hdfs-cpu"] = tables.cpu_by_role([found for found in results["hdfs"] if found["case"] == "8 threads"])
+    return parts | {"run": (directory / "run.md").read_text(), "headline": tables.headline(results)}
 
 
 def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("suites", nargs="*", metavar="SUITE", help=f"measure these, even if they have results: {', '.join(SUITES)}; default: all without results")
+    named = parser.parse_args().suites
+    if unknown := [suite for suite in named if suite not in SUITES]:
+        parser.error(f"unknown suites: {' '.join(unknown)}")
     if not os.environ.get("ASHLAR_ISOLATED"):
         sys.exit("the benchmarks need root and a network namespace; run make bench-docs as root")
+    os.umask(0o022)
     ashlar = os.environ["ASHLAR"]
     directory = ROOT / "target/bench" / hashlib.sha256(Path(ashlar).read_bytes()).hexdigest()[:12]
     directory.mkdir(parents=True, exist_ok=True)
     description = directory / "run.md"
     if not description.exists():
         description.write_text(describe_run(ashlar))
-    results = {suite: measure(ashlar, suite, directory / f"{suite}.json") for suite in SUITES}
-    parts = {suite: (tables.comparison if "column" in found[0] else tables.measurements)(found) for suite, found in results.items()}
-    parts |= {"run": description.read_text(), "headline": tables.headline(results)}
-    parts["hdfs-cpu"] = tables.cpu_by_role([found for found in results["hdfs"] if found["case"] == "8 threads"])
-    for page in [ROOT / "README.md", ROOT / "docs/interfaces.md", *ROOT.glob("docs/benchmarks/*.md")]:
-        page.write_text(tables.fill(page.read_text(), parts))
-    print(f"updated README.md and docs/benchmarks/; the results are in {directory}")
+    failed = []
+    try:
+        for suite in named or [suite for suite in SUITES if not (directory / f"{suite}.json").exists()]:
+            begun = time.monotonic()
+            try:
+                (directory / f"{suite}.json").write_text(json.dumps(measure(ashlar, suite), indent=1))
+            except Exception:
+                traceback.print_exc()
+                failed.append(suite)
+            print(f"{suite}: {'failed after ' if suite in failed else ''}{time.monotonic() - begun:.0f} s", flush=True)
+    finally:
+        parts = render(directory)
+        for page in [ROOT / "README.md", ROOT / "docs/benchmarks.md", *ROOT.glob("docs/benchmarks/*.md")]:
+            page.write_text(tables.fill(page.read_text(), parts))
+        print(f"updated README.md and docs/; the results are in {directory}")
+    if failed:
+        sys.exit(f"failed: {' '.join(failed)}")
 
 
 if __name__ == "__main__":

@@ -1,29 +1,56 @@
-"""The measurements behind the tables of docs/benchmarks/. Each suite is one table."""
+"""The measurements behind the tables of docs/benchmarks/. Each suite is one table.
 
-import shutil
+The sizes give samples of about a second, and half an hour for all suites on two cores."""
+
+import os
+import signal
 import subprocess
 import sys
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
-from cluster import DURABILITY_MODES
 from results import Measurement, parse
 from stores import Stores
-from users import as_user
+from users import USER_ID
 
 HERE = Path(__file__).parent
+# In seconds.
+COMMAND_TIMEOUT = 300
+HDFS_TIMEOUT = 720
+CLEANUP_TIMEOUT = 20
 # The columns of the comparison: the number of namenodes and of datanodes, and the durability of the mount.
-ASHLAR_MOUNTS = {"1+1 fsync": (1, "fsync"), "3+3 fsync": (3, "fsync"), "1+1 close": (1, "close"), "3+3 close": (3, "close")}
-# The workloads of `bench compare` that drop the kernel's caches, and therefore run as root.
-COLD_WORKLOADS = "stat-cold,stat-old,read-old,chmod-old,rewrite-old,rename-old,remove-old,mixed-old"
+ASHLAR_MOUNTS = {"1+1 fsync": (1, "fsync"), "3+3 fsync": (3, "fsync"), "3+3 close": (3, "close")}
+ONE_COPY = ["1+1 fsync", "MooseFS", "local disk"]
+DEFERRING = [*ONE_COPY, "3+3 fsync"]
+# The columns that take turns, and the options of `bench compare`. A mount that commits each change gets fewer files.
+COMPARISONS = [
+    (DEFERRING, "--only=create --files=8000"),
+    (DEFERRING, "--only=unpack --files=2000"),
+    ([*DEFERRING, "3+3 close"], "--only=append-fsync --files=2000"),
+    (ONE_COPY, "--only=overwrite-fsync --files=1500 --size=32MiB"),
+    (ONE_COPY, "--only=write-large,read-first --size=512MiB"),
+    (DEFERRING, "--only=read-old,mixed-old --files=1000"),
+    (["3+3 close"], "--only=create --files=1000"),
+    (["3+3 close"], "--only=unpack,read-old,mixed-old --files=256"),
+]
+LIMITS = ["tcp", "disk_write", "fdatasync", "sync_chain", "sync_chain3"]
 
 
-def run(*command: str | Path) -> list[Measurement]:
-    return parse(subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout)
-
-
-def in_both_modes(measure: Callable[[str], list[Measurement]]) -> list[Measurement]:
-    return [found | {"case": mode} for mode in DURABILITY_MODES for found in measure(mode)]
+def run(*command: str | Path, timeout: float = COMMAND_TIMEOUT) -> list[Measurement]:
+    """Returns the measurements that a command prints. Its process group ends with it, also after a failure."""
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True) as process:
+        try:
+            output, _ = process.communicate(timeout=timeout)
+        finally:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGINT)
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(CLEANUP_TIMEOUT)
+                os.killpg(process.pid, signal.SIGKILL)
+    if process.returncode != 0:
+        raise subprocess.CalledProcessError(process.returncode, command)
+    return parse(output)
 
 
 class Suites:
@@ -36,72 +63,58 @@ class Suites:
     def bench(self, arguments: str) -> list[Measurement]:
         return run(self.ashlar, "bench", *arguments.split(), "--json", f"--dir={self.scratch}")
 
-    def script(self, name: str, *arguments: str | Path) -> list[Measurement]:
-        return run(sys.executable, HERE / name, *arguments)
-
-    def start(self) -> list[Measurement]:
-        meta = [self.ashlar, "bench", "meta", "--json", f"--cluster-dir={self.scratch}/cluster"]
-        return run(*meta, "--populate=1000000") + run(*meta, "--start")
-
-    def s3_without_md5(self) -> list[Measurement]:
-        return [found for found in self.bench("s3 --without-md5 --count=1 --keys=1") if found["metric"] == "s3.put"]
+    def script(self, name: str, options: str = "") -> list[Measurement]:
+        """Runs a script whose first argument is the program."""
+        return run(sys.executable, HERE / name, self.ashlar, *options.split())
 
     def open_to_users(self, *directories: Path) -> None:
         self.scratch.chmod(0o755)
         for directory in directories:
             directory.chmod(0o777)
 
+    def mount(self) -> list[Measurement]:
+        self.open_to_users()
+        # Reads are the same in both modes.
+        modes = {"close": "--files=2000", "fsync": "--files=6000 --only=mount.write --only=mount.create"}
+        return [found | {"case": mode} for mode, options in modes.items() for found in self.bench(f"mount --uid={USER_ID} --durability={mode} {options}")]
+
     def compare(self) -> list[Measurement]:
         with Stores(self.ashlar, self.scratch) as stores:
-            columns = {stores.mount_ashlar(f"ashlar{at}", *shape): name for at, (name, shape) in enumerate(ASHLAR_MOUNTS.items())}
-            columns |= {stores.mount_moosefs(): "MooseFS", stores.directory("local"): "local disk"}
-            self.open_to_users(*columns)
-            # The program may be in a directory that only root can enter.
-            command = [shutil.copy(self.ashlar, self.scratch / "driver"), "bench", "compare", "--json", "--files=1000", "--size=256MiB", *columns]
-            with as_user():
-                found = run(*command)
-            found += [measurement | {"case": "as root"} for measurement in run(*command, f"--only={COLD_WORKLOADS}")]
-        return [measurement | {"column": columns[Path(measurement["directory"])]} for measurement in found]
+            points = {name: stores.mount_ashlar(f"ashlar{at}", *shape) for at, (name, shape) in enumerate(ASHLAR_MOUNTS.items())}
+            points |= {"MooseFS": stores.mount_moosefs(), "local disk": stores.directory("local")}
+            self.open_to_users(*points.values())
+            results = []
+            for columns, options in COMPARISONS:
+                os.sync()
+                results += run(self.ashlar, "bench", "compare", "--json", f"--uid={USER_ID}", *options.split(), *(points[name] for name in columns))
+        return [found | {"column": name} for name, point in points.items() for found in results if found["directory"] == str(point)]
 
-    def growth(self, *sizes: str, durability: str = "fsync") -> list[Measurement]:
-        with Stores(self.ashlar, self.scratch) as stores:
-            point = stores.mount_ashlar(durability, 1, durability)
-            self.open_to_users(point)
-            return self.script("growth.py", point, *sizes)
-
-    def costs(self, nodes: int) -> list[Measurement]:
-        return in_both_modes(lambda mode: self.script("costs.py", self.ashlar, f"--nodes={nodes}", f"--durability={mode}"))
-
-    def lost_hosts(self) -> list[Measurement]:
-        benchmarks = ["lost-leader", "lost-in-read", "lost-in-write"]
-        return [found for benchmark in benchmarks for found in self.script("network.py", benchmark, "--runs=10")]
+    def sqlite(self) -> list[Measurement]:
+        rates = self.script("programs.py", "--seconds=4 --only sqlite-wal")
+        commits = {"metric": "commits", "unit": "per transaction"}
+        return rates + [commits | {"column": found["column"], "value": found["commits_per_op"]} for found in rates if "commits_per_op" in found]
 
 
+# The comparisons with other systems come first, and the suites that need the wheel of the Python package last.
 SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
-    "limits": lambda suites: suites.bench("limits"),
-    "meta": lambda suites: suites.bench("meta --kills=0"),
-    "failover": lambda suites: suites.bench("meta --failover --kills=20"),
-    "start": Suites.start,
-    "large-files": lambda suites: suites.bench("write") + suites.bench("read"),
-    "small-files": lambda suites: suites.bench("small"),
-    "repair": lambda suites: suites.bench("repair --size=4GiB --files=32"),
-    "erasure-coding": lambda suites: suites.script("erasure_coding.py", suites.ashlar),
-    "s3": lambda suites: suites.bench("s3"),
-    "s3-without-md5": Suites.s3_without_md5,
-    "s3-peers": lambda suites: suites.script("s3_peers.py", suites.ashlar),
-    "s3-memory": lambda suites: suites.script("s3_memory.py"),
-    "mount": lambda suites: suites.bench("mount"),
+    "round-trips": lambda suites: suites.script("round_trips.py"),
+    "sqlite": Suites.sqlite,
     "compare": Suites.compare,
-    "programs": lambda suites: suites.script("programs.py", suites.ashlar),
-    "costs-1": lambda suites: suites.costs(1),
-    "costs-3": lambda suites: suites.costs(3),
-    "hdfs": lambda suites: run(Path(__file__).parent / "../hdfs/run.sh", "benchmark"),
-    "interfaces": lambda suites: run(HERE / "interfaces.sh", "overview"),
-    "python": lambda suites: run(HERE / "interfaces.sh", "python"),
-    "nbd": lambda suites: run(HERE / "interfaces.sh", "nbd"),
-    "growth": lambda suites: in_both_modes(lambda mode: suites.growth(durability=mode)),
-    "round-trips": lambda suites: suites.script("round_trips.py", suites.ashlar, "--scale=4"),
-    "tls": lambda suites: suites.script("network.py", "throughput"),
-    "lost-hosts": Suites.lost_hosts,
-    "slow-links": lambda suites: suites.script("network.py", "slow-links", "--runs=1"),
+    "s3-peers": lambda suites: suites.script("s3_peers.py"),
+    "namenode-cpu": lambda suites: suites.script("namenode_cpu.py"),
+    "hdfs": lambda _: run(HERE.parent / "hdfs/run.sh", "benchmark", "--short", timeout=HDFS_TIMEOUT),
+    "costs": lambda suites: suites.script("costs.py", "--only round-trip append-fsync tar-x mixed-old"),
+    "limits": lambda suites: suites.bench("limits --runs=3 " + " ".join(f"--only=limit.{name}" for name in LIMITS)),
+    "meta": lambda suites: suites.bench("meta --kills=0 --count=16000"),
+    "failover": lambda suites: suites.bench("meta --failover --kills=5"),
+    "large-files": lambda suites: suites.bench("write --level=close --size=512MiB") + suites.bench("read --count=30000"),
+    "tls": lambda _: run(sys.executable, HERE / "network.py", "durable-throughput"),
+    "s3": lambda suites: suites.bench("s3 --objects=8 --count=8000 --keys=50000"),
+    "small-files": lambda suites: suites.bench("small"),
+    "mount": Suites.mount,
+    "programs": lambda suites: suites.script("programs.py", "--seconds=3 --durability fsync --only git-clone tar-x pgbench"),
+    "repair": lambda suites: suites.bench("repair"),
+    "nbd": lambda _: run(HERE / "interfaces.sh", "nbd"),
+    "interfaces": lambda _: run(HERE / "interfaces.sh", "overview"),
+    "python": lambda _: run(HERE / "interfaces.sh", "python"),
 }

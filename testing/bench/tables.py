@@ -50,6 +50,8 @@ COLUMNS: dict[str, Callable[[Measurement], str]] = {
 
 def table(heading: list[str], rows: list[list[str]]) -> str:
     """Columns that are empty in all rows are left out."""
+    if not rows:
+        return "Not measured.\n"
     used = [at for at in range(len(heading)) if any(row[at] for row in rows)]
     heading_line, *lines = ("| " + " | ".join(row[at] for at in used) + " |\n" for row in [heading, *rows])
     return heading_line + "|---" * len(used) + "|\n" + "".join(lines)
@@ -80,8 +82,7 @@ def headline(results: dict[str, list[Measurement]]) -> str:
     """The figures of the README."""
 
     def figure(suite: str, metric: str) -> str:
-        # The encrypted suite measures three replicas last.
-        return quantity([found for found in results[suite] if found["metric"] == metric][-1])
+        return next((quantity(found) for found in results[suite] if found["metric"] == metric), "")
 
     rows = [
         ["sequential read", figure("large-files", "read.sequential"), figure("tls", "read.sequential")],
