@@ -103,6 +103,9 @@ def write_database(root: Path, _: int) -> None:
 def sqlite(statement: str, job: Job) -> None:
     with closing(sqlite3.connect(job.directory / "db", isolation_level=None)) as database:
         database.execute("pragma synchronous=full")
+        # The log gets its journal only after it has outgrown its inode.
+        for _ in range(WARM_UP):
+            database.execute(statement).fetchall()
         job.repeat(lambda _: database.execute(statement).fetchall())
 
 
@@ -125,7 +128,7 @@ class Workload:
     # What one operation is.
     unit: str
     run: Callable[[Job], None]
-    # The number of repetitions or files, in each durability mode.
+    # The number of repetitions or files, in each durability mode. Rows with a journal last long enough to include a checkpoint.
     count_fsync: int
     count_close: int
     # Writes the old files for a count into a local directory. Another client uploads them before the mount starts.
@@ -135,14 +138,14 @@ class Workload:
 WORKLOADS = {
     "query": Workload("getxattr", query, 30, 30),
     "commit": Workload("synced chmod", commit, 20, 20),
-    "append-journal": Workload("synced append", append_journal, 40, 40),
+    "append-journal": Workload("synced append", append_journal, 60, 60),
     "append-once": Workload("synced append", append_once, 8, 8, write_logs),
     "lock": Workload("lock and unlock", lock, 20, 20),
     "sqlite-query": Workload("query", partial(sqlite, "select count(*) from log"), 20, 20, write_database),
-    "sqlite-wal": Workload("transaction", partial(sqlite, "insert into log (content) values (randomblob(100))"), 12, 12, write_database),
+    "sqlite-wal": Workload("transaction", partial(sqlite, "insert into log (content) values (randomblob(100))"), 60, 60, write_database),
     "cat-old": Workload("file", partial(program, "find tree -type f -exec cat {} +", 1), 256, 256, write_tree),
     "find-old": Workload("16 files", partial(program, "find tree", FILES_PER_DIRECTORY), 256, 256, write_tree),
     "chmod-old": Workload("16 files", partial(program, "chmod -R g+w tree", FILES_PER_DIRECTORY), 256, 64, write_tree),
     "remove-old": Workload("16 files", partial(program, "rm -r tree", FILES_PER_DIRECTORY), 256, 64, write_tree),
-    "tar-x": Workload("file", tar_x, 256, 16),
+    "tar-x": Workload("file", tar_x, 512, 16),
 }

@@ -29,6 +29,8 @@ from users import USER_ID, as_root, as_user, user_directory
 HDFS_ROW = "hdfs-64k"
 HDFS_FILES = 8
 ROWS = [*WORKLOADS, HDFS_ROW]
+# These rows make so few commits that they wait for the cleanup after earlier rows. The commits of others can include some of it.
+SETTLED_ROWS = {"append-journal", "lock", "sqlite-query", "sqlite-wal"}
 # In milliseconds. Longer ones approach the election timeout.
 MAX_ROUND_TRIP = 200
 
@@ -61,26 +63,34 @@ class RoundTrips:
         }
         self.results.append(report(row, f"per {unit}", [seconds / count / self.round_trip], **fields))
 
-    def mount_row(self, row: str, mode: str) -> None:
-        """Uses a new mount, so that no result depends on the rows before it."""
-        workload = WORKLOADS[row]
-        count = self.scale * (workload.count_fsync if mode == "fsync" else workload.count_close)
-        source = user_directory(self.scratch / f"{row}-{mode}")
-        if workload.prepare:
-            workload.prepare(source, count)
+    def count(self, row: str, mode: str) -> int:
+        return self.scale * (WORKLOADS[row].count_fsync if mode == "fsync" else WORKLOADS[row].count_close)
+
+    def upload(self, cases: list[tuple[str, str]]) -> None:
+        """Creates a directory with the old files for each row and mode."""
+        root = user_directory(self.scratch / "rows")
+        for row, mode in cases:
+            source = user_directory(root / f"{row}-{mode}")
+            if prepare := WORKLOADS[row].prepare:
+                prepare(source, self.count(row, mode))
         owner = [f"ASHLAR_CLIENT__USER__{name}={USER_ID}" for name in ("UID", "GID")]
-        subprocess.check_output(self.cluster.on("client", *owner, self.cluster.program, "fs", "put", "-r", source, f"/{source.name}"))
+        subprocess.check_output(self.cluster.on("client", *owner, self.cluster.program, "fs", "put", "-r", root, "/rows"))
+
+    def mount_row(self, row: str, mode: str) -> None:
+        """Uses a new mount, so that nothing is cached from earlier rows."""
+        workload = WORKLOADS[row]
+        directory = f"rows/{row}-{mode}"
         point = self.scratch / "mount"
         point.mkdir(exist_ok=True)
-        self.cluster.settle()
+        if row in SETTLED_ROWS:
+            self.cluster.settle()
         with self.cluster.mounted(point, mode), as_user():
-            workload.run(Job(point / source.name, source, count, partial(self.meter, row, mode, workload.unit)))
+            workload.run(Job(point / directory, self.scratch / directory, self.count(row, mode), partial(self.meter, row, mode, workload.unit)))
 
     def hdfs_row(self) -> None:
         """The gateway is on the client's host, so only the requests behind it are delayed."""
         hadoop = Hadoop(self.scratch / "hadoop", {})
         count = self.scale * HDFS_FILES
-        self.cluster.settle()
         with self.cluster.serving("hdfs", f"--config={self.cluster.dir}/node-hdfs.toml"), hadoop.workloads(*self.cluster.on("client")) as run:
             run("put-64k", WARM_UP, "hdfs://127.0.0.1:9820/hdfs", 1)
             with self.meter(HDFS_ROW, "", "file", count):
@@ -93,12 +103,14 @@ def measure(program: str, label: str, arguments: argparse.Namespace) -> list[Mea
         cluster.start(3, 3)
         cluster.ashlar("fs", "chmod", "777", "/")
         rows = RoundTrips(cluster, Path(scratch), arguments.scale, label)
-        for row in dict.fromkeys(arguments.only):
-            if row == HDFS_ROW:
-                rows.hdfs_row()
-                continue
-            for mode in [arguments.durability] if arguments.durability else DURABILITY_MODES:
-                rows.mount_row(row, mode)
+        modes = [arguments.durability] if arguments.durability else DURABILITY_MODES
+        cases = [(row, mode) for row in dict.fromkeys(arguments.only) if row != HDFS_ROW for mode in modes]
+        rows.upload(cases)
+        cluster.settle()
+        for row, mode in cases:
+            rows.mount_row(row, mode)
+        if HDFS_ROW in arguments.only:
+            rows.hdfs_row()
         return rows.results
 
 
