@@ -40,7 +40,7 @@ const MAX_REPLY_BYTES: usize = 4 << 10;
 pub(crate) enum LocalError {
     #[error("cannot use the local socket of the datanode: {0}")]
     Socket(io::Error),
-    #[error("no descriptor within {}", humantime::format_duration(*.0))]
+    #[error("no response within {}", humantime::format_duration(*.0))]
     Silent(Duration),
     #[error("no descriptor: {0}")]
     Refused(Failed),

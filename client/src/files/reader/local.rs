@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use nonpoison::{Mutex, MutexGuard};
 use tokio::time::Instant;
+use tracing::{debug, info};
 use transfer::OpenLocal;
 use types::checksum::CHUNK;
 use types::{BlockId, GenStamp, StorageId};
@@ -104,7 +105,14 @@ impl LocalReplicas {
     }
 
     /// Suspends local reads of the replica's storage, or only of this block if the error is specific to it.
-    pub(super) fn avoid(&self, block: BlockId, replica: &ReplicaSource, error: &LocalError) {
+    pub(super) fn avoid(&self, client: &Client, block: BlockId, replica: &ReplicaSource, error: &LocalError) {
+        let storage = replica.hop.storage;
+        if let LocalError::Silent(_) = error {
+            info!(%block, %storage, %error, "reading from another replica");
+            client.0.datanodes.suspect(replica.hop.address);
+        } else {
+            debug!(%block, %storage, %error, "local read failed; reading over the network");
+        }
         let block = match error {
             LocalError::Refused(_) | LocalError::Corrupt(_) | LocalError::Short { .. } => Some(block),
             LocalError::Socket(_) | LocalError::Silent(_) | LocalError::Protocol(_) | LocalError::Read(_) => None,
@@ -114,7 +122,7 @@ impl LocalReplicas {
         if state.recent_failures.len() >= MAX_ENTRIES {
             state.recent_failures.pop_first();
         }
-        state.recent_failures.insert((replica.hop.storage, block), Instant::now());
+        state.recent_failures.insert((storage, block), Instant::now());
     }
 
     /// Returns a copy with only the files of `blocks`: an open file of a deleted block would keep its disk space.
@@ -162,12 +170,14 @@ impl LocalBlockRead {
         Self { file, remaining, replica, block }
     }
 
-    /// Returns the next verified bytes, at most `piece` of them. The read must not be done.
+    /// Returns the next verified bytes, at most `max_length` of them. The read must not be done.
     pub(super) async fn next(&mut self, client: &Client, max_length: usize) -> Result<Bytes, LocalError> {
         let ReadRange { offset, length } = self.remaining;
         // Pieces end where chunks do, so no chunk is read twice.
         let end = (offset + length).min(offset - offset % CHUNK as u64 + max_length as u64);
-        let bytes = self.file.read(offset, end - offset, client.0.datanodes.buffers_for(end - offset)).await?;
+        let read = self.file.read(offset, end - offset, client.0.datanodes.buffers_for(end - offset));
+        let timeout = client.0.config.read_timeout;
+        let bytes = tokio::time::timeout(timeout, read).await.unwrap_or(Err(LocalError::Silent(timeout)))?;
         self.remaining = ReadRange { offset: end, length: offset + length - end };
         Ok(bytes)
     }

@@ -10,7 +10,9 @@ use super::attempt::ReadRange;
 use super::blocks::ReaderFileState;
 use super::local::LocalBlockRead;
 use super::map::MapPiece;
+use crate::blocks::local::LocalError;
 use crate::model::error::Fault;
+use crate::model::wire::{LocatedExtent, ReplicaSource};
 
 /// The length from which the kernel's read-ahead is effective. A series of shorter extents is read concurrently.
 const MIN_SEQUENTIAL_BYTES: u64 = 4 << 20;
@@ -22,7 +24,7 @@ pub(super) struct OnDemandRead {
 }
 
 impl OnDemandRead {
-    /// Returns up to `max_length` verified bytes of `rest`, which begins where the last result ended. It is cancel safe.
+    /// Returns up to `max_length` verified bytes of `rest`, which begins where the last result ended.
     ///
     /// Returns `None` if the caller must read `rest` in parts, which also handle and report failed replicas.
     pub(super) async fn next(
@@ -38,7 +40,15 @@ impl OnDemandRead {
             Some(_) => tokio::task::yield_now().await,
         }
         let Some(read) = &mut self.current else { return Ok(None) };
-        Ok(read.next(&file.client, max_length).await.ok())
+        let result = read.next(&file.client, max_length).await;
+        Ok(result.inspect_err(|error| record_failure(file, &read.block, &read.replica, error)).ok())
+    }
+}
+
+/// Keeps the parts from waiting for the same failure. Damage is left for them to find, because they report it.
+fn record_failure(file: &ReaderFileState, extent: &LocatedExtent, replica: &ReplicaSource, error: &LocalError) {
+    if !matches!(error, LocalError::Corrupt(_) | LocalError::Short { .. }) {
+        file.local_replicas.avoid(&file.client, extent.block, replica, error);
     }
 }
 
@@ -53,7 +63,10 @@ async fn open(file: &ReaderFileState, range: Range<u64>, min_length: u64) -> Res
     let Some(replica) = file.local_replicas.choose(&file.client, extent.block, &extent.replicas).cloned() else {
         return Ok(None);
     };
-    let Ok(replica_file) = file.local_replicas.open(&file.client, &extent, &replica).await else { return Ok(None) };
+    let opened = file.local_replicas.open(&file.client, &extent, &replica).await;
+    let Ok(replica_file) = opened.inspect_err(|error| record_failure(file, &extent, &replica, error)) else {
+        return Ok(None);
+    };
     if length >= MIN_SEQUENTIAL_BYTES {
         replica_file.advise_sequential();
     }

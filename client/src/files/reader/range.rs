@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use proto::v1;
 use tokio::time::{Instant, sleep_until};
-use tracing::{debug, info, warn};
+use tracing::{info, warn};
 use transfer::frame::MAX_DATA;
 use transfer::{DamagedChunks, ReadError};
 use types::{BlockId, StorageId};
@@ -211,8 +211,7 @@ impl RangeReader {
     /// Falls back to the network after a failed local read. The replica is excluded only if it is damaged; otherwise
     /// its datanode may still serve it.
     async fn handle_local_failure(&mut self, block: &LocatedExtent, replica: &ReplicaSource, error: LocalError) {
-        let storage = replica.hop.storage;
-        self.file.local_replicas.avoid(block.block, replica, &error);
+        self.file.local_replicas.avoid(&self.file.client, block.block, replica, &error);
         match error {
             LocalError::Corrupt(mismatch) => {
                 self.exclude_replica(block, replica, ReadError::Corrupt(mismatch).into()).await;
@@ -220,13 +219,11 @@ impl RangeReader {
             LocalError::Short { wanted, length } => {
                 self.exclude_replica(block, replica, ReadError::Short { wanted, total: length }.into()).await;
             }
-            LocalError::Silent(_) => {
-                info!(block = %block.block, %storage, %error, "reading from another replica");
-                self.file.client.0.datanodes.suspect(replica.hop.address);
-            }
-            LocalError::Socket(_) | LocalError::Refused(_) | LocalError::Protocol(_) | LocalError::Read(_) => {
-                debug!(block = %block.block, %storage, %error, "local read failed; reading over the network");
-            }
+            LocalError::Silent(_)
+            | LocalError::Socket(_)
+            | LocalError::Refused(_)
+            | LocalError::Protocol(_)
+            | LocalError::Read(_) => {}
         }
     }
 
@@ -243,7 +240,8 @@ impl RangeReader {
         let class = ReadSizeClass::from_length(range.length);
         let addresses: Vec<_> = replicas.iter().map(|replica| replica.hop.address).collect();
         let (mut estimates, hedge_delay) = pool.estimate(&addresses, class);
-        if class == ReadSizeClass::Long {
+        let first_storage = |replicas: &[ReplicaSource]| replicas.first().map(|replica| replica.hop.storage);
+        if class == ReadSizeClass::Long && first_storage(&replicas) == first_storage(&block.replicas) {
             let file_age = SystemTime::from(self.file.attributes.ctime).elapsed().unwrap_or_default();
             choice::favor_cached(&mut estimates, file_age);
         }

@@ -110,15 +110,16 @@ impl ReadAheadStream {
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         // The other half is for the chunk that the application still holds.
         self.plan.set_max_window(self.file.client.0.config.read_ahead.get().min(self.memory.bytes() as u64 / 2));
-        if let Some(read) = &mut self.on_demand
+        // A cancelled call drops the read. The next one uses parts, whose tasks keep their progress.
+        if let Some(mut read) = self.on_demand.take()
             && self.plan.next < self.plan.end
         {
             let max_length = LOCAL_PIECE_BYTES.min(self.plan.max_window as usize);
             if let Some(chunk) = read.next(&self.file, self.plan.next..self.plan.end, max_length).await? {
                 self.plan.next += chunk.len() as u64;
+                self.on_demand = Some(read);
                 return Ok(Some(chunk));
             }
-            self.on_demand = None;
         }
         loop {
             while let Some((from, to)) = self.plan.next() {
