@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_recursion::async_recursion as boxed;
 use client::{Client, LocalNamenode, Relay};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
@@ -151,9 +152,25 @@ async fn serve(state: Arc<GatewayState>, stream: TcpStream, client: SocketAddr) 
 
 /// Probes the peers, and registers the gateway with the namenodes, where `status` and `doctor` find its problems.
 async fn watch_peers(state: Arc<GatewayState>, address: SocketAddr) {
+    let (sender, receiver) = watch::channel(None);
+    // A hung leader must not delay the next probe, which decides where clients are sent.
+    tokio::join!(probe_peers(&state, sender), register(&state, address, receiver));
+}
+
+/// Registers the gateway after each probe.
+async fn register(state: &GatewayState, address: SocketAddr, mut last_problem: watch::Receiver<Option<String>>) {
     const REMEDY: &str = "start the peer with the hdfs.key of the others, or remove it from `peers` in [hdfs]";
     let name = format!("the HDFS gateway on {} ({address})", state.peers.own.host);
-    let mut last_problem = None;
+    while last_problem.changed().await.is_ok() {
+        let problem = last_problem.borrow_and_update().clone();
+        let admin = state.identity.relay.client().admin();
+        if let Err(error) = admin.report_gateway_with_remedy(&name, problem.as_deref(), Some(REMEDY)).await {
+            debug!(%error, "cannot register the gateway");
+        }
+    }
+}
+
+async fn probe_peers(state: &GatewayState, last_problem: watch::Sender<Option<String>>) {
     loop {
         let unusable = state.peers.refresh(&state.settings().peers).await;
         state.metrics.unavailable_peers.set((unusable.unreachable.len() + unusable.with_other_key.len()) as i64);
@@ -162,14 +179,10 @@ async fn watch_peers(state: Arc<GatewayState>, address: SocketAddr) {
             ([], peers) => Some(format!("it cannot reach its peer {}", peers[0])),
             (peers, _) => Some(format!("its peer {} has another hdfs.key, so clients cannot fail over", peers[0])),
         };
-        if problem.is_some() && problem != last_problem {
+        if problem.is_some() && problem != *last_problem.borrow() {
             warn!(problem, "a peer is unusable");
         }
-        let admin = state.identity.relay.client().admin();
-        if let Err(error) = admin.report_gateway_with_remedy(&name, problem.as_deref(), Some(REMEDY)).await {
-            debug!(%error, "cannot register the gateway");
-        }
-        last_problem = problem;
+        last_problem.send_replace(problem);
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }

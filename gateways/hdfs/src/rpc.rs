@@ -74,7 +74,10 @@ async fn serve_calls(
             biased;
             () = &mut stopped, if is_open => is_open = false,
             frame = reader.next(frames::rpc_call), if is_open && calls.len() < CONCURRENT_CALLS => match frame? {
-                Some((header, _)) if header.call == PING => {}
+                // Pings do not count as calls, so a series of them would otherwise suspend those in progress.
+                Some((header, _)) if header.call == PING => {
+                    replies = calls.next().now_or_never().flatten().unwrap_or_default();
+                }
                 Some((header, rest)) => calls.push(handle_call(state, endpoints, login.clone(), header, rest)),
                 // Cancels the calls of a client that is gone. A call that waits out an outage could otherwise undo the
                 // work of its successor.

@@ -122,7 +122,8 @@ impl Call {
         let block = |index: u64, map_limit: usize| {
             let range = index * size..length.min((index + 1) * size);
             let mut nodes = nodes_for(&hosts_of(extents, &range), &gateways);
-            if self.endpoints.is_local() || gateways[0].address.ip() == self.endpoints.client_ip() {
+            let is_on_client_host = self.endpoints.is_local() && self.state.namenode.is_none();
+            if is_on_client_host || gateways[0].address.ip() == self.endpoints.client_ip() {
                 nodes.sort_by_key(|node| !is_at(node, &gateways[0]));
             }
             let length = range.end - range.start;
