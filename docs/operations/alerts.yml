@@ -196,6 +196,13 @@ groups:
         annotations:
           summary: "{{ $value }} datanodes are silent at once, and repair copies only last replicas."
           runbook: "Restore their power or network. If they will not return, run `ashlar admin job resume repair`."
+      - alert: AshlarLocksStuck
+        expr: max(ashlar_namenode_files_with_stuck_locks) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} files cannot be locked, because clients do not return their lock delegations."
+          runbook: "`ashlar admin doctor` names the clients. Restart them, or end their sessions."
       - alert: AshlarWritesKept
         expr: max(ashlar_namenode_clients_with_kept_writes) > 0
         for: 5m

@@ -41,6 +41,9 @@ impl Probe {
                 let is_leader = service.state.raft.leadership().serving;
                 let throttled = if is_leader { service.datanodes.throttled().len() } else { 0 };
                 service.metrics.observed.set_throttled(throttled);
+                let now = service.clients.sessions.clock.now();
+                let stuck_locks = if is_leader { service.leader.unanswered_recalls.overdue(now).len() } else { 0 };
+                service.metrics.observed.files_with_stuck_locks.set(i64::try_from(stuck_locks).unwrap_or(i64::MAX));
                 service.metrics.observed.set_space(rpc::space(&service.member.config.settings.member.dir));
                 service.metrics.observed.set(
                     &status,

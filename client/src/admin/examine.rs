@@ -94,6 +94,7 @@ pub(crate) struct Examination {
     pub(crate) examined: Examined,
     pub(crate) links: Vec<BrokenLink>,
     pub(crate) incidents: Vec<Incident>,
+    pub(crate) stuck_locks: Vec<v1::StuckLocks>,
     /// The reason why each host was refused, keyed by IP address.
     pub(crate) refused_hosts: BTreeMap<String, String>,
 }
@@ -152,6 +153,7 @@ impl Admin {
             let examination = result.map(tonic::Response::into_inner).map(|mut reply| Examination {
                 links: decode_links(std::mem::take(&mut reply.broken_links)),
                 incidents: incidents::from_wire(std::mem::take(&mut reply.incidents)),
+                stuck_locks: std::mem::take(&mut reply.stuck_locks),
                 refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
                 examined: decode_diagnostics(reply, before, after),
             });

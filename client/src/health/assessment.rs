@@ -95,6 +95,7 @@ pub struct Assessment {
     pub(super) network: BTreeMap<String, NetworkReport>,
     pub(super) links: Vec<BrokenLink>,
     pub(super) incidents: Vec<Incident>,
+    pub(super) stuck_locks: Vec<v1::StuckLocks>,
     /// The reason why each host was refused, keyed by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The errors of [`Self::probe`].
@@ -125,6 +126,7 @@ impl From<Facts> for Assessment {
             network: BTreeMap::new(),
             links: Vec::new(),
             incidents: Vec::new(),
+            stuck_locks: Vec::new(),
             refused_hosts: BTreeMap::new(),
             failed_writes: BTreeMap::new(),
         }
@@ -155,6 +157,7 @@ impl Assessment {
             if leader.as_ref() == Some(&address) {
                 cluster.links = examination.links;
                 cluster.incidents = examination.incidents;
+                cluster.stuck_locks = examination.stuck_locks;
                 cluster.refused_hosts = examination.refused_hosts;
             }
             cluster.examined.insert(address, examination.examined);

@@ -115,6 +115,8 @@ pub enum Cause {
     MassFailure,
     /// The lifecycle rules of a bucket cannot remove objects that have expired.
     StuckLifecycle,
+    /// A client does not return the lock delegation of a file that others want to lock.
+    StuckLocks,
 }
 
 impl Cause {
@@ -147,6 +149,7 @@ impl Cause {
             Self::DrainedVolume => "drained volume",
             Self::TooFewDatanodes => "too few datanodes",
             Self::StuckFile => "stuck file",
+            Self::StuckLocks => "stuck locks",
             Self::LostWrites => "lost writes",
             Self::LateSnapshot => "late snapshot",
             Self::StuckLifecycle => "stuck lifecycle",

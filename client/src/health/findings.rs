@@ -88,6 +88,7 @@ impl Assessment {
         self.check_space(&mut findings);
         self.check_racks(&mut findings);
         self.check_files(&mut findings);
+        self.check_locks(&mut findings);
         self.check_kept_writes(&mut findings);
         self.check_snapshots(&mut findings);
         self.check_lifecycle(&mut findings);

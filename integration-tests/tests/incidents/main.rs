@@ -22,6 +22,7 @@ mod disks;
 mod doctor;
 mod files;
 mod firewall;
+mod locks;
 mod namenodes;
 mod operators;
 mod snapshots;

@@ -30,6 +30,7 @@ mod status;
 mod stripe_status;
 mod successions;
 mod tasks;
+mod unanswered_recalls;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

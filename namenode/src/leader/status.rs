@@ -21,6 +21,7 @@ use super::redundancy::RedundancyStatus;
 use super::restore_status::RestoreStatus;
 use super::stripe_status::StripeStatus;
 use super::successions::Successions;
+use super::unanswered_recalls::UnansweredRecalls;
 use crate::clients::watches::Watches;
 use crate::datanodes::DatanodeRegistry;
 use crate::leader::job_progress::RunningJobs;
@@ -43,6 +44,7 @@ pub(crate) struct LeaderStatus {
     pub(crate) removal_count: Arc<tokio::sync::Mutex<()>>,
     pub(crate) recalls: Recalls,
     pub(crate) lock_recalls: LockRecalls,
+    pub(crate) unanswered_recalls: UnansweredRecalls,
     pub(crate) restore: RestoreStatus,
 }
 
@@ -110,6 +112,7 @@ impl LeaderStatus {
         self.stalled.clear();
         self.recalls.clear();
         self.lock_recalls.clear();
+        self.unanswered_recalls.clear();
         self.restore.clear();
     }
 }

@@ -20,6 +20,7 @@ pub(crate) struct ObservedGauges {
     pub(crate) snapshots: SnapshotGauges,
     pub(crate) clients_with_kept_writes: Gauge,
     pub(crate) clients_with_lost_writes: Gauge,
+    pub(crate) files_with_stuck_locks: Gauge,
 }
 
 /// The Raft state and the disk of this member.
@@ -97,6 +98,8 @@ impl ObservedGauges {
         registry.register("clients_with_kept_writes", help, self.clients_with_kept_writes.clone());
         let help = "Mounts and NBD disks with lost writes that no operator has acknowledged";
         registry.register("clients_with_lost_writes", help, self.clients_with_lost_writes.clone());
+        let help = "Files whose lock delegation is not returned after a recall (leader)";
+        registry.register("files_with_stuck_locks", help, self.files_with_stuck_locks.clone());
         registry.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
         registry.register(
             "scanned_blocks",

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use namespace::query;
 use namespace::view::ViewError;
+use namespace::{lock, query};
 use proto::v1;
 use tonic::Status;
 use types::{NodeId, SessionId};
@@ -42,12 +42,14 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
     let datanodes = datanodes.collect();
     let is_leader = service.state.raft.leadership().serving;
     let stuck = if is_leader { service.read(find_stuck).await? } else { Vec::new() };
+    let stuck_locks = if is_leader { service.read(find_stuck_locks).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
         clock: wall_clock().nanos(),
         version: crate::VERSION.to_owned(),
         datanodes,
         stuck,
+        stuck_locks,
         broken_links,
         incidents,
         refused: service.clients.access.refused.repeated(Instant::now()),
@@ -114,6 +116,29 @@ fn find_stuck(service: &ServiceContext) -> Result<Vec<v1::StuckFile>, ViewError>
         }
     }
     Ok(stuck_files.into_iter().map(|(_, file)| file).collect())
+}
+
+/// Returns the lock delegations whose return is overdue.
+fn find_stuck_locks(service: &ServiceContext) -> Result<Vec<v1::StuckLocks>, ViewError> {
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
+    let sessions = &service.clients.sessions;
+    let mut stuck_locks = Vec::new();
+    for (inode, holder, age) in service.leader.unanswered_recalls.overdue(sessions.clock.now()) {
+        if lock::delegate_of(&state, inode)? == Some(holder)
+            && let Some(client) = query::client_of(&state, holder)?
+        {
+            stuck_locks.push(v1::StuckLocks {
+                inode: inode.get(),
+                path: query::path(&state, inode)?.unwrap_or_default(),
+                session: holder.get(),
+                client,
+                recalled_ms: millis(age),
+                silent_ms: millis(sessions.idle_time(holder)),
+            });
+        }
+    }
+    Ok(stuck_locks)
 }
 
 fn millis(time: Duration) -> u64 {

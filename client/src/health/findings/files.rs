@@ -1,6 +1,7 @@
-//! Files that no client can write.
+//! Files that no client can write or lock.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::{Assessment, Cause, HealthFinding, seconds};
 use crate::admin::examine::StuckFile;
@@ -20,13 +21,28 @@ impl Assessment {
         }
     }
 
+    pub(super) fn check_locks(&self, findings: &mut Vec<HealthFinding>) {
+        for locks in &self.stuck_locks {
+            let description = format!(
+                "the locks of {} were recalled {} ago from a client that has been silent for {}: {}",
+                path_or_inode(&locks.path, locks.inode),
+                seconds(Duration::from_millis(locks.recalled_ms)),
+                seconds(Duration::from_millis(locks.silent_ms)),
+                locks.client
+            );
+            let remedy =
+                "resume or restart that client, or end its session, which discards its locks and uncommitted changes";
+            findings.push(
+                HealthFinding::notice(Cause::StuckLocks, description, remedy)
+                    .with_command(format!("ashlar admin session end {}", locks.session))
+                    .with_consequence("no other client can lock any part of the file"),
+            );
+        }
+    }
+
     pub(super) fn check_files(&self, findings: &mut Vec<HealthFinding>) {
         for file in self.observer().into_iter().flat_map(|observer| &observer.stuck) {
-            let path = if file.path.is_empty() {
-                format!("inode {}", file.inode.get())
-            } else {
-                String::from_utf8_lossy(&file.path).into_owned()
-            };
+            let path = path_or_inode(&file.path, file.inode.get());
             let since = seconds(file.since);
             let nodes: Vec<String> = file.nodes.iter().map(|node| node.get().to_string()).collect();
             if file.has_journal() {
@@ -55,6 +71,10 @@ impl Assessment {
             findings.push(finding);
         }
     }
+}
+
+fn path_or_inode(path: &[u8], inode: u64) -> String {
+    if path.is_empty() { format!("inode {inode}") } else { String::from_utf8_lossy(path).into_owned() }
 }
 
 fn stuck_journal(file: &StuckFile, path: &str, dead_nodes: &[String]) -> HealthFinding {

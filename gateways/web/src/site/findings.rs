@@ -6,8 +6,8 @@ use super::page::{printable, tone};
 use super::session::WebSession;
 
 /// The causes whose findings name files or directories.
-const CAUSES_WITH_PATHS: [Cause; 5] =
-    [Cause::StuckFile, Cause::LostWrites, Cause::KeptWrites, Cause::LateSnapshot, Cause::LateMirror];
+const CAUSES_WITH_PATHS: [Cause; 6] =
+    [Cause::StuckFile, Cause::StuckLocks, Cause::LostWrites, Cause::KeptWrites, Cause::LateSnapshot, Cause::LateMirror];
 
 /// A finding and its remedy, as `ashlar admin doctor` reports them.
 pub(super) struct FindingCard {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use namespace::command::{CloseJournal, RevokeDelegations};
 use namespace::policy::{self, Policy};
 use namespace::view::ViewError;
-use namespace::{delegation, journal, query};
+use namespace::{delegation, journal, lock, query};
 use tracing::warn;
 use types::deferred::SILENCE;
 use types::{ByteSize, InodeId, Timestamp};
@@ -53,6 +53,7 @@ impl LeaderTask for Delegations {
     }
 
     fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
+        ctx.status.unanswered_recalls.remove_answered(|inode| lock::delegate_of(&*ctx.store, inode))?;
         let recalls = &ctx.status.recalls;
         let now = ctx.sessions.clock.now();
         if ctx.safe_mode {

@@ -53,12 +53,17 @@ impl ClientStream {
             || self.service.leader.lock_recalls.is_paused(inode, self.service.clients.sessions.clock.now())
     }
 
+    fn send_lock_recall(&self, inode: InodeId, holder: SessionId) {
+        self.service.leader.unanswered_recalls.record(inode, holder, self.service.clients.sessions.clock.now());
+        self.service.clients.watches.recall(holder, inode);
+    }
+
     /// Recalls the lock delegation of a file that has waiters. It runs after a wait is queued and after a delegation is
     /// applied, so the later of the two sees both.
     pub(super) fn recall_awaited_locks(&self, inode: InodeId) {
         match lock::delegate_of(&*self.service.state.store, inode) {
             Ok(Some(holder)) if self.service.clients.locks.has_waiters(inode) => {
-                self.service.clients.watches.recall(holder, inode);
+                self.send_lock_recall(inode, holder);
             }
             Ok(_) => {}
             Err(error) => warn!(%inode, %error, "cannot read the locks of a file"),
@@ -68,7 +73,7 @@ impl ClientStream {
     /// Recalls a lock delegation, and returns the refusal of the request that it blocks: one that the client repeats, or
     /// a conflict if the holder is overdue.
     pub(super) fn recall_locks(&mut self, tag: u64, inode: InodeId, holder: SessionId) -> Error {
-        self.service.clients.watches.recall(holder, inode);
+        self.send_lock_recall(inode, holder);
         let now = self.service.clients.sessions.clock.now();
         if self.identity.session != Some(holder) && self.service.leader.lock_recalls.record(inode, now) >= SILENCE {
             return Error::LockConflict { inode, held: HeldLock::of_delegation(holder) };

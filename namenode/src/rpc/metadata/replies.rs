@@ -55,7 +55,10 @@ impl ClientStream {
             StreamCompletion::Updates { tags, result: Ok(ProposalResults { applied, outcomes }) } => {
                 for (tag, mut outcome) in tags.into_iter().zip(outcomes) {
                     match outcome {
-                        Ok(Reply::DelegatedLocks { inode, .. }) => self.recall_awaited_locks(inode),
+                        Ok(Reply::DelegatedLocks { inode, .. }) => {
+                            self.service.leader.unanswered_recalls.remove_file(inode);
+                            self.recall_awaited_locks(inode);
+                        }
                         Err(Error::LocksDelegated { inode, holder }) => {
                             outcome = Err(self.recall_locks(tag, inode, holder))
                         }
