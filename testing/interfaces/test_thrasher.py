@@ -10,10 +10,12 @@ import pytest
 from thrasher import trial
 from thrasher.checks import Check
 from thrasher.expected import Row, check_row
+from thrasher.features import file_locks, scans
 from thrasher.features.writers import align_links
 from thrasher.interfaces import INTERFACES
 from thrasher.interfaces.base import Reader
 from thrasher.interfaces.command_line import CommandLine
+from thrasher.interfaces.mount import CachingMount, DeferringMount, Mount
 from thrasher.interfaces.python import Python
 from thrasher.operations.names import Chmod
 from thrasher.search import Focus, explore, replay, shrink
@@ -144,6 +146,46 @@ def test_removal_behind_a_link_violates_conservation(world, monkeypatch):
     assert replay(world, steps) is None
     monkeypatch.setattr(Python, "remove", lambda self, path: world.observer.rm_file(self.absolute(f"{path}/a")))
     assert "conservation: 'd/a' is missing" in str(replay(world, steps))
+
+
+def test_locks_are_delegated_and_must_exclude(world, monkeypatch, tmp_path):
+    steps = STEPS[:1] + parse_steps("root mount ContendLocks(path='a', rival='mount-fsync', seed=1)")
+    assert replay(world, steps) is None
+    assert world.feature_counts()["lock delegations"] > 0
+    monkeypatch.setattr(file_locks, "RECALL_SECONDS", trial.DEADLINE_SECONDS)
+    monkeypatch.setattr(DeferringMount, "open", lambda self, path, flags: os.open(tmp_path / path, flags | os.O_CREAT))
+    assert "granted despite a conflict" in str(replay(world, steps))
+
+
+def test_synced_records_open_a_journal(world):
+    assert replay(world, STEPS[:1] + parse_steps("owner mount OpenJournaled(slot=0, path='a', size=1, fill=1)")) is None
+    assert world.feature_counts()["journals"] > 0
+
+
+def test_scan_reads_ahead_and_must_see_changes(world, monkeypatch):
+    steps = list(scans.Scans.setup) + parse_steps("""
+        owner mount Scan(limit=6)
+        owner python Write(path='f1', size=20480, fill=11)
+        owner mount Patch(path='f5', offset=0, size=100, fill=12)
+        owner mount Scan(limit=100)
+    """)
+    assert replay(world, steps) is None
+    assert world.feature_counts()["files opened ahead"] > 0
+    first_contents = {}
+    monkeypatch.setattr(scans, "STALE_SECONDS", 0)
+    monkeypatch.setattr(CachingMount, "read", lambda self, path: first_contents.setdefault(path, Mount.read(self, path)))
+    assert "one version: 'f1'" in str(replay(world, steps))
+
+
+def test_namenode_serves_hdfs():
+    steps = parse_steps("""
+        owner hdfs Write(path='a', size=200000, fill=1)
+        stranger hdfs Append(path='a', size=1, fill=2)
+        member webhdfs Read(path='a')
+    """)
+    with running_world(os.environ["ASHLAR"], has_keys=True, hdfs_in_namenode=True) as world:
+        assert replay(world, steps) is None
+        assert "hdfs" not in world.processes
 
 
 def test_hung_call_violates_termination(world, monkeypatch):

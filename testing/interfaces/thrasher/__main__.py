@@ -35,6 +35,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--recorded", action="store_true", help="replay the witnesses of expected.toml, and regressions.toml")
     parser.add_argument("--replay", type=Path, nargs="+", metavar="FILE", help="replay the steps in each file, one on each line")
     parser.add_argument("--keys", action="store_true", help="give all clusters keys; by default, the seeds 50 to 99 of each hundred have them")
+    parser.add_argument("--in-namenode", action="store_true", help="run the HDFS gateway in the namenode; by default, every other hundred seeds do")
     parser.add_argument("--no-shrink", action="store_true", help="print failures as they were found")
     parser.add_argument("--verbose", action="store_true", help="print each step before it runs")
     return parser.parse_args()
@@ -54,6 +55,7 @@ class Search:
         self.focus = Focus(arguments.interfaces, arguments.features)
         self.coverage: Coverage = Counter()
         self.known: Counter[str] = Counter()
+        self.feature_counts: Counter[str] = Counter()
         self.count = 0
 
     def seeds(self) -> Iterator[int]:
@@ -66,7 +68,9 @@ class Search:
         """Yields the failures that the table lacks."""
         for seed in seeds:
             self.count += 1
-            yield from self.report(world, f"seed {seed}{', with --keys' if world.has_keys else ''}", explore(world, seed, self.focus, self.coverage))
+            origin = ", with --".join([f"seed {seed}", *world.conditions()])
+            yield from self.report(world, origin, explore(world, seed, self.focus, self.coverage))
+        self.feature_counts.update(world.feature_counts())
 
     def report(self, world: World, origin: str, failure: Failure | None) -> Iterator[str]:
         if not failure or self.is_known(failure):
@@ -89,6 +93,7 @@ class Search:
         print(" " * 14 + "".join(f"{interface:>12}" for interface in INTERFACES))
         for feature in CONDITIONS:
             print(f"{feature:14}" + "".join(f"{self.coverage[interface, feature]:12}" for interface in INTERFACES))
+        print("The metrics count", ", ".join(f"{count} {name}" for name, count in self.feature_counts.items()))
         for cause, count in self.known.most_common():
             print(f"expected failure, {count} seeds: {cause}")
 
@@ -98,14 +103,14 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
     rows = load_rows(DIRECTORY / "expected.toml")
     search = Search(arguments, rows)
     if arguments.replay:
-        with running_world(ashlar, arguments.keys) as world:
+        with running_world(ashlar, arguments.keys, arguments.in_namenode) as world:
             for path in arguments.replay:
                 yield from search.report(world, str(path), replay(world, parse_steps(path.read_text())))
     if arguments.recorded:
-        with running_world(ashlar, arguments.keys) as world:
+        with running_world(ashlar, arguments.keys, arguments.in_namenode) as world:
             yield from check_recorded(world, rows)
     for number, seeds in itertools.groupby(search.seeds(), lambda seed: seed // SEEDS_PER_WORLD):
-        with running_world(ashlar, arguments.keys or number % 2 == 1) as world:
+        with running_world(ashlar, arguments.keys or number % 2 == 1, arguments.in_namenode or number % 4 >= 2) as world:
             yield from search.run(world, seeds)
             if problem := check_space(world):
                 yield f"space, after the seeds from {number * SEEDS_PER_WORLD}: {problem}"
@@ -113,6 +118,7 @@ def find_problems(arguments: argparse.Namespace) -> Iterator[str]:
         search.print_report()
     if arguments.all_pairs:
         yield from (f"no step of {pair[0]} ran with {pair[1]}" for pair in possible_pairs() if not search.coverage[pair])
+        yield from (f"the metrics count no {name}" for name, count in search.feature_counts.items() if not count)
 
 
 def main() -> int:

@@ -15,7 +15,7 @@ from .operations import FIRST_OPERATIONS, OPERATIONS
 from .steps import Step
 from .tree import files_within, overlap
 from .trial import Diverged, Trial
-from .world import World
+from .world import IN_NAMENODE, KEYS, World
 
 LOG = logging.getLogger(__name__)
 STEPS = 40
@@ -24,9 +24,8 @@ SEEDS_PER_VOLUME = 7
 ATTEMPTS = 10
 # The steps of each interface, by the features that were in use.
 Coverage = Counter[tuple[str, str]]
-# A property of the cluster, which is counted like a feature.
-KEYS = "keys"
-CONDITIONS = (*FEATURES, KEYS)
+# The properties of the cluster are counted like features.
+CONDITIONS = (*FEATURES, KEYS, IN_NAMENODE)
 
 
 @dataclass(frozen=True)
@@ -94,7 +93,7 @@ def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failur
         owners = {operation: name for name, feature in features.items() for operation in feature.operations}
         # Each seed has its own mixture.
         weights = {operation: operation.weight * dice.choice((0.3, 1, 1, 3)) for operation in (*OPERATIONS, *owners)}
-        in_use = {name for name, feature in features.items() if feature.setup} | ({KEYS} if world.has_keys else set())
+        in_use = {name for name, feature in features.items() if feature.setup} | set(world.conditions())
         yield from (step for feature in features.values() for step in feature.setup)
         for _ in range(STEPS):
             # Few operations are of interest in an empty tree.

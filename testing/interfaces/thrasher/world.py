@@ -7,8 +7,11 @@ import os
 import re
 import subprocess
 import tempfile
+import tomllib
+from collections import Counter
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
+from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 import fsspec
@@ -22,6 +25,8 @@ from .users import OWNER, ROOT, USERS, User
 # Three datanodes are the fewest that can store a stripe.
 DATANODES = 3
 REPLICATION = 2
+KEYS = "keys"
+IN_NAMENODE = "in-namenode"
 SETTINGS = {
     "ASHLAR_NAMENODE__REPLICATION": str(REPLICATION),
     # Files of a few MiB then have several blocks.
@@ -41,12 +46,32 @@ def unmount(point: Path) -> None:
     subprocess.run(["umount", "--force", "--lazy", point], check=False, stderr=subprocess.DEVNULL)
 
 
+def http_get(address: str, path: str) -> str:
+    with closing(HTTPConnection(address, timeout=90)) as connection:
+        connection.request("GET", path)
+        response = connection.getresponse()
+        if response.status != 200:
+            raise HTTPException(f"{address}{path} returned {response.status}")
+        return response.read().decode()
+
+
+def is_serving(gateway: str) -> bool:
+    try:
+        http_get(gateway, "/-/health")
+    except (OSError, HTTPException):
+        return False
+    return True
+
+
 class World(Cluster):
     """A cluster whose gateways and mounts start when an interface first needs them."""
 
-    def __init__(self, ashlar: str, directory: Path, memory: Path, has_keys: bool) -> None:
+    def __init__(self, ashlar: str, directory: Path, memory: Path, has_keys: bool, hdfs_in_namenode: bool) -> None:
         super().__init__(ashlar, memory / "cluster", nodes=1, keys=has_keys, datanodes=DATANODES)
         self.has_keys = has_keys
+        self.hdfs_in_namenode = hdfs_in_namenode
+        # The files that a mount has opened beyond the end of a scan.
+        self.opened_ahead = 0
         self.directory = directory
         self._numbers = itertools.count()
         self._relays: dict[str, Relay] = {}
@@ -59,9 +84,36 @@ class World(Cluster):
         self._keys: dict[User, tuple[str, str]] = {}
         self._namenode = re.findall(r"127\.0\.0\.1:\d+", (self.root / "client.toml").read_text())[0]
 
+    def conditions(self) -> list[str]:
+        """Returns the properties of the cluster, by the names of their options."""
+        return [name for name, is_set in ((KEYS, self.has_keys), (IN_NAMENODE, self.hdfs_in_namenode)) if is_set]
+
     def spawn(self, name: str, *arguments: str, program: str = "") -> None:
         with self.log(name).open("a") as log:
             self.processes[name] = subprocess.Popen([program or self.ashlar, *arguments], env=os.environ | SETTINGS, stdout=log, stderr=subprocess.STDOUT)
+
+    def start(self) -> None:
+        if not self.hdfs_in_namenode:
+            super().start()
+            return
+        address = f"127.0.0.1:{reserve_ports()}"
+        settings = tomllib.loads((self.root / "node-hdfs.toml").read_text())["hdfs"] | {"in_namenode": True, "listen": address}
+        with (self.root / "node-nn1.toml").open("a") as config:
+            config.write("\n[hdfs]\n" + "".join(f"{key} = {json.dumps(value)}\n" for key, value in settings.items()))
+        super().start()
+        wait_until("the gateway of the namenode is ready", lambda: self.check() or is_serving(address))
+        self._addresses["hdfs"] = address
+
+    def operations(self) -> Counter[str]:
+        """Returns the numbers of successful operations, from the metrics of the namenode."""
+        address = tomllib.loads((self.root / "node-nn1.toml").read_text())["http"]["listen"]
+        series = re.findall(r'(?m)^ashlar_namenode_operations_total\{operation="(\w+)",result="ok"\} (\d+)$', http_get(address, "/metrics"))
+        return Counter({operation: int(count) for operation, count in series})
+
+    def feature_counts(self) -> dict[str, int]:
+        """Returns how often the mounts have used the features that they enable by themselves."""
+        operations = self.operations()
+        return {"lock delegations": operations["DelegateLocks"], "journals": operations["OpenJournal"], "files opened ahead": self.opened_ahead}
 
     def new_name(self) -> str:
         return f"trial-{next(self._numbers)}"
@@ -152,7 +204,7 @@ class World(Cluster):
 
 
 @contextmanager
-def running_world(ashlar: str, has_keys: bool = False) -> Iterator[World]:
+def running_world(ashlar: str, has_keys: bool = False, hdfs_in_namenode: bool = False) -> Iterator[World]:
     # The groups of root would count for every user.
     os.setgroups([])
     os.umask(0o022)
@@ -162,7 +214,7 @@ def running_world(ashlar: str, has_keys: bool = False) -> Iterator[World]:
         memory = directory / "memory"
         subprocess.run(["mount", "--mkdir", "--types=tmpfs", "--options=size=32g,mode=755", "tmpfs", memory], check=True)
         stack.callback(unmount, memory)
-        world = stack.enter_context(World(ashlar, directory, memory, has_keys))
+        world = stack.enter_context(World(ashlar, directory, memory, has_keys, hdfs_in_namenode))
         world.directory.chmod(0o755)
         world.start()
         world.run("fs", "mkdir", "-p", "/s3")

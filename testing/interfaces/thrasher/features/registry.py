@@ -4,14 +4,17 @@ from .acls import Acls
 from .base import Feature
 from .coding import Coding
 from .default_acls import DefaultAcls
+from .file_locks import FileLocks
 from .holes import Holes
 from .interruptions import Interruptions
+from .journals import Journals
 from .lifecycle import Lifecycle
 from .links import Links
 from .mirror import Mirror
 from .object_lock import ObjectLock
 from .quotas import Quotas
 from .readers import Readers
+from .scans import Scans
 from .snapshots import Snapshots
 from .symlinks import Symlinks
 from .time_to_live import TimeToLive
@@ -39,4 +42,7 @@ FEATURES: dict[str, type[Feature]] = {
     "symlinks": Symlinks,
     "holes": Holes,
     "umask": Umask,
+    "file-locks": FileLocks,
+    "journals": Journals,
+    "scans": Scans,
 }

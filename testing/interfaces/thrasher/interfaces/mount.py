@@ -23,6 +23,13 @@ class Mount(Posix):
             os.rmdir(self.absolute(f".snapshot/{name}"))
 
 
+class CachingMount(Mount):
+    """A mount that watches directories, and thus sees the changes of other clients with a delay."""
+
+    def local_directory(self, world: World, root: str) -> str:
+        return f"{world.mount_point('caching', '-o', 'attr_timeout=60s')}{root}"
+
+
 class DeferringMount(Mount):
     def local_directory(self, world: World, root: str) -> str:
         return f"{world.mount_point('fsync', '-o', 'durability=fsync')}{root}"
