@@ -12,8 +12,10 @@
 
 mod coding;
 mod content;
+mod coverage;
 mod damage;
 mod ledger;
+mod old_tree;
 mod plan;
 mod rng;
 mod space;
@@ -21,8 +23,10 @@ mod work;
 
 pub use coding::{ListedStripe, Stripes, fast_coding, name_on_disk, parity_names, set_default_stage, stripes_in};
 pub use content::ExpectedContent;
+pub use coverage::{FeatureCoverage, TrackedFeature};
 pub use damage::{DamageTracker, DiskReplica, Replicas};
 pub use ledger::{Ledger, LedgerMismatch, LedgerTicket, LedgerTime, PathState};
+pub use old_tree::{OldTree, ScanMismatch};
 pub use plan::{DATANODES, FaultStep, plan};
 pub use rng::ThrasherRng;
 pub use space::check_space;

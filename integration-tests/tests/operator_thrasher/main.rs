@@ -7,8 +7,10 @@ mod backups;
 mod checks;
 mod coding;
 mod faults;
+mod locks;
 mod margin;
 mod operations;
+mod scans;
 mod world;
 mod writers;
 
@@ -72,6 +74,9 @@ episodes! {
     writers::suspend_journal,
     writers::relay_stream,
     writers::resume_mount,
+    locks::contend_locks,
+    locks::lose_lock_holder,
+    scans::scan_tree,
 }
 
 fn env_number(variable: &str) -> Result<Option<u64>> {
@@ -110,7 +115,10 @@ async fn run_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<(
         println!("{:>5} s  {episode}", start.elapsed().as_secs());
         run_episode(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
         checks::check_recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
+        world.coverage.sample().await;
     }
+    world.coverage.read_audit_logs(&world.cluster)?;
+    println!("{}", world.coverage);
     println!("{:>5} s  restore", start.elapsed().as_secs());
     backups::restore(&mut world).await.with_context(|| format!("seed {seed}, in the restore"))?;
     world.finish().await

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::thrasher::{ThrasherRng, fast_coding, set_default_stage};
+use integration_tests::thrasher::{FeatureCoverage, ThrasherRng, fast_coding, set_default_stage};
 use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount, host_address};
 use serde_json::Value;
 
@@ -39,6 +39,7 @@ pub(crate) struct OperatorState {
     /// Nodes that are stopped, or may stop at any time.
     pub(crate) offline: BTreeSet<&'static str>,
     pub(crate) backups: Vec<Backup>,
+    pub(crate) coverage: FeatureCoverage,
     names: u64,
 }
 
@@ -54,6 +55,7 @@ impl OperatorState {
         let init = if has_keys { vec!["--keys"] } else { Vec::new() };
         let options = fast_coding(ClusterOptions { datanodes: count, init, ..ClusterOptions::default() })
             .fast_repair()
+            .with("ASHLAR_NAMENODE__AUDIT", "all")
             .with("ASHLAR_NAMENODE__REPLICATION", replication.to_string())
             .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
             .with("ASHLAR_NAMENODE__HOLD_DOWN", "0s")
@@ -70,6 +72,7 @@ impl OperatorState {
         cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
         let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &["-o", "durability=fsync"])?];
         let mut world = Self {
+            coverage: FeatureCoverage::new(&cluster)?,
             mounts,
             cluster,
             rng,
@@ -118,6 +121,14 @@ impl OperatorState {
 
     pub(crate) fn any_datanode(&mut self) -> &'static str {
         self.rng.pick(&self.datanodes).expect("the cluster has datanodes").0
+    }
+
+    /// Kills the leader or a random datanode, and returns its name.
+    pub(crate) async fn kill_leader_or_datanode(&mut self) -> Result<String> {
+        let victim = if self.rng.roll(2) == 0 { self.cluster.leader().await? } else { self.any_datanode().to_owned() };
+        self.coverage.sample().await;
+        self.cluster.kill(&victim)?;
+        Ok(victim)
     }
 
     /// Returns all datanodes in a random order.

@@ -11,6 +11,7 @@ mod history;
 mod journal;
 mod locks;
 mod relay;
+mod scans;
 mod trouble;
 mod versions;
 mod worker;
@@ -22,8 +23,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, User};
-use integration_tests::thrasher::{DATANODES, ThrasherRng, fast_coding, plan, set_default_stage};
-use integration_tests::{ClusterOptions, TestCluster};
+use integration_tests::thrasher::{DATANODES, FeatureCoverage, ThrasherRng, fast_coding, plan, set_default_stage};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, no_mounts_here, skipped};
 
 use history::SnapshotHistory;
 use journal::JournalWorker;
@@ -44,10 +45,13 @@ const READERS: u64 = 1;
 const STAGE: &str = "any:2+2";
 /// The time after which a task that has not stopped is considered hung.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(240);
+/// The interval between samples of the metrics. A killed namenode loses its counters.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
 
 fn options() -> ClusterOptions {
     fast_coding(ClusterOptions { datanodes: DATANODES, ..ClusterOptions::default() })
         .fast_repair()
+        .with("ASHLAR_NAMENODE__AUDIT", "all")
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")
         .with("ASHLAR_NAMENODE__LEASE_SOFT_LIMIT", "2s")
         .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
@@ -80,6 +84,15 @@ async fn acknowledged_data_survives_random_faults() -> Result<()> {
     cluster.finish(&[]).await
 }
 
+async fn sample_metrics(mut coverage: FeatureCoverage, run_state: Arc<ThrasherState>) -> FeatureCoverage {
+    while !run_state.is_over() {
+        tokio::time::sleep(SAMPLE_INTERVAL).await;
+        coverage.sample().await;
+    }
+    coverage
+}
+
+#[expect(clippy::print_stdout, reason = "the summary of a run")]
 async fn thrash(
     cluster: &mut TestCluster,
     run_state: &Arc<ThrasherState>,
@@ -114,6 +127,15 @@ async fn thrash(
     let lockers = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
     let gateways = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
     let relay_writer = RelayedWriter::new(gateways, Arc::clone(run_state), rng.child(u64::MAX - 3)).await?;
+    let has_mount = !skipped("the scans of the thrasher", &[no_mounts_here()]);
+    let mut scans = None;
+    if has_mount {
+        let mount = TestMount::start(cluster, &["-o", "allow_other"])?;
+        let client = Client::connect(superuser.clone()).await?;
+        let task = scans::run(client, mount.path().into(), Arc::clone(run_state), rng.child(u64::MAX - 4));
+        scans = Some((tokio::spawn(task), mount));
+    }
+    let coverage = tokio::spawn(sample_metrics(FeatureCoverage::new(cluster)?, Arc::clone(run_state)));
     let history =
         SnapshotHistory::new(Client::connect(superuser).await?, &standby.client().await?, Arc::clone(run_state))
             .await?;
@@ -133,6 +155,13 @@ async fn thrash(
     let versions = tokio::time::timeout(JOIN_TIMEOUT, versions).await.context("a request for a version hangs")??;
     let relay_writer = tokio::time::timeout(JOIN_TIMEOUT, relay_writer).await.context("a relayed stream hangs")??;
     tokio::time::timeout(JOIN_TIMEOUT, locks).await.context("a lock request hangs")???;
+    if let Some((task, mount)) = scans {
+        tokio::time::timeout(JOIN_TIMEOUT, task).await.context("a scan hangs")???;
+        mount.finish().await?;
+    }
+    let mut coverage = coverage.await?;
+    coverage.read_audit_logs(cluster)?;
+    println!("{coverage}");
     cluster.until_healthy().await?;
     relay_writer.finish().await?;
     journal.finish().await?;
@@ -142,5 +171,6 @@ async fn thrash(
     let violations = run_state.violations();
     ensure!(violations.is_empty(), "{}", violations.join("\n"));
     checks::check_healed(cluster, run_state, is_coded).await?;
+    ensure!(coverage.is_complete() || duration < DURATION || !has_mount, "a feature was never used: {coverage}");
     run_state.ensure_progress(duration)
 }

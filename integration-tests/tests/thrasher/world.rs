@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use client::Error;
 use integration_tests::thrasher::{Ledger, WorkerTask};
 use nonpoison::{Mutex, MutexGuard};
 
@@ -61,7 +60,7 @@ impl ThrasherState {
     }
 
     /// Counts the result of a task.
-    pub(crate) fn count<T>(&self, task: &'static str, result: &Result<T, Error>) {
+    pub(crate) fn count<T, E>(&self, task: &'static str, result: &Result<T, E>) {
         let mut stats = self.stats();
         let (successes, failures) = stats.task_counts.entry(task).or_default();
         *if result.is_ok() { successes } else { failures } += 1;
