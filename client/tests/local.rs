@@ -348,3 +348,21 @@ async fn on_demand_read_falls_back_to_network() {
         assert_eq!(cluster.report_count(), 0, "{fault:?}");
     }
 }
+
+/// Reads of the disk never start, because the only blocking thread is occupied.
+#[test]
+fn hung_local_disk_falls_back_to_network() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_all().max_blocking_threads(1).build().expect("the runtime starts");
+    runtime.block_on(async {
+        let content = content(LENGTH);
+        let short_timeout = |config| Config { read_timeout: std::time::Duration::from_secs(1), ..config };
+        // The missing byte is never cached, so that its read needs the blocking thread.
+        let cluster = LocalReadFixture::start(&content, LocalReadFault::Truncated, short_timeout).await;
+        let mut reader = cluster.open_on_demand().await;
+        let (_release, released) = std::sync::mpsc::channel::<()>();
+        tokio::task::spawn_blocking(move || released.recv());
+        assert!(read_to_end(&mut reader).await.expect("read succeeds") == content);
+        assert_eq!(cluster.report_count(), 0);
+    });
+}
