@@ -69,14 +69,67 @@ pub(crate) fn settle<V: View>(txn: &mut Transaction<'_, V>, name: Option<&str>) 
             sessions::open(txn, name, owner, Some(txn.caller.uid()));
         }
     }
-    for writer in
-        changes.into_iter().filter_map(|(_, old_writer, new_writer)| old_writer.filter(|_| old_writer != new_writer))
-    {
-        if txn.rows.page(&key::open_files(writer), 1)?.is_empty()
+    for (inode, old_writer, new_writer) in changes {
+        if let Some(writer) = old_writer.filter(|_| old_writer != new_writer)
+            && !has_open_file(&txn.rows, writer, inode)?
             && let Some(row) = txn.rows.session(writer)?
         {
             sessions::remove(txn, writer, &row);
         }
     }
     Ok(())
+}
+
+/// Returns whether a writer has any open file.
+///
+/// Files are closed roughly in the order of their creation, so the search starts at `last_closed`. From the beginning, it
+/// would pass a tombstone for every file that the writer has closed.
+fn has_open_file(view: &impl View, writer: SessionId, last_closed: InodeId) -> Result<bool, ViewError> {
+    let files = key::open_files(writer);
+    let start = key::open_file(writer, last_closed);
+    Ok(!view.scan(&start, &files.to, 1)?.is_empty() || !view.scan(&files.from, &start, 1)?.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::model::{Page, Row};
+
+    /// A store in which a writer has closed all of its 100 files except `open`.
+    struct ClosedFiles {
+        open: Option<u64>,
+        passed_tombstones: Cell<usize>,
+    }
+
+    impl View for ClosedFiles {
+        fn get(&self, _: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
+            unreachable!("the search only scans")
+        }
+
+        fn scan(&self, from: &[u8], to: &[u8], _: usize) -> Result<Page, ViewError> {
+            let files = (1..=100).map(|number| (number, key::open_file(SessionId::new(1), InodeId::new(number))));
+            for (number, key) in files.filter(|(_, key)| (from..to).contains(&key.as_slice())) {
+                if self.open == Some(number) {
+                    return Ok(vec![(key, Vec::new())]);
+                }
+                self.passed_tombstones.set(self.passed_tombstones.get() + 1);
+            }
+            Ok(Page::new())
+        }
+
+        fn last(&self, _: &[u8], _: &[u8]) -> Result<Option<Row>, ViewError> {
+            unreachable!("the search only scans")
+        }
+    }
+
+    #[test]
+    fn search_for_an_open_file_skips_files_that_were_closed_earlier() {
+        for (open, last_closed, tombstones) in [(Some(100), 99, 1), (Some(1), 100, 1), (None, 50, 100)] {
+            let view = ClosedFiles { open, passed_tombstones: Cell::new(0) };
+            assert_eq!(has_open_file(&view, SessionId::new(1), InodeId::new(last_closed)), Ok(open.is_some()));
+            assert_eq!(view.passed_tombstones.get(), tombstones, "{open:?}");
+        }
+    }
 }
