@@ -1,5 +1,6 @@
 //! The credentials with which a client authenticates to namenodes.
 
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 use nonpoison::RwLock;
@@ -52,6 +53,10 @@ pub(crate) struct NamenodeConnector {
     /// The namenode in this process, whose metadata streams need no channel.
     local: Option<Arc<dyn LocalNamenode>>,
 }
+
+// The released `Client` has these traits. The local namenode only hands out streams, like a remote one.
+impl UnwindSafe for NamenodeConnector {}
+impl RefUnwindSafe for NamenodeConnector {}
 
 impl NamenodeConnector {
     pub(crate) fn new(credentials: &Credentials) -> Self {
