@@ -29,7 +29,8 @@ async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
     check_content(&mut client.open(&path).await?, pattern, CHUNK_COUNT * CHUNK_SIZE as u64).await?;
 
     cluster.spawn("dn2")?;
-    until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
+    // The last scan can be older than the blocks that lack a replica.
+    until("all blocks are fully replicated", async || Ok(cluster.passes_fsck())).await?;
 
     // The repaired replicas alone are enough.
     cluster.kill("dn1")?;
