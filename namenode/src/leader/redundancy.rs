@@ -48,7 +48,7 @@ impl BlockCounts {
         if row.state != BlockState::Committed {
             return;
         }
-        self.under_replicated += u64::from(health.short());
+        self.under_replicated += u64::from(health.short() && !repair::is_on_every_host(row, facts));
         self.missing += u64::from(health.missing());
         self.crowded += u64::from(repair::is_crowded(row, facts));
         self.exposed += u64::from(availability::is_exposed(row, facts));

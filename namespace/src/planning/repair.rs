@@ -91,6 +91,20 @@ pub fn health(row: &BlockRow, facts: &ClusterFacts) -> Health {
     Health { wanted, live, counted, unreachable, bad: row.bad.len() }
 }
 
+/// Returns whether a block lacks replicas only because it requests an unusual number, and every host has one.
+///
+/// MapReduce requests ten replicas of its job files in a cluster of any size.
+pub fn is_on_every_host(row: &BlockRow, facts: &ClusterFacts) -> bool {
+    const USUAL_COPIES: u8 = 3;
+    let counted = || row.replicas.iter().filter_map(|location| facts.counted(location));
+    let has_replica = |volume: &VolumeFacts| counted().any(|member| member.candidate.host == volume.candidate.host);
+    row.wanted > USUAL_COPIES
+        && row.was_coded.is_none()
+        && !row.replicas.is_empty()
+        && counted().count() == row.replicas.len()
+        && facts.members.values().all(has_replica)
+}
+
 /// Returns whether a complete block is in fewer racks than its policy requires. A cluster with one rack does not violate the default policy.
 pub fn is_crowded(row: &BlockRow, facts: &ClusterFacts) -> bool {
     let counted = || row.replicas.iter().filter_map(|location| facts.counted(location));
