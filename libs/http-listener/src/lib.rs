@@ -54,7 +54,7 @@ pub use networks::Networks;
 pub use pace::{BodyError, MinBodyRate, PacedBody};
 pub use peer::{HttpPeer, TlsSession, authority, is_forwarded};
 pub use reload::{CertificateStatus, ServerCertificate};
-pub use server::HttpListener;
+pub use server::{HttpListener, HttpServer, TLS_HANDSHAKE};
 
 /// The maximum total size of a request's header names and values, in bytes. S3 allows 8 KiB, a quarter of it for user
 /// metadata.

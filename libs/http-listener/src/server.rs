@@ -1,6 +1,8 @@
 //! An HTTP server that accepts TLS and plain connections on one listener.
 
+use std::convert::Infallible;
 use std::error::Error;
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -17,7 +19,7 @@ use crate::reload::{CertificateStatus, ServerCertificate};
 use crate::{HttpConnectionMetrics, HttpLimits, accept, serve_connection};
 
 /// The first byte of a TLS connection. No HTTP method starts with it.
-const HANDSHAKE: u8 = 22;
+pub const TLS_HANDSHAKE: u8 = 22;
 
 type Stream = Either<TcpStream, tokio_rustls::server::TlsStream<TcpStream>>;
 
@@ -45,26 +47,53 @@ impl HttpListener {
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
         let Self { listener, certificate, limits, metrics } = self;
-        let acceptor = certificate.as_ref().map(ServerCertificate::acceptor);
-        let connection_stop = stop.clone();
-        let serve = |stream, address| {
-            let acceptor = acceptor.clone();
-            let handler = handler.clone();
-            let stop = connection_stop.clone();
-            async move {
-                let Some((stream, tls)) = negotiate(stream, address, acceptor, limits.header_timeout).await else {
-                    return;
-                };
-                let peer = HttpPeer { address, tls };
-                serve_connection(stream, address, limits, stop, move |request| handler(request, peer)).await;
-            }
-        };
+        let server = HttpServer::new(certificate.as_ref(), limits, stop.clone());
+        let serve = |stream, address| server.clone().serve(stream, address, handler.clone());
         let accept_loop = accept(listener, limits, metrics.clone(), stop, serve);
         let Some(certificate) = certificate else { return accept_loop.await };
         tokio::select! {
             () = accept_loop => {}
-            never = certificate.watch(|status| metrics.observe(status)) => match never {},
+            never = metrics.watch(certificate) => match never {},
         }
+    }
+}
+
+/// Serves HTTP on connections that the caller has accepted.
+#[derive(Clone)]
+pub struct HttpServer {
+    acceptor: Option<TlsAcceptor>,
+    limits: HttpLimits,
+    stop: CancellationToken,
+}
+
+impl fmt::Debug for HttpServer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HttpServer").field("limits", &self.limits).finish_non_exhaustive()
+    }
+}
+
+impl HttpServer {
+    /// Creates a server. With a certificate, it accepts TLS beside plain connections.
+    pub fn new(certificate: Option<&ServerCertificate>, limits: HttpLimits, stop: CancellationToken) -> Self {
+        Self { acceptor: certificate.map(ServerCertificate::acceptor), limits, stop }
+    }
+
+    /// Serves the requests of one connection until it closes or the server stops.
+    pub async fn serve<F, B>(
+        self,
+        stream: TcpStream,
+        address: SocketAddr,
+        handler: impl Fn(Request<Incoming>, HttpPeer) -> F + Send + Sync + 'static,
+    ) where
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: Body + Send + 'static,
+        B::Data: Send,
+        B::Error: Into<Box<dyn Error + Send + Sync>>,
+    {
+        let Self { acceptor, limits, stop } = self;
+        let Some((stream, tls)) = negotiate(stream, address, acceptor, limits.header_timeout).await else { return };
+        let peer = HttpPeer { address, tls };
+        serve_connection(stream, address, limits, stop, move |request| handler(request, peer)).await;
     }
 }
 
@@ -78,7 +107,7 @@ async fn negotiate(
     let Some(acceptor) = acceptor else { return Some((Either::Left(stream), None)) };
     let handshake = async {
         let mut first_byte = [0];
-        if stream.peek(&mut first_byte).await? == 1 && first_byte[0] != HANDSHAKE {
+        if stream.peek(&mut first_byte).await? == 1 && first_byte[0] != TLS_HANDSHAKE {
             return Ok((Either::Left(stream), None));
         }
         let stream = acceptor.accept(stream).await?;
@@ -99,6 +128,11 @@ async fn negotiate(
 }
 
 impl HttpConnectionMetrics {
+    /// Reloads a certificate when its files change, and reports its state. It never returns.
+    pub async fn watch(&self, certificate: ServerCertificate) -> Infallible {
+        certificate.watch(|status| self.observe(status)).await
+    }
+
     fn observe(&self, status: &CertificateStatus) {
         let expiry = status.expires.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         self.certificate_expiry.set(i64::try_from(expiry.as_secs()).unwrap_or(i64::MAX));

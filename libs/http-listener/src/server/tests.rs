@@ -63,7 +63,7 @@ async fn handler_sees_whether_the_client_uses_tls() {
 
     // Send garbage that starts like a TLS handshake.
     let mut malformed_stream = TcpStream::connect(address).await.expect("connects");
-    malformed_stream.write_all(&[HANDSHAKE; 64]).await.expect("sent");
+    malformed_stream.write_all(&[TLS_HANDSHAKE; 64]).await.expect("sent");
     malformed_stream.read_to_end(&mut Vec::new()).await.ok();
     assert!(get(&mut tls_stream).await.ends_with("TLSv1.3."), "other connections are unaffected");
     stop.cancel();
