@@ -16,6 +16,11 @@ pub struct Place {
 }
 
 impl Place {
+    /// Returns the place of a path that is relative to a directory.
+    pub const fn below(directory: InodeId, path: Path) -> Self {
+        Self { base: directory, path }
+    }
+
     /// Returns the path, if the place is relative to the root.
     pub fn path(&self) -> Option<&Path> {
         (self.base == InodeId::ROOT).then_some(&self.path)
