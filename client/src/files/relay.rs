@@ -47,6 +47,7 @@ pub struct Relay {
     /// The client with the gateway's own permissions.
     gateway: Client,
     call: Option<CallId>,
+    conventions: Option<v1::HdfsConventions>,
 }
 
 impl Client {
@@ -56,7 +57,7 @@ impl Client {
     ///
     /// - [`Code::NotSupported`] below cluster level 3.
     pub async fn relay(&self) -> Result<Relay, Error> {
-        let relay = Relay { client: self.clone(), gateway: self.clone(), call: None };
+        let relay = Relay { client: self.clone(), gateway: self.clone(), call: None, conventions: None };
         match relay.has_call(CallId { client: [0; 16], number: 0 }, None).await {
             // Older namenodes report an unknown operation as invalid.
             Err(error) if matches!(error.code(), Code::InvalidArgument | Code::NotSupported) => {
@@ -76,8 +77,24 @@ impl Relay {
     /// Use such a handle for only one of these operations.
     #[must_use]
     pub fn acting_for(&self, user: User, call: Option<CallId>) -> Self {
-        let relay = call.map(|call| v1::Relay { call: Some(call.into()), ..Default::default() });
-        Self { client: self.client.acting_for(user).relaying(relay), gateway: self.gateway.clone(), call }
+        let conventions = self.conventions;
+        let relay = v1::Relay { call: call.map(Into::into), conventions, ..Default::default() };
+        let relay = (call.is_some() || conventions.is_some()).then_some(relay);
+        Self { client: self.client.acting_for(user).relaying(relay), gateway: self.gateway.clone(), call, conventions }
+    }
+
+    /// Makes the handles of [`Self::acting_for`] follow the rules in which HDFS differs from POSIX, from cluster level 4.
+    ///
+    /// Write permission then suffices to set the times of a file. With `inherits`, a new file or directory also gets the group of
+    /// its directory. Missing parents get the mode of the new directory, or for a file that of its nearest ancestor, with `u+wx`.
+    #[must_use]
+    pub fn with_hdfs_conventions(self, inherits: bool) -> Self {
+        Self { conventions: Some(v1::HdfsConventions { inherits }), ..self }
+    }
+
+    /// Returns whether the cluster has reached a level. Below it, the leader is queried.
+    pub async fn has_level(&self, level: u32) -> bool {
+        self.client.0.metadata.has_level(level).await
     }
 
     /// Returns the client for ordinary operations.
@@ -155,17 +172,38 @@ impl Relay {
 
     /// Returns whether the user's call has succeeded, or was recorded with the same time `until`.
     pub async fn has_call(&self, call: CallId, until: Option<Timestamp>) -> Result<bool, Error> {
+        Ok(self.find_call(call, until).await?.is_some())
+    }
+
+    /// Returns the value that [`Self::record_value`] has last stored for the user's call with the same time `until`.
+    pub async fn recorded_value(&self, call: CallId, until: Timestamp) -> Result<Option<u64>, Error> {
+        Ok(match self.find_call(call, Some(until)).await? {
+            Some(Reply::RecordedValue(recorded)) => Some(recorded.value),
+            _ => None,
+        })
+    }
+
+    async fn find_call(&self, call: CallId, until: Option<Timestamp>) -> Result<Option<Reply>, Error> {
         let find = v1::FindCall { call: Some(call.into()), until: until.map(Timestamp::signed_nanos) };
         match self.client.0.metadata.call(Op::FindCall(find), Scope::Read).await {
-            Ok(_) => Ok(true),
-            Err(fault) if fault.code() == Code::NotFound => Ok(false),
+            Ok((reply, _)) => Ok(Some(reply)),
+            Err(fault) if fault.code() == Code::NotFound => Ok(None),
             Err(fault) => Err(Error::new("find", "a call", fault)),
         }
     }
 
     /// Records a call of the user as done, until a time that is at most 30 days ahead.
     pub async fn record_call(&self, call: CallId, until: Timestamp) -> Result<(), Error> {
-        let record = v1::RecordCall { call: Some(call.into()), until: until.signed_nanos() };
+        self.record(call, until, None).await
+    }
+
+    /// Records a call as [`Self::record_call`] does, with a value that replaces an earlier one. Needs cluster level 4.
+    pub async fn record_value(&self, call: CallId, until: Timestamp, value: u64) -> Result<(), Error> {
+        self.record(call, until, Some(value)).await
+    }
+
+    async fn record(&self, call: CallId, until: Timestamp, value: Option<u64>) -> Result<(), Error> {
+        let record = v1::RecordCall { call: Some(call.into()), until: until.signed_nanos(), value };
         let recorded = self.client.0.metadata.call(Op::RecordCall(record), Scope::Update).await;
         recorded.map(drop).map_err(|fault| Error::new("record", "a call", fault))
     }
@@ -190,7 +228,12 @@ impl Relay {
     }
 
     fn writer_with(&self, name: &str, grant: Option<v1::GrantRef>) -> NamedWriter {
-        let relay = v1::Relay { writer: Some(name.to_owned()), call: self.call.map(Into::into), grant };
+        let relay = v1::Relay {
+            writer: Some(name.to_owned()),
+            call: self.call.map(Into::into),
+            grant,
+            conventions: self.conventions,
+        };
         let metadata = self.client.0.metadata.relaying(Some(relay));
         NamedWriter {
             client: self.client.relaying(None),

@@ -1,4 +1,5 @@
 use namespace::audit::AuditedOperation;
+use namespace::command::Reply;
 use namespace::relay::{self, CallId, Relay};
 use namespace::view::View;
 use namespace::{QueryError, query};
@@ -34,6 +35,7 @@ impl QueryHandler for FindCall {
         }
         let time = query::time(ctx.state)?.max(self.until.unwrap_or(Timestamp::EPOCH));
         Ok(match relay::result_of(ctx.state, ctx.caller.uid(), self.call, time)? {
+            Some(Reply::RecordedValue { value }) => ReplyResult::RecordedValue(v1::RecordedValue { value }),
             Some(_) => wire::empty_reply(),
             None => ReplyResult::Error(proto::error(Code::NotFound, "the call has not been applied")),
         })

@@ -3,7 +3,7 @@
 use namespace::class::ClassTable;
 use namespace::command::{Command, RecordCall};
 use namespace::query::WrittenFile;
-use namespace::relay::{CallId, LeaseGrant, Relay};
+use namespace::relay::{CallId, HdfsConventions, LeaseGrant, Relay};
 use proto::{WireError, v1};
 use types::{ClusterLevel, InodeId, Timestamp};
 
@@ -28,7 +28,9 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> 
     // Below `LeaseGrant::SINCE`, leases have no grants and always count as unwritten.
     let grant = wire.grant.filter(|grant| grant.number != LeaseGrant::UNWRITTEN || level >= LeaseGrant::SINCE);
     let grant = grant.map(|grant| (InodeId::new(grant.inode), grant.number));
-    Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call, grant })
+    let conventions = wire.conventions.filter(|_| level >= HdfsConventions::SINCE);
+    let conventions = conventions.map(|conventions| HdfsConventions { inherits: conventions.inherits });
+    Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call, grant, conventions })
 }
 
 pub(crate) fn writer_name(name: String) -> Result<String, WireError> {
@@ -45,7 +47,8 @@ pub(crate) fn call_id(wire: Option<v1::CallId>) -> Result<CallId, WireError> {
 }
 
 pub(super) fn record_call(wire: v1::RecordCall) -> Result<Command, WireError> {
-    Ok(RecordCall { call: call_id(wire.call)?, until: Timestamp::from_signed_nanos(wire.until) }.into())
+    Ok(RecordCall { call: call_id(wire.call)?, until: Timestamp::from_signed_nanos(wire.until), value: wire.value }
+        .into())
 }
 
 pub(crate) fn granted_file(file: &WrittenFile, grant: LeaseGrant, classes: &ClassTable) -> v1::reply::Result {

@@ -41,6 +41,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         }
         Ok(Reply::Lease { recovering }) => ReplyResult::Lease(v1::Lease { recovering }),
         Ok(Reply::Trashed { item, due }) => ReplyResult::Trashed(v1::Trashed { item: item.get(), due: due.nanos() }),
+        Ok(Reply::RecordedValue { value }) => ReplyResult::RecordedValue(v1::RecordedValue { value }),
         Ok(Reply::Emptied { more }) => ReplyResult::Emptied(v1::Emptied { more }),
         // The reply to closing a session. The leader finishes any work beyond the first step.
         Ok(Reply::Step { .. }) => empty_reply(),

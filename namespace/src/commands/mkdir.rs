@@ -29,7 +29,7 @@ impl Operation for Mkdir {
         tree::check_mode(ownership.mode)?;
         let ownership = txn.caller.ownership(ownership);
         let slot = if parents {
-            tree::slot_with_parents(txn, place, (ownership.uid, ownership.gid))?
+            tree::slot_with_parents(txn, place, (ownership.uid, ownership.gid), Some(ownership))?
         } else {
             resolve::slot(&txn.rows, txn.caller, place)?
         };

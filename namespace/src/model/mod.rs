@@ -86,7 +86,7 @@ pub(crate) use path::EntryRef;
 pub(crate) use policy::{Policy, PolicyRow, PolicyValue};
 pub(crate) use principal::{CommandOrigin, Principal, Right};
 pub(crate) use publication::{Attribute, KeyRename, Publication, PublishedContent, SourceObjectRef};
-pub(crate) use relay::{CallId, LeaseGrant};
+pub(crate) use relay::{CallId, HdfsConventions, LeaseGrant};
 pub(crate) use reply::{NewBlock, Reply};
 pub(crate) use rows::Rows;
 pub(crate) use session::{HandlesRow, ResultRow, SessionRow};

@@ -9,7 +9,7 @@ use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 const CALL_PERIOD: Duration = Duration::from_secs(600);
 
 /// The client on whose behalf a gateway sends a command.
-#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Relay {
     /// The name of the writer that holds the lease instead of the gateway's session.
     #[n(0)]
@@ -20,6 +20,9 @@ pub struct Relay {
     /// A file and the number of a [`LeaseGrant`]. The command is refused if the file is not under that grant.
     #[n(2)]
     pub grant: Option<(InodeId, u64)>,
+    /// Set if the client expects the rules of HDFS.
+    #[n(3)]
+    pub conventions: Option<HdfsConventions>,
 }
 
 impl Relay {
@@ -27,8 +30,24 @@ impl Relay {
 
     /// Returns the lowest cluster level at which it may be written to the log.
     pub const fn since(&self) -> ClusterLevel {
-        if self.grant.is_some() { LeaseGrant::SINCE } else { Self::SINCE }
+        match (self.grant, self.conventions) {
+            (_, Some(_)) => HdfsConventions::SINCE,
+            (Some(_), None) => LeaseGrant::SINCE,
+            (None, None) => Self::SINCE,
+        }
     }
+}
+
+/// The rules in which HDFS differs from POSIX. Under them, write permission suffices to set the times of an inode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+pub struct HdfsConventions {
+    /// Whether a new inode gets the group of its directory, and missing parents get the modes that HDFS gives them.
+    #[n(0)]
+    pub inherits: bool,
+}
+
+impl HdfsConventions {
+    pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
 /// One grant of a lease to a named writer. All streams of a client share its name, so only the grant distinguishes them.

@@ -175,6 +175,12 @@ pub enum Reply {
         #[n(3)]
         reservation: Reservation,
     },
+    /// The result that `RecordCall` stores for a call with a value.
+    #[n(322)]
+    RecordedValue {
+        #[n(0)]
+        value: u64,
+    },
 }
 
 /// A newly allocated block, with the targets that the command specified.

@@ -11,8 +11,8 @@ use types::acl::Permissions;
 
 use crate::model::limits::MAX_CHECKED;
 use crate::model::{
-    AncestryProperty, AttrChange, DirectoryRow, Error, InodeBody, InodeRow, Outcome, OwnerAndMode, Principal, Right,
-    Rows, View, ViewError, holds_for_ancestry, key,
+    AncestryProperty, AttrChange, DirectoryRow, Error, HdfsConventions, InodeBody, InodeRow, Outcome, OwnerAndMode,
+    Principal, Right, Rows, View, ViewError, holds_for_ancestry, key,
 };
 use crate::rules::acl;
 
@@ -28,6 +28,8 @@ const GROUP_EXECUTE: u32 = 0o010;
 pub struct AccessContext<'a> {
     principal: Option<&'a Principal>,
     supergroup: Option<u32>,
+    /// The deviations from POSIX that a gateway has requested for its client.
+    pub(crate) conventions: Option<HdfsConventions>,
 }
 
 /// Builds a caller for a cluster without a supergroup.
@@ -43,7 +45,7 @@ impl<'a> AccessContext<'a> {
     pub const SYSTEM: Self = Self::new(None, None);
 
     pub(crate) const fn new(principal: Option<&'a Principal>, supergroup: Option<u32>) -> Self {
-        Self { principal, supergroup }
+        Self { principal, supergroup, conventions: None }
     }
 
     /// Returns the caller of a query, with the supergroup read from the state.
@@ -232,10 +234,11 @@ impl<'a> AccessContext<'a> {
             return Err(Error::OwnerFixed { place: place(), uid });
         }
         let sets_explicit_times = change.mtime.is_some() || change.atime.is_some() || change.present.is_some();
-        if !is_owner && (change.mode.is_some() || sets_explicit_times) {
+        let times_need_owner = self.conventions.is_none();
+        if !is_owner && (change.mode.is_some() || (sets_explicit_times && times_need_owner)) {
             return Err(Error::NotOwner { place: place(), uid });
         }
-        if change.replication.is_some() || (change.touch && !is_owner) {
+        if change.replication.is_some() || ((change.touch || sets_explicit_times) && !is_owner) {
             self.check(row, Right::Write, place)?;
         }
         Ok(())
@@ -260,14 +263,23 @@ impl<'a> AccessContext<'a> {
         }
     }
 
+    /// Returns whether new inodes inherit as in HDFS.
+    pub(crate) fn inherits_like_hdfs(self) -> bool {
+        self.conventions.is_some_and(|conventions| conventions.inherits)
+    }
+
     /// Applies inheritance from `directory` to a new inode: the group of a setgid directory, the setgid bit itself for
-    /// a subdirectory, and the default access control list.
+    /// a subdirectory, and the default access control list. As in HDFS, any directory can pass on its group.
     pub(crate) fn inherit(self, view: &impl View, directory: InodeId, row: &mut InodeRow) -> Result<(), ViewError> {
         let (parent_row, _) = directory_entry(view, directory)?;
-        if parent_row.mode & SETGID != 0 {
+        if parent_row.mode & SETGID != 0 || self.inherits_like_hdfs() {
             row.gid = parent_row.gid;
             if row.body == InodeBody::Directory {
-                row.mode |= SETGID;
+                row.mode = if parent_row.mode & SETGID != 0 {
+                    row.mode | SETGID
+                } else {
+                    self.permitted_mode(row.mode, row.gid)
+                };
             } else if (row.mode | row.withheld.unwrap_or(0)) & GROUP_EXECUTE != 0 {
                 row.mode = self.permitted_mode(row.mode, row.gid);
             }

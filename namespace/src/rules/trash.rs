@@ -153,7 +153,7 @@ pub(crate) fn restore<V: View>(
     let place = to.unwrap_or(&record.from);
     let slot = if parents {
         let owner = txn.caller.ownership(OwnerAndMode { uid: row.uid, gid: row.gid, mode: 0, umask: None });
-        tree::slot_with_parents(txn, place, (owner.uid, owner.gid))?
+        tree::slot_with_parents(txn, place, (owner.uid, owner.gid), None)?
     } else {
         resolve::slot(&txn.rows, txn.caller, place)?
     };

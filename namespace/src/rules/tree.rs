@@ -9,15 +9,33 @@ use crate::model::{
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{classes, directory_settings, garbage, names, protection, resolve, xattr};
+use crate::rules::{access, classes, directory_settings, garbage, names, protection, resolve, xattr};
 
 /// The mode of automatically created parents. The umask applies unless there is a default access control list.
 const PARENT_MODE: u32 = 0o777;
 const PARENT_UMASK: u32 = 0o022;
+/// The permissions that the creator of a parent needs to continue below it.
+const OWNER_WRITE_SEARCH: u32 = 0o300;
 
 /// Returns the ownership of automatically created parents.
 pub(crate) const fn parent((uid, gid): (u32, u32)) -> OwnerAndMode {
     OwnerAndMode { uid, gid, mode: PARENT_MODE, umask: Some(PARENT_UMASK) }
+}
+
+/// Returns the ownership that HDFS gives to a missing parent in `directory`: the permissions of the directory that is
+/// being created, or for the parents of a file those of `directory`.
+fn hdfs_parent(
+    view: &impl View,
+    directory: InodeId,
+    (uid, gid): (u32, u32),
+    new_directory: Option<OwnerAndMode>,
+) -> Result<OwnerAndMode, ViewError> {
+    let (mode, umask) = match new_directory {
+        Some(ownership) => (ownership.mode, ownership.umask),
+        None => (access::directory_entry(view, directory)?.0.mode, None),
+    };
+    let mode = mode & PARENT_MODE | OWNER_WRITE_SEARCH;
+    Ok(OwnerAndMode { uid, gid, mode, umask: umask.map(|umask| umask & !OWNER_WRITE_SEARCH) })
 }
 
 /// Creates a directory in an empty slot.
@@ -50,11 +68,13 @@ pub(crate) fn add_directory<V: View>(
     Ok(row)
 }
 
-/// Resolves a path to a slot, and creates missing parents with the caller's permissions.
+/// Resolves a path to a slot, and creates missing parents with the caller's permissions. `new_directory` is the
+/// ownership of the directory that the slot is for, if it is for one.
 pub(crate) fn slot_with_parents<V: View>(
     txn: &mut Transaction<'_, V>,
     place: &PathRef,
     owner: (u32, u32),
+    new_directory: Option<OwnerAndMode>,
 ) -> Outcome<EntryRef> {
     let path = resolve::parse(place)?;
     let Some(last) = path.last() else { return resolve::slot(&txn.rows, txn.caller, place) };
@@ -69,7 +89,12 @@ pub(crate) fn slot_with_parents<V: View>(
             None => {
                 txn.caller.check_add(&txn.rows, directory, || path::show_names(place.base, &path, index))?;
                 let slot = EntryRef { directory, name: name.as_bytes().to_vec() };
-                add_directory(txn, &slot, parent(owner))?.inode
+                let ownership = if txn.caller.inherits_like_hdfs() {
+                    hdfs_parent(&txn.rows, directory, owner, new_directory)?
+                } else {
+                    parent(owner)
+                };
+                add_directory(txn, &slot, ownership)?.inode
             }
         };
     }
@@ -85,7 +110,7 @@ pub(crate) fn place_file<V: View>(
 ) -> Outcome<EntryRef> {
     let place = &destination.place;
     let slot = if destination.parents {
-        slot_with_parents(txn, place, (row.uid, row.gid))?
+        slot_with_parents(txn, place, (row.uid, row.gid), None)?
     } else {
         resolve::slot(&txn.rows, txn.caller, place)?
     };

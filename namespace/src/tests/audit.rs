@@ -179,7 +179,10 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         (Symlink { place: at("/l"), target: Vec::new(), ownership: OWNER }.into(), "Symlink /l"),
         (Mknod { place: at("/p"), kind: InodeKind::Fifo, ownership: OWNER, device: 0 }.into(), "Mknod /p"),
         (Append { place: at("/f"), holder: None }.into(), "Append /f"),
-        (RecordCall { call: CallId { client: [1; 16], number: 2 }, until: Timestamp::EPOCH }.into(), "RecordCall"),
+        (
+            RecordCall { call: CallId { client: [1; 16], number: 2 }, until: Timestamp::EPOCH, value: None }.into(),
+            "RecordCall",
+        ),
         (AcceptJournalLoss { place: at("/f") }.into(), "AcceptJournalLoss /f"),
         (RecoverLease { place: at("/f"), force: false, holder: None }.into(), "RecoverLease /f"),
         (open_handle(true, false).into(), "OpenHandle /f"),

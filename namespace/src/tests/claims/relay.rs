@@ -35,11 +35,15 @@ impl Gateways {
     }
 
     fn as_writer(&mut self, gateway: usize, name: &str, command: impl Into<Command>) -> Result<Reply, Error> {
-        self.send(gateway, Some(Relay { writer: Some(name.to_owned()), call: None, grant: None }), command)
+        self.send(
+            gateway,
+            Some(Relay { writer: Some(name.to_owned()), call: None, grant: None, conventions: None }),
+            command,
+        )
     }
 
     fn as_call(&mut self, gateway: usize, command: impl Into<Command>) -> Result<Reply, Error> {
-        self.send(gateway, Some(Relay { writer: None, call: Some(CALL), grant: None }), command)
+        self.send(gateway, Some(Relay { writer: None, call: Some(CALL), grant: None, conventions: None }), command)
     }
 
     /// Creates /f for the writer `w`, and begins a block at the first gateway.
@@ -181,11 +185,22 @@ fn call_is_applied_once_until_its_result_expires() {
 fn recorded_call_lasts_until_its_time_and_belongs_to_its_user() {
     let mut gateways = Gateways::new();
     let until = Timestamp::from_nanos(gateways.cluster.clock + 600 * MINUTE);
-    gateways.send(0, None, RecordCall { call: CALL, until }).expect("recorded");
+    gateways.send(0, None, RecordCall { call: CALL, until, value: None }).expect("recorded");
     gateways.cluster.clock = until.nanos();
     gateways.cluster.run(ExpireCalls { after: Vec::new(), limit: 10 }).expect("applied");
     let is_known = |uid| relay::result_of(&gateways.cluster.state, uid, CALL, until).expect("readable").is_some();
     assert!(is_known(OWNER.uid) && !is_known(OWNER.uid + 1));
+}
+
+#[test]
+fn recorded_value_replaces_the_earlier_one() {
+    let mut gateways = Gateways::new();
+    let until = Timestamp::from_nanos(gateways.cluster.clock + 600 * MINUTE);
+    for value in [5, 3] {
+        gateways.send(0, None, RecordCall { call: CALL, until, value: Some(value) }).expect("recorded");
+        let found = relay::result_of(&gateways.cluster.state, OWNER.uid, CALL, until).expect("readable");
+        assert_eq!(found, Some(Reply::RecordedValue { value }));
+    }
 }
 
 proptest! {
@@ -227,7 +242,7 @@ fn earlier_grant_of_the_same_writer_is_fenced() {
     let present = |gateways: &Gateways| {
         let lease = gateways.cluster.state.lease(inode).expect("readable").expect("a lease");
         let grant = Some((inode, lease.grant.expect("a grant").number));
-        Some(Relay { writer: Some("w".to_owned()), call: None, grant })
+        Some(Relay { writer: Some("w".to_owned()), call: None, grant, conventions: None })
     };
     let old = present(&gateways);
     gateways.send(0, None, RecoverLease { place: at("/f"), force: true, holder: None }).expect("recovered");
@@ -257,6 +272,7 @@ fn stream_without_a_block_closes_only_an_unwritten_file() {
             writer: Some("w".to_owned()),
             call: None,
             grant: Some((inode, crate::model::LeaseGrant::UNWRITTEN)),
+            conventions: None,
         };
         assert_eq!(gateways.send(0, Some(relay), complete(inode, None, None)).is_err(), has_stream);
         assert_eq!(gateways.cluster.stat(path).writing, has_stream);

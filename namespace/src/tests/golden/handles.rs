@@ -35,7 +35,7 @@ fn handles_keep_their_bytes() {
         rewrites: Some(5),
     };
     let found = [
-        codec::encode(&Relay { writer: Some("w".to_owned()), call: None, grant: Some((inode, 8)) }),
+        codec::encode(&Relay { writer: Some("w".to_owned()), call: None, grant: Some((inode, 8)), conventions: None }),
         codec::encode(&LeaseRow { grant, ..LeaseRow::new(SessionId::new(4)) }),
         codec::encode(&HandlesRow { count: 2, writers: Some(1) }),
         codec::encode(&BucketRow { inode, created: time, layout: BucketLayout::Tree, sealing }),

@@ -5,7 +5,7 @@ use types::{InodeId, SessionId, Timestamp};
 use super::hex;
 use crate::command::{Command, ExpireCalls, RecordCall, Relay, Request, TakeLease};
 use crate::log::LogEntryBatch;
-use crate::model::{CallId, LeaseRow, SessionRow, codec, key};
+use crate::model::{CallId, HdfsConventions, LeaseRow, Reply, SessionRow, codec, key};
 
 #[test]
 fn relays_keep_their_bytes() {
@@ -14,10 +14,10 @@ fn relays_keep_their_bytes() {
     let commands: [Command; 3] = [
         TakeLease { inode: InodeId::new(7) }.into(),
         ExpireCalls { after: vec![b'@'], limit: 3 }.into(),
-        RecordCall { call, until: time }.into(),
+        RecordCall { call, until: time, value: None }.into(),
     ];
     let mut requests = commands.map(|command| Request { time, origin: None, command, principal: None, relay: None });
-    requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call), grant: None });
+    requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call), grant: None, conventions: None });
     let batch = LogEntryBatch { requests: requests.into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let lease =
@@ -36,6 +36,17 @@ fn relays_keep_their_bytes() {
     let found =
         [batch.encode(), codec::encode(&lease), codec::encode(&session), key::writer(6, "w"), key::call(8, 6, call)];
     assert_eq!(found.map(|bytes| hex(&bytes)), GOLDEN);
+}
+
+#[test]
+fn conventions_and_recorded_values_keep_their_bytes() {
+    let relay = Relay { conventions: Some(HdfsConventions { inherits: true }), ..Relay::default() };
+    let call = CallId { client: [1; 16], number: 2 };
+    let record = RecordCall { call, until: Timestamp::from_nanos(9), value: Some(5) };
+    let found = [codec::encode(&relay), codec::encode(&record), codec::encode(&Reply::RecordedValue { value: 5 })];
+    let expected = ["84f6f6f681f5", "83825001010101010101010101010101010101020905", "821901428105"];
+    assert_eq!(found.map(|bytes| hex(&bytes)), expected);
+    assert_eq!([relay.since().get(), Command::from(record).since().get()], [4, 4]);
 }
 
 const GOLDEN: [&str; 5] = [
