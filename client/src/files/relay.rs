@@ -85,11 +85,12 @@ impl Relay {
 
     /// Makes the handles of [`Self::acting_for`] follow the rules in which HDFS differs from POSIX, from cluster level 4.
     ///
-    /// Write permission then suffices to set the times of a file. With `inherits`, a new file or directory also gets the group of
+    /// Write permission then suffices to set the times of a file. With `permissions`, a new file or directory also gets the group of
     /// its directory. Missing parents get the mode of the new directory, or for a file that of its nearest ancestor, with `u+wx`.
+    /// Overwriting a file needs write permission on it, and moving a directory does not. The client must be able to act for others.
     #[must_use]
-    pub fn with_hdfs_conventions(self, inherits: bool) -> Self {
-        Self { conventions: Some(v1::HdfsConventions { inherits }), ..self }
+    pub fn with_hdfs_conventions(self, permissions: bool) -> Self {
+        Self { conventions: Some(v1::HdfsConventions { permissions }), ..self }
     }
 
     /// Returns whether the cluster has reached a level. Below it, the leader is queried.

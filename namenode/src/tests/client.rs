@@ -113,6 +113,20 @@ impl StreamTestClient {
         self.wait_for_reply(tag).await.expect("the stream stays open")
     }
 
+    /// Sends an update as a gateway does for its client, and returns its reply.
+    pub(crate) async fn relay(
+        &mut self,
+        sequence: u64,
+        principal: v1::Principal,
+        relay: v1::Relay,
+        kind: Kind,
+    ) -> ReplyResult {
+        self.tag += 1;
+        let op = v1::Op { tag: self.tag, sequence, principal: Some(principal), kind: Some(kind), relay: Some(relay) };
+        self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
+        self.wait_for_reply(self.tag).await.expect("the stream stays open")
+    }
+
     /// Sends an operation without waiting, and returns its tag.
     pub(crate) async fn send(&mut self, sequence: u64, kind: Kind) -> u64 {
         self.tag += 1;

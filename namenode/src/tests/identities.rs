@@ -187,6 +187,30 @@ async fn user_key_acts_as_its_user_until_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_gateways_may_request_hdfs_conventions() {
+    let fixture = ClusterWithKeys::start().await;
+    let key_pair = KeyPair::generate();
+    let mut operator = fixture.handshake(&fixture.operator.key_pair, 0).await;
+    operator.open_session().await;
+    let place = || Some(v1::Where { base: 0, path: b"/".to_vec() });
+    let chmod = v1::SetAttr { place: place(), mode: Some(0o777), ..Default::default() };
+    assert_eq!(code(&operator.update(1, Kind::SetAttr(chmod)).await), None);
+    let user = || v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_checked: false };
+    let public_key = key_pair.public().as_bytes().to_vec();
+    let key = v1::AccessKey { id: "ANNSKEY".to_owned(), principal: Some(user()), public_key, ..Default::default() };
+    assert_eq!(code(&operator.update(2, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
+    let mut ann = fixture.handshake(&key_pair, 1001).await;
+    ann.open_session().await;
+
+    for (client, expected) in [(&mut operator, None), (&mut ann, Some(Code::NotPermitted))] {
+        let relay = v1::Relay { conventions: Some(v1::HdfsConventions::default()), ..Default::default() };
+        let set_time = Kind::SetAttr(v1::SetAttr { place: place(), mtime: Some(5), ..Default::default() });
+        assert_eq!(code(&client.relay(3, user(), relay, set_time).await), expected);
+    }
+    fixture.cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_superuser_may_set_path_checked() {
     let fixture = ClusterWithKeys::start().await;
     let key_pair = KeyPair::generate();

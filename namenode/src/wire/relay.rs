@@ -29,7 +29,7 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> 
     let grant = wire.grant.filter(|grant| grant.number != LeaseGrant::UNWRITTEN || level >= LeaseGrant::SINCE);
     let grant = grant.map(|grant| (InodeId::new(grant.inode), grant.number));
     let conventions = wire.conventions.filter(|_| level >= HdfsConventions::SINCE);
-    let conventions = conventions.map(|conventions| HdfsConventions { inherits: conventions.inherits });
+    let conventions = conventions.map(|conventions| HdfsConventions { permissions: conventions.permissions });
     Ok(Relay { writer: wire.writer.map(writer_name).transpose()?, call, grant, conventions })
 }
 

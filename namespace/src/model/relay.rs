@@ -41,9 +41,10 @@ impl Relay {
 /// The rules in which HDFS differs from POSIX. Under them, write permission suffices to set the times of an inode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct HdfsConventions {
-    /// Whether a new inode gets the group of its directory, and missing parents get the modes that HDFS gives them.
+    /// Whether a new inode gets the group of its directory, missing parents get the modes that HDFS gives them, and write
+    /// permission on an inode is needed to overwrite it but not to move it.
     #[n(0)]
-    pub inherits: bool,
+    pub permissions: bool,
 }
 
 impl HdfsConventions {

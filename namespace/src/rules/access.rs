@@ -263,16 +263,16 @@ impl<'a> AccessContext<'a> {
         }
     }
 
-    /// Returns whether new inodes inherit as in HDFS.
-    pub(crate) fn inherits_like_hdfs(self) -> bool {
-        self.conventions.is_some_and(|conventions| conventions.inherits)
+    /// Returns whether [`HdfsConventions::permissions`] apply.
+    pub(crate) fn has_hadoop_permissions(self) -> bool {
+        self.conventions.is_some_and(|conventions| conventions.permissions)
     }
 
     /// Applies inheritance from `directory` to a new inode: the group of a setgid directory, the setgid bit itself for
     /// a subdirectory, and the default access control list. As in HDFS, any directory can pass on its group.
     pub(crate) fn inherit(self, view: &impl View, directory: InodeId, row: &mut InodeRow) -> Result<(), ViewError> {
         let (parent_row, _) = directory_entry(view, directory)?;
-        if parent_row.mode & SETGID != 0 || self.inherits_like_hdfs() {
+        if parent_row.mode & SETGID != 0 || self.has_hadoop_permissions() {
             row.gid = parent_row.gid;
             if row.body == InodeBody::Directory {
                 row.mode = if parent_row.mode & SETGID != 0 {

@@ -89,7 +89,7 @@ pub(crate) fn slot_with_parents<V: View>(
             None => {
                 txn.caller.check_add(&txn.rows, directory, || path::show_names(place.base, &path, index))?;
                 let slot = EntryRef { directory, name: name.as_bytes().to_vec() };
-                let ownership = if txn.caller.inherits_like_hdfs() {
+                let ownership = if txn.caller.has_hadoop_permissions() {
                     hdfs_parent(&txn.rows, directory, owner, new_directory)?
                 } else {
                     parent(owner)
@@ -136,6 +136,9 @@ pub(crate) fn place_in_slot<V: View>(
         }
         Some(target) => {
             check_remove(txn, place, slot, &target)?;
+            if txn.caller.has_hadoop_permissions() {
+                txn.caller.check(&target, Right::Write, || path::show(place))?;
+            }
             check_not_written_by_another(txn, place, &target)?;
             entries = EntryCountChange::TOUCHED;
             delta = delta.plus(names::unlink(txn, slot, &target)?.negated());
@@ -350,9 +353,10 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, s
     Ok(())
 }
 
-/// Fails if `row` is a directory that the caller cannot write. Moving it to another parent changes its `..`.
+/// Fails if `row` is a directory that the caller cannot write. Moving it to another parent changes its `..`, which
+/// HDFS does not have.
 pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
-    if row.body == InodeBody::Directory {
+    if row.body == InodeBody::Directory && !txn.caller.has_hadoop_permissions() {
         txn.caller.check(row, Right::Write, || path::show(place))?;
     }
     Ok(())

@@ -162,6 +162,12 @@ impl ClientStream {
         }
     }
 
+    /// Returns whether the stream is of uid 0, or has a key that acts for other users.
+    fn acts_for_others(&self) -> bool {
+        self.identity.principal.as_ref().is_some_and(|principal| principal.uid == 0)
+            || !self.identity.requester.acts_for().is_empty()
+    }
+
     /// Returns the principal of an operation: the one that it names, or else the stream's principal. Only streams of
     /// the superuser and of keys that act for others may name another user.
     fn resolve_principal(&self, claimed: Option<v1::Principal>) -> Result<Option<Arc<Principal>>, RequestRefusal> {
@@ -174,12 +180,9 @@ impl ClientStream {
             && self.identity.principal.as_ref().is_some_and(|stream_principal| stream_principal.uid == 0)
             && self.service.state.progress.level.get() >= PathCheck::SINCE;
         let claimed = wire::principal(claimed)?;
-        let may_name = self
-            .identity
-            .principal
-            .as_ref()
-            .is_some_and(|stream_principal| stream_principal.uid == 0 || stream_principal.uid == claimed.uid);
-        if !may_name && self.identity.requester.acts_for().is_empty() {
+        let is_own =
+            self.identity.principal.as_ref().is_some_and(|stream_principal| stream_principal.uid == claimed.uid);
+        if !is_own && !self.acts_for_others() {
             return Err(refusal_with(
                 Code::NotPermitted,
                 "only a stream of uid 0 may send requests on behalf of other users",
@@ -277,6 +280,11 @@ impl ClientStream {
                 let session = self.require_session()?;
                 let principal = Principal::clone(self.require_principal(principal.as_ref())?);
                 let level = self.service.state.progress.level.get();
+                // The conventions relax rules of POSIX, so only a gateway may request them.
+                let relay = relay.map(|relay| v1::Relay {
+                    conventions: relay.conventions.filter(|_| self.acts_for_others()),
+                    ..relay
+                });
                 let relay = relay.map(|relay| wire::relay::relay(relay, &command, level)).transpose()?;
                 if relay.as_ref().is_some_and(|relay| relay.since() > level) {
                     return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));

@@ -40,7 +40,7 @@ fn relays_keep_their_bytes() {
 
 #[test]
 fn conventions_and_recorded_values_keep_their_bytes() {
-    let relay = Relay { conventions: Some(HdfsConventions { inherits: true }), ..Relay::default() };
+    let relay = Relay { conventions: Some(HdfsConventions { permissions: true }), ..Relay::default() };
     let call = CallId { client: [1; 16], number: 2 };
     let record = RecordCall { call, until: Timestamp::from_nanos(9), value: Some(5) };
     let found = [codec::encode(&relay), codec::encode(&record), codec::encode(&Reply::RecordedValue { value: 5 })];
