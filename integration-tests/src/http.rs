@@ -82,5 +82,19 @@ fn parse(response: &[u8]) -> Option<HttpTestResponse> {
     let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
     let headers = lines.filter_map(|line| line.split_once(": "));
     let headers = headers.map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect();
-    Some(HttpTestResponse { status, headers, body: response[end + 4..].to_vec() })
+    let body = &response[end + 4..];
+    let is_chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
+    Some(HttpTestResponse { status, headers, body: if is_chunked { join_chunks(body)? } else { body.to_vec() } })
+}
+
+fn join_chunks(mut rest: &[u8]) -> Option<Vec<u8>> {
+    let mut body = Vec::new();
+    while !rest.is_empty() {
+        let end = rest.windows(2).position(|window| window == b"\r\n")?;
+        let length = usize::from_str_radix(std::str::from_utf8(&rest[..end]).ok()?, 16).ok()?;
+        let (chunk, tail) = rest[end + 2..].split_at_checked(length)?;
+        body.extend_from_slice(chunk);
+        rest = tail.strip_prefix(b"\r\n")?;
+    }
+    Some(body)
 }

@@ -37,7 +37,7 @@ const S3_GATEWAY: Layers = &[
 
 const HDFS_GATEWAY: Layers = &[
     ("protocol", &[]),
-    ("identity", &["protocol", "settings"]),
+    ("identity", &["protocol", "settings", "principals"]),
     ("operations", &["protocol", "settings", "identity", "metrics", "peers"]),
 ];
 

@@ -41,10 +41,7 @@ impl ConfigFile {
             settings.access_log = settings.access_log.take().map(|path| base.join(path));
             settings.tls.iter_mut().for_each(|tls| tls.resolve(base));
         }
-        if let Some(settings) = &mut self.hdfs {
-            settings.key_file = base.join(&settings.key_file);
-            settings.kerberos.iter_mut().for_each(|kerberos| kerberos.keytab = base.join(&kerberos.keytab));
-        }
+        self.hdfs.iter_mut().for_each(|settings| settings.resolve(base));
         if let Some(settings) = &mut self.datanode {
             for volume in &mut settings.volumes {
                 // Make the path absolute: it is shown to operators, who do not know this process's working directory.
@@ -136,7 +133,7 @@ impl ConfigFile {
         }
         let keys = self.http.secrets_key.iter().chain(self.s3.iter().map(|settings| &settings.secrets_key));
         problems.extend(keys.filter_map(|path| SealingKey::load(path).err()).map(|error| error.to_string()));
-        let hdfs_key = self.hdfs.as_ref().and_then(|settings| hdfs_gateway::SigningKey::load(&settings.key_file).err());
+        let hdfs_key = self.hdfs.as_ref().and_then(|settings| hdfs_gateway::KeyRing::load(settings).err());
         problems.extend(hdfs_key.map(|error| error.to_string()));
         problems.extend(self.certificates().filter_map(|tls| tls.check_files().err()).map(|error| error.to_string()));
         problems
@@ -144,7 +141,8 @@ impl ConfigFile {
 
     /// Returns the TLS settings of all configured HTTP servers.
     fn certificates(&self) -> impl Iterator<Item = &s3_gateway::TlsSettings> {
-        self.http.tls.iter().chain(self.s3.iter().flat_map(|settings| &settings.tls))
+        let of_s3 = self.s3.iter().flat_map(|settings| &settings.tls);
+        self.http.tls.iter().chain(of_s3).chain(self.hdfs.iter().flat_map(|settings| &settings.tls))
     }
 
     /// Returns warnings about settings that a server accepts but an operator should change.

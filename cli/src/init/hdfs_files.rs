@@ -14,6 +14,11 @@ const SECTIONS: &str = r#"
 [hdfs]
 listen = "127.0.0.1:9820"
 key_file = "hdfs.key"
+# Behave as HDFS does.
+hadoop_permissions = true
+redirect_reads = true
+token_renew_interval = "1d"
+trash_interval = "1d"
 
 # The gateway acts for its clients as this user.
 [client.user]

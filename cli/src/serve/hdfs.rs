@@ -84,14 +84,16 @@ async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: c
     let replication = client.defaults().replication;
     client.close().await?;
     fs::create_dir_all(directory).map_err(|error| CliError::local(directory, &error))?;
-    let files = [
-        ("core-site.xml", "fs.defaultFS", format!("hdfs://{address}")),
-        ("hdfs-site.xml", "dfs.replication", replication.to_string()),
-    ];
-    for (file, name, value) in files {
+    let core = [("fs.defaultFS", format!("hdfs://{address}"))];
+    // `hdfs fsck` uses the HTTP address.
+    let hdfs = [("dfs.replication", replication.to_string()), ("dfs.namenode.http-address", address.to_string())];
+    for (file, properties) in [("core-site.xml", &core[..]), ("hdfs-site.xml", &hdfs)] {
+        let property = |(name, value): &(&str, String)| {
+            format!("  <property><name>{name}</name><value>{value}</value></property>\n")
+        };
+        let properties: String = properties.iter().map(property).collect();
         let text = format!(
-            "<?xml version=\"1.0\"?>\n<!-- Written at each start of ashlar quickstart. -->\n<configuration>\n  \
-             <property><name>{name}</name><value>{value}</value></property>\n</configuration>\n"
+            "<?xml version=\"1.0\"?>\n<!-- Written at each start of ashlar quickstart. -->\n<configuration>\n{properties}</configuration>\n"
         );
         fs::write(directory.join(file), text).map_err(|error| CliError::local(directory, &error))?;
     }

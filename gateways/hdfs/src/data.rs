@@ -2,24 +2,20 @@
 
 mod acks;
 pub(crate) mod read;
+mod sasl;
 mod tail;
 mod write;
 
-use std::net::SocketAddr;
-
 use client::Relay;
 use tokio::net::TcpStream;
-use tracing::{debug, info};
+use tracing::info;
 
-use crate::identity::block_token;
-use crate::identity::digest::DigestExchange;
+use crate::identity::{Endpoints, block_token};
 use crate::operations::GatewayState;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::frames::{self, DataRequest};
-use crate::protocol::messages::{Block, BlockClaims, BlockHeader, BlockResponse, DataSaslMessage, Status};
+use crate::protocol::messages::{Block, BlockClaims, BlockHeader, BlockResponse, Status};
 use crate::protocol::reader::{self, FrameReader, FrameWriter};
-
-const SASL_ERROR: u32 = 2;
 
 struct DataConnection<'a> {
     state: &'a GatewayState,
@@ -27,15 +23,22 @@ struct DataConnection<'a> {
     writer: FrameWriter,
     /// Whether the request in progress has had its response, so that an error cannot be sent as one.
     has_responded: bool,
+    /// Whether requests are refused until SASL has protected the connection.
+    needs_protection: bool,
     last_read: Option<read::OpenBlock>,
 }
 
-pub(crate) async fn serve(state: &GatewayState, stream: TcpStream, client: SocketAddr) {
+pub(crate) async fn serve(state: &GatewayState, stream: TcpStream, endpoints: Endpoints) {
     let (reader, writer) = reader::split(stream, state.settings().idle_timeout);
-    let mut connection = DataConnection { state, reader, writer, has_responded: false, last_read: None };
+    let needs_protection = !state.identity.allows_plaintext(&endpoints);
+    let mut connection =
+        DataConnection { state, reader, writer, has_responded: false, needs_protection, last_read: None };
     let Err(error) = connection.serve_requests().await else { return };
     state.metrics.failed_transfers.inc();
-    info!(%client, %error, "transfer failed");
+    if error.class == ExceptionClass::Sasl && connection.reader.is_protected() {
+        state.metrics.invalid_messages.inc();
+    }
+    info!(client = %endpoints.client, %error, "transfer failed");
     let status = match error.class {
         ExceptionClass::InvalidToken => Status::ErrorAccessToken,
         ExceptionClass::Unsupported => Status::ErrorUnsupported,
@@ -53,13 +56,24 @@ pub(crate) async fn serve(state: &GatewayState, stream: TcpStream, client: Socke
 impl DataConnection<'_> {
     async fn serve_requests(&mut self) -> Result<()> {
         let mut timeout = self.state.settings().header_timeout;
+        let mut has_negotiated = false;
         loop {
             self.has_responded = false;
             let request = tokio::time::timeout(timeout, self.reader.next(frames::data_request));
             let Some(Ok(request)) = self.state.stop.run_until_cancelled(request).await else { return Ok(()) };
             let can_continue = match request? {
                 None => false,
-                Some(DataRequest::Sasl) => self.negotiate().await.map(|()| true)?,
+                Some(DataRequest::Sasl) if has_negotiated => {
+                    return Err(ExceptionClass::Protocol.with("SASL has already been negotiated"));
+                }
+                Some(DataRequest::Sasl) => {
+                    has_negotiated = true;
+                    self.negotiate().await.map(|()| true)?
+                }
+                Some(_) if self.needs_protection && !has_negotiated => {
+                    let message = "the gateway requires protected data connections; set dfs.data.transfer.protection";
+                    return Err(ExceptionClass::AccessControl.with(message));
+                }
                 Some(DataRequest::Read(request)) => {
                     timeout = self.state.settings().idle_timeout;
                     self.read_block(request).await?
@@ -85,7 +99,7 @@ impl DataConnection<'_> {
     /// Verifies the token of a request, and returns its claims and a handle that acts for its user.
     async fn authorize(&self, header: &BlockHeader) -> Result<(BlockClaims, Relay)> {
         let identity = &self.state.identity;
-        let claims = block_token::verify(&identity.key, header.token.as_ref())?;
+        let claims = block_token::verify(&identity.keys, header.token.as_ref())?;
         if !is_for_block(&claims, &header.block) {
             return Err(ExceptionClass::InvalidToken.with("the block token is for another block"));
         }
@@ -98,32 +112,6 @@ impl DataConnection<'_> {
         self.writer
             .send_message(&BlockResponse { status: status.into(), first_bad_link: Some(String::new()), ..response })
             .await
-    }
-
-    /// Proves to a client with `dfs.data.transfer.protection` that this is a gateway. Each request still has its token.
-    async fn negotiate(&mut self) -> Result<()> {
-        let timeout = self.state.settings().header_timeout;
-        let key = &self.state.identity.key;
-        let step = |payload| DataSaslMessage { status: 0, payload: Some(payload), message: None };
-        let digest = DigestExchange::new("0");
-        self.has_responded = true;
-        self.reader.expect(frames::message::<DataSaslMessage>, timeout).await?;
-        self.writer.send_message(&step(digest.challenge())).await?;
-        let response = self.reader.expect(frames::message::<DataSaslMessage>, timeout).await?;
-        match digest.verify(response.payload(), |identifier| block_token::password_of(key, identifier).to_vec()) {
-            Ok((_, proof)) => self.writer.send_message(&step(proof)).await,
-            Err(error) => {
-                debug!(%error, "SASL failed on a data connection");
-                self.writer
-                    .send_message(&DataSaslMessage {
-                        status: SASL_ERROR,
-                        payload: None,
-                        message: Some(error.to_string()),
-                    })
-                    .await?;
-                Err(error)
-            }
-        }
     }
 }
 

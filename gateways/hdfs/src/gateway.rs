@@ -2,27 +2,25 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use client::{Client, LocalNamenode, Relay};
+use http_listener::{HttpServer, ServerCertificate, TLS_HANDSHAKE, TlsError};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info, warn};
+use tracing::{debug, info};
 
 use crate::identity::accounts::Accounts;
 use crate::identity::kerberos::Kerberos;
-use crate::identity::key::{KeyError, SigningKey, random};
+use crate::identity::key::{KeyError, KeyRing, random};
 use crate::identity::{Authenticator, Endpoints};
 use crate::metrics::HdfsMetrics;
 use crate::operations::GatewayState;
 use crate::peers::{GatewayDescription, PeerGateways};
+use crate::principals::PrincipalMap;
 use crate::settings::HdfsSettings;
-use crate::{data, rpc, web};
-
-const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+use crate::{data, rpc, self_check, web};
 
 /// The reason why a gateway does not start.
 #[derive(Debug, thiserror::Error)]
@@ -37,6 +35,8 @@ pub enum HdfsStartError {
     Threads(std::io::Error),
     #[error(transparent)]
     Key(#[from] KeyError),
+    #[error(transparent)]
+    Certificate(#[from] TlsError),
     #[error(transparent)]
     Client(#[from] client::Error),
 }
@@ -53,7 +53,9 @@ pub struct HdfsGateway {
 /// A gateway that has its keys and its port, but no connection to the cluster yet.
 pub(crate) struct BoundGateway {
     settings: HdfsSettings,
-    key: SigningKey,
+    keys: KeyRing,
+    principals: PrincipalMap,
+    certificate: Option<ServerCertificate>,
     kerberos: Option<Kerberos>,
     pub(crate) listener: TcpListener,
     address: SocketAddr,
@@ -62,12 +64,14 @@ pub(crate) struct BoundGateway {
 impl BoundGateway {
     pub(crate) async fn bind(settings: HdfsSettings) -> Result<Self, HdfsStartError> {
         settings.check().map_err(HdfsStartError::InvalidSettings)?;
-        let key = SigningKey::load(&settings.key_file)?;
+        let keys = KeyRing::load(&settings)?;
+        let principals = settings.principal_map().map_err(HdfsStartError::InvalidSettings)?;
+        let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
         let kerberos = settings.kerberos.as_ref().map(Kerberos::load).transpose().map_err(HdfsStartError::Kerberos)?;
         let cannot_listen = |error| HdfsStartError::Listen { address: settings.listen, error };
         let listener = TcpListener::bind(settings.listen).await.map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
-        Ok(Self { settings, key, kerberos, listener, address })
+        Ok(Self { settings, keys, principals, certificate, kerberos, listener, address })
     }
 
     pub(crate) async fn serve(
@@ -76,18 +80,21 @@ impl BoundGateway {
         host: String,
         namenode: Option<Arc<dyn LocalNamenode>>,
     ) -> HdfsGateway {
-        let Self { settings, key, kerberos, listener, address } = self;
+        let Self { settings, keys, principals, certificate, kerberos, listener, address } = self;
         let instance = hex::encode(random::<8>());
         let member = namenode.as_ref().map(|namenode| namenode.member());
+        let key_fingerprint = keys.current().fingerprint();
+        let accepted_fingerprints = keys.accepted_fingerprints();
         let peers =
-            PeerGateways::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint(), member });
+            PeerGateways::new(GatewayDescription { instance, host, key_fingerprint, accepted_fingerprints, member });
+        let relay = relay.with_hdfs_conventions(settings.hadoop_permissions);
         let client = relay.client().clone();
         let accounts = Accounts::new(client.clone(), settings.superusers.clone());
         let limits = settings.limits();
         let stop = CancellationToken::new();
         peers.refresh(&settings.peers).await;
         let state = Arc::new(GatewayState {
-            identity: Authenticator { settings, relay, accounts, key, kerberos },
+            identity: Authenticator { settings, relay, accounts, keys, principals, kerberos },
             peers,
             namenode,
             classes: client::ClassCache::new(client.admin()),
@@ -95,9 +102,10 @@ impl BoundGateway {
             streams: Default::default(),
             stop: stop.clone(),
         });
-        tokio::spawn(stop.clone().run_until_cancelled_owned(watch_peers(state.clone(), address)));
+        let http = HttpServer::new(certificate.as_ref(), limits, stop.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(run_background(state.clone(), address, certificate)));
         let metrics = state.metrics.connections.clone();
-        let serve = move |stream, client| serve(state.clone(), stream, client);
+        let serve = move |stream, client| serve(state.clone(), http.clone(), stream, client);
         let accept_task = tokio::spawn(http_listener::accept(listener, limits, metrics, stop.clone(), serve));
         info!(%address, "HDFS gateway started");
         HdfsGateway { address, stop, accept_task, client }
@@ -130,15 +138,18 @@ impl HdfsGateway {
 }
 
 /// Recognizes the protocol of a connection by its first byte.
-async fn serve(state: Arc<GatewayState>, stream: TcpStream, client: SocketAddr) {
+async fn serve(state: Arc<GatewayState>, http: HttpServer, stream: TcpStream, client: SocketAddr) {
     let mut first = [0];
     let peek = tokio::time::timeout(state.settings().header_timeout, stream.peek(&mut first));
     let (Some(Ok(Ok(1))), Ok(gateway)) = (state.stop.run_until_cancelled(peek).await, stream.local_addr()) else {
         return;
     };
     let mut endpoints = Endpoints { client, gateway, owner: None };
-    if !first[0].is_ascii_alphabetic() {
-        return data::serve(&state, stream, client).await;
+    if first == [TLS_HANDSHAKE] && state.settings().tls.is_none() {
+        return info!(%client, "connection refused: swebhdfs:// needs `tls` in [hdfs]");
+    }
+    if first != [TLS_HANDSHAKE] && !first[0].is_ascii_alphabetic() {
+        return data::serve(&state, stream, endpoints).await;
     }
     if endpoints.is_local() {
         let owner = tokio::task::block_in_place(|| socket_owner::find(&stream));
@@ -146,43 +157,15 @@ async fn serve(state: Arc<GatewayState>, stream: TcpStream, client: SocketAddr) 
     }
     match first {
         [b'h'] => rpc::serve(state, stream, endpoints).await,
-        _ => web::serve(state, stream, endpoints).await,
+        _ => web::serve(state, http, stream, endpoints).await,
     }
 }
 
-/// Probes the peers, and registers the gateway with the namenodes, where `status` and `doctor` find its problems.
-async fn watch_peers(state: Arc<GatewayState>, address: SocketAddr) {
-    let (sender, receiver) = watch::channel(None);
-    // A hung leader must not delay the next probe, which decides where clients are sent.
-    tokio::join!(probe_peers(&state, sender), register(&state, address, receiver));
-}
-
-/// Registers the gateway after each probe.
-async fn register(state: &GatewayState, address: SocketAddr, mut last_problem: watch::Receiver<Option<String>>) {
-    const REMEDY: &str = "start the peer with the hdfs.key of the others, or remove it from `peers` in [hdfs]";
-    let name = format!("the HDFS gateway on {} ({address})", state.peers.own.host);
-    while last_problem.changed().await.is_ok() {
-        let problem = last_problem.borrow_and_update().clone();
-        let admin = state.identity.relay.client().admin();
-        if let Err(error) = admin.report_gateway_with_remedy(&name, problem.as_deref(), Some(REMEDY)).await {
-            debug!(%error, "cannot register the gateway");
+async fn run_background(state: Arc<GatewayState>, address: SocketAddr, certificate: Option<ServerCertificate>) {
+    let reload = async {
+        if let Some(certificate) = certificate.clone() {
+            match state.metrics.connections.watch(certificate).await {}
         }
-    }
-}
-
-async fn probe_peers(state: &GatewayState, last_problem: watch::Sender<Option<String>>) {
-    loop {
-        let unusable = state.peers.refresh(&state.settings().peers).await;
-        state.metrics.unavailable_peers.set((unusable.unreachable.len() + unusable.with_other_key.len()) as i64);
-        let problem = match (&unusable.with_other_key[..], &unusable.unreachable[..]) {
-            ([], []) => None,
-            ([], peers) => Some(format!("it cannot reach its peer {}", peers[0])),
-            (peers, _) => Some(format!("its peer {} has another hdfs.key, so clients cannot fail over", peers[0])),
-        };
-        if problem.is_some() && problem != *last_problem.borrow() {
-            warn!(problem, "a peer is unusable");
-        }
-        last_problem.send_replace(problem);
-        tokio::time::sleep(PROBE_INTERVAL).await;
-    }
+    };
+    tokio::join!(reload, self_check::run(&state, address, certificate.clone()));
 }

@@ -2,8 +2,10 @@
 
 pub(crate) mod accounts;
 pub(crate) mod block_token;
+pub(crate) mod data_key;
 pub(crate) mod delegation_token;
 pub(crate) mod digest;
+pub(crate) mod digest_channel;
 pub(crate) mod kerberos;
 pub(crate) mod key;
 
@@ -11,11 +13,12 @@ use std::net::{IpAddr, SocketAddr};
 
 use client::Relay;
 
+use crate::principals::PrincipalMap;
 use crate::protocol::exception::{ExceptionClass, Result};
-use crate::settings::HdfsSettings;
+use crate::settings::{HdfsSettings, ProxyRule};
 use accounts::{AccountLookup, Accounts};
 use kerberos::Kerberos;
-use key::SigningKey;
+use key::KeyRing;
 
 /// The two ends of a connection.
 #[derive(Debug, Clone, Copy)]
@@ -59,7 +62,8 @@ pub(crate) struct Authenticator {
     pub(crate) settings: HdfsSettings,
     pub(crate) relay: Relay,
     pub(crate) accounts: Accounts,
-    pub(crate) key: SigningKey,
+    pub(crate) keys: KeyRing,
+    pub(crate) principals: PrincipalMap,
     pub(crate) kerberos: Option<Kerberos>,
 }
 
@@ -68,15 +72,27 @@ impl Authenticator {
     pub(crate) fn names(&self) -> NamePolicy<'_, Accounts> {
         NamePolicy {
             settings: &self.settings,
+            principals: &self.principals,
             accounts: &self.accounts,
             gateway_uid: rustix::process::geteuid().as_raw(),
         }
+    }
+
+    /// Returns the login of a principal that Kerberos has authenticated.
+    pub(crate) fn log_in_principal(&self, principal: &str) -> Result<Login> {
+        Ok(Login { name: self.principals.user_of(principal)?, proxy: None, method: AuthMethod::Kerberos })
+    }
+
+    /// Returns whether a client may use a connection without protection. Traffic within one host needs none.
+    pub(crate) fn allows_plaintext(&self, endpoints: &Endpoints) -> bool {
+        !self.settings.requires_protection() || endpoints.is_local()
     }
 }
 
 /// Decides which names a client may use.
 pub(crate) struct NamePolicy<'a, A> {
     settings: &'a HdfsSettings,
+    principals: &'a PrincipalMap,
     accounts: &'a A,
     gateway_uid: u32,
 }
@@ -84,7 +100,7 @@ pub(crate) struct NamePolicy<'a, A> {
 impl<A: AccountLookup> NamePolicy<'_, A> {
     /// Accepts a name without proof, if the socket's owner or the client's network allows it.
     pub(crate) async fn simple(&self, endpoints: &Endpoints, name: &str) -> Result<Login> {
-        let name = short_name(name);
+        let name = &*self.principals.short_name(name)?;
         let login = Login { name: name.to_owned(), proxy: None, method: AuthMethod::Simple };
         let ip = endpoints.client_ip();
         for rule in self.settings.simple.iter().filter(|rule| rule.from.contains(ip)) {
@@ -93,10 +109,12 @@ impl<A: AccountLookup> NamePolicy<'_, A> {
             }
         }
         let Some(uid) = endpoints.owner else {
-            let remedy = if self.settings.kerberos.is_some() { "use Kerberos, or add" } else { "add" };
-            let message = format!(
-                "SIMPLE authentication is not enabled for {name} from {ip}; {remedy} a rule to [[hdfs.simple]]"
-            );
+            let remedy = match (&self.settings.kerberos, self.settings.requires_protection()) {
+                (_, true) => "use Kerberos",
+                (Some(_), false) => "use Kerberos, or add a rule to [[hdfs.simple]]",
+                (None, false) => "add a rule to [[hdfs.simple]]",
+            };
+            let message = format!("SIMPLE authentication is not enabled for {name} from {ip}; {remedy}");
             return Err(ExceptionClass::AccessControl.with(message));
         };
         let owner = self.accounts.local_name(uid).await;
@@ -104,19 +122,25 @@ impl<A: AccountLookup> NamePolicy<'_, A> {
         if uid == 0 || uid == self.gateway_uid || owner == name || self.accounts.caller_uid(name).await? == uid {
             return Ok(login);
         }
-        self.act_for(Login { name: owner, ..login }, name).await
+        self.act_for(endpoints, Login { name: owner, ..login }, name).await
     }
 
     /// Lets an authenticated client act for another user, if `proxy_users` allows it.
-    pub(crate) async fn act_for(&self, login: Login, name: &str) -> Result<Login> {
-        let name = short_name(name);
+    pub(crate) async fn act_for(&self, endpoints: &Endpoints, login: Login, name: &str) -> Result<Login> {
+        let name = &*self.principals.short_name(name)?;
         if name == login.name {
             return Ok(login);
         }
         // A client that already acts for a proxy user must not gain that user's rules.
         for actor in std::iter::once(&login.name).chain(login.proxy.iter().filter(|proxy| *proxy != name)) {
-            let allowed = self.settings.proxy_users.get(actor).filter(|_| login.method != AuthMethod::Token);
-            if !self.matches(allowed.map_or(&[], Vec::as_slice), name).await? {
+            let rule = self.settings.proxy_users.get(actor).filter(|_| login.method != AuthMethod::Token);
+            let ip = endpoints.client_ip();
+            if rule.and_then(|rule| rule.from.as_ref()).is_some_and(|from| !from.contains(ip)) {
+                let message =
+                    format!("Unauthorized connection for super-user: {actor} from IP {ip}; see proxy_users in [hdfs]");
+                return Err(ExceptionClass::Authorization.with(message));
+            }
+            if !self.covers(rule, name).await? {
                 let message = format!("User: {actor} is not allowed to impersonate {name}; see proxy_users in [hdfs]");
                 return Err(ExceptionClass::Authorization.with(message));
             }
@@ -124,15 +148,22 @@ impl<A: AccountLookup> NamePolicy<'_, A> {
         Ok(Login { name: name.to_owned(), proxy: Some(login.name), method: login.method })
     }
 
+    async fn covers(&self, rule: Option<&ProxyRule>, name: &str) -> Result<bool> {
+        let Some(ProxyRule { users, groups, .. }) = rule else { return Ok(false) };
+        if self.matches(users, name).await? {
+            return Ok(true);
+        }
+        if groups.is_empty() || self.accounts.is_superuser(name).await? {
+            return Ok(false);
+        }
+        let memberships = self.accounts.groups(name).await?;
+        Ok(groups.iter().any(|group| group == "*" || memberships.contains(group)))
+    }
+
     async fn matches(&self, patterns: &[String], name: &str) -> Result<bool> {
         let has = |expected: &str| patterns.iter().any(|pattern| pattern == expected);
         Ok(has(name) || (has("*") && !self.accounts.is_superuser(name).await?))
     }
-}
-
-/// Returns the first component of a Kerberos principal, and any other name unchanged.
-pub(crate) fn short_name(name: &str) -> &str {
-    name.split(['/', '@']).next().unwrap_or(name)
 }
 
 #[cfg(test)]
@@ -157,6 +188,10 @@ mod tests {
             Ok(self.caller_uid(name).await? == 0)
         }
 
+        async fn groups(&self, name: &str) -> Result<Vec<String>> {
+            Ok(vec![if name == "bob" { "guests" } else { "staff" }.to_owned()])
+        }
+
         async fn local_name(&self, uid: u32) -> String {
             USERS.iter().find(|user| user.1 == uid).expect("a known uid").0.to_owned()
         }
@@ -165,7 +200,7 @@ mod tests {
     fn settings() -> HdfsSettings {
         let settings = serde_json::json!({
             "simple": [{"from": ["192.0.2.0/25"], "users": ["*"]}, {"from": ["192.0.2.9"], "users": ["hdfs"]}],
-            "proxy_users": {"yarn": ["*"], "bob": ["hdfs"]},
+            "proxy_users": {"yarn": ["*"], "bob": ["hdfs"], "hive": {"groups": ["staff"], "from": ["192.0.2.1"]}},
         });
         serde_json::from_value(settings).expect("valid")
     }
@@ -177,7 +212,9 @@ mod tests {
 
     #[tokio::test]
     async fn simple_login_needs_a_rule_or_the_socket_owner() {
-        let policy = NamePolicy { settings: &settings(), accounts: &FixedAccounts, gateway_uid: GATEWAY };
+        let settings = &settings();
+        let principals = &settings.principal_map().expect("valid");
+        let policy = NamePolicy { settings, principals, accounts: &FixedAccounts, gateway_uid: GATEWAY };
         for (ip, owner, name, expected) in [
             ("192.0.2.127", None, "ann", Ok("ann")),
             ("192.0.2.128", None, "ann", Err(AccessControl)),
@@ -202,8 +239,14 @@ mod tests {
 
     #[tokio::test]
     async fn proxy_needs_a_rule_and_cannot_use_a_token() {
-        let policy = NamePolicy { settings: &settings(), accounts: &FixedAccounts, gateway_uid: GATEWAY };
+        let settings = &settings();
+        let principals = &settings.principal_map().expect("valid");
+        let policy = NamePolicy { settings, principals, accounts: &FixedAccounts, gateway_uid: GATEWAY };
+        let from = |last| Endpoints { client: ([192, 0, 2, last], 1).into(), gateway: settings.listen, owner: None };
         for (real, method, effective, expected) in [
+            ("hive", AuthMethod::Kerberos, "ann", Ok("ann via hive")),
+            ("hive", AuthMethod::Kerberos, "bob", Err(Authorization)),
+            ("hive", AuthMethod::Kerberos, "hdfs", Err(Authorization)),
             ("yarn", AuthMethod::Kerberos, "ann", Ok("ann via yarn")),
             ("yarn", AuthMethod::Kerberos, "hdfs@REALM", Err(Authorization)),
             ("yarn", AuthMethod::Token, "ann", Err(Authorization)),
@@ -212,11 +255,13 @@ mod tests {
             ("bob", AuthMethod::Simple, "ann", Err(Authorization)),
             ("hdfs", AuthMethod::Kerberos, "ann", Err(Authorization)),
         ] {
-            let login = policy.act_for(Login { name: real.to_owned(), proxy: None, method }, effective).await;
+            let login = policy.act_for(&from(1), Login { name: real.to_owned(), proxy: None, method }, effective).await;
             assert!(login.iter().all(|login| login.method == method));
             assert_eq!(describe(login), expected.map(str::to_owned), "{real} as {effective}");
         }
         let chained = Login { name: "bob".to_owned(), proxy: Some("yarn".to_owned()), method: AuthMethod::Simple };
-        assert_eq!(describe(policy.act_for(chained, "hdfs").await), Err(Authorization));
+        assert_eq!(describe(policy.act_for(&from(1), chained, "hdfs").await), Err(Authorization));
+        let hive = Login { name: "hive".to_owned(), proxy: None, method: AuthMethod::Kerberos };
+        assert_eq!(describe(policy.act_for(&from(2), hive, "ann").await), Err(Authorization));
     }
 }

@@ -22,7 +22,9 @@ pub(crate) struct HdfsMetrics {
     pub(crate) streams: Gauge,
     pub(crate) failed_transfers: Counter,
     pub(crate) refused_logins: Counter,
+    pub(crate) invalid_messages: Counter,
     pub(crate) unavailable_peers: Gauge,
+    pub(crate) stuck_trash: Gauge,
 }
 
 impl HdfsMetrics {
@@ -37,17 +39,14 @@ impl HdfsMetrics {
             streams: Gauge::default(),
             failed_transfers: Counter::default(),
             refused_logins: Counter::default(),
+            invalid_messages: Counter::default(),
             unavailable_peers: Gauge::default(),
+            stuck_trash: Gauge::default(),
         };
         let registry = &mut metrics.registry;
         registry.register("calls", "Calls, by method and by exception class or `ok`", metrics.calls.clone());
         registry.register("call_seconds", "Time until the reply to a call", metrics.latencies.clone());
-        registry.register("connections", "Open connections", metrics.connections.open.clone());
-        registry.register(
-            "refused_connections",
-            "Connections over the limit of their address",
-            metrics.connections.refused.clone(),
-        );
+        metrics.connections.register(registry);
         registry.register("read_bytes", "Bytes of files sent to clients", metrics.read_bytes.clone());
         registry.register("written_bytes", "Bytes of files received from clients", metrics.written_bytes.clone());
         registry.register("streams", "Blocks that are being written", metrics.streams.clone());
@@ -61,6 +60,16 @@ impl HdfsMetrics {
             "unavailable_peers",
             "Peers that do not reply or have another key",
             metrics.unavailable_peers.clone(),
+        );
+        registry.register(
+            "invalid_messages",
+            "Protected connections closed for a message that failed its check",
+            metrics.invalid_messages.clone(),
+        );
+        registry.register(
+            "stuck_trash",
+            "Trash directories that the last pass could not empty",
+            metrics.stuck_trash.clone(),
         );
         metrics
     }

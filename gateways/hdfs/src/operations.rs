@@ -3,11 +3,13 @@
 mod acl;
 mod attributes;
 mod block_pool;
+pub(crate) mod checksum_format;
 mod cluster;
+mod differences;
 mod listing;
 mod locations;
 mod names;
-mod paths;
+pub(crate) mod paths;
 mod snapshots;
 pub(crate) mod storage_policies;
 pub(crate) mod streams;
@@ -19,17 +21,22 @@ use std::sync::Arc;
 use client::{CallId, ClassCache, Client, FileReader, LocalNamenode, Relay};
 use tokio_util::sync::CancellationToken;
 
-use crate::identity::accounts::Accounts;
-use crate::identity::{Authenticator, Endpoints, Login};
+use crate::identity::accounts::{AccountLookup as _, Accounts};
+use crate::identity::{Authenticator, Endpoints, Login, data_key};
 use crate::metrics::HdfsMetrics;
 use crate::peers::PeerGateways;
 use crate::protocol::exception::{ExceptionClass, Result};
-use crate::protocol::messages::{Empty, NumberResponse, TextMessage, TokenMessage};
-use crate::settings::HdfsSettings;
+use crate::protocol::messages::{DataKeyResponse, Empty, Groups, NumberResponse, TextMessage, TokenMessage};
+use crate::protocol::now_ms;
+use crate::settings::{HdfsSettings, Protection};
+pub(crate) use cluster::block_condition;
 pub(crate) use listing::{ACL_FLAG, SNAPSHOT_FLAG};
-pub(crate) use names::creation_error;
+pub(crate) use names::{append_error, creation_error, delete_entries};
 pub(crate) use paths::place;
 pub(crate) use writing::{CREATE, OVERWRITE};
+
+/// The alternative to the erasure coding policies of HDFS.
+pub(crate) const NO_ERASURE_CODING: &str = "a storage policy selects the erasure code";
 
 /// The state that all connections of a gateway share.
 #[derive(Debug)]
@@ -96,8 +103,30 @@ impl Call {
         &self.state.identity.accounts
     }
 
+    /// Returns the name of a uid. Of several names, the caller sees its own, because programs compare owners with it.
+    async fn user_name(&self, uid: u32) -> Result<String> {
+        if uid == self.client().acting_user().uid {
+            Ok(self.login.name.clone())
+        } else {
+            self.accounts().user_name(uid).await
+        }
+    }
+
     pub(crate) async fn get_token(&self, renewer: TextMessage) -> Result<TokenMessage> {
-        Ok(TokenMessage { token: self.state.identity.issue_token(&self.login, &renewer.text)? })
+        Ok(TokenMessage { token: self.state.identity.issue_token(&self.login, &renewer.text).await? })
+    }
+
+    pub(crate) async fn data_key(&self, _: Empty) -> Result<DataKeyResponse> {
+        let is_offered = self.state.settings().protection.contains(&Protection::Privacy);
+        Ok(DataKeyResponse { key: is_offered.then(|| data_key::issue(&self.state.identity.keys, now_ms())) })
+    }
+
+    /// Returns the groups of a user. As in HDFS, an unknown user has none.
+    pub(crate) async fn groups(&self, user: TextMessage) -> Result<Groups> {
+        match self.accounts().groups(&self.state.identity.principals.short_name(&user.text)?).await {
+            Err(error) if error.class == ExceptionClass::AccessControl => Ok(Groups::default()),
+            names => Ok(Groups { names: names? }),
+        }
     }
 
     pub(crate) async fn renew_token(&self, request: TokenMessage) -> Result<NumberResponse> {

@@ -21,8 +21,17 @@ pub(crate) struct GatewayDescription {
     pub(crate) instance: String,
     pub(crate) host: String,
     pub(crate) key_fingerprint: String,
+    /// The fingerprints of the further keys that the gateway accepts.
+    #[serde(default)]
+    pub(crate) accepted_fingerprints: Vec<String>,
     /// The number of the namenode that runs the gateway, if one does.
     pub(crate) member: Option<u64>,
+}
+
+impl GatewayDescription {
+    fn accepts_tokens_of(&self, other: &Self) -> bool {
+        self.key_fingerprint == other.key_fingerprint || self.accepted_fingerprints.contains(&other.key_fingerprint)
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -93,7 +102,7 @@ impl PeerGateways {
             match reply.ok().flatten() {
                 None => unusable.unreachable.push(peer.clone()),
                 Some((_, found)) if found.instance == self.own.instance => {}
-                Some((_, found)) if found.key_fingerprint != self.own.key_fingerprint => {
+                Some((_, found)) if !(found.accepts_tokens_of(&self.own) && self.own.accepts_tokens_of(&found)) => {
                     unusable.with_other_key.push(peer.clone())
                 }
                 Some((address, found)) => {

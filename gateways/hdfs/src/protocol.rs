@@ -3,6 +3,7 @@
 pub(crate) mod checksum;
 pub(crate) mod exception;
 pub(crate) mod frames;
+pub(crate) mod layer;
 pub(crate) mod reader;
 pub(crate) mod writable;
 

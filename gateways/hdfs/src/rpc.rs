@@ -7,7 +7,7 @@ mod standby;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::CallId;
@@ -15,7 +15,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use tokio::net::TcpStream;
-use tracing::{debug, info};
+use tracing::{debug, info, warn};
 
 use crate::identity::{Endpoints, Login};
 use crate::operations::{Call, GatewayState};
@@ -28,7 +28,8 @@ use crate::protocol::reader::{self, FrameReader, FrameWriter};
 const CONCURRENT_CALLS: usize = 64;
 /// The size in bytes up to which finished replies are joined for one write.
 const JOINED_REPLIES: usize = 64 << 10;
-const CLIENT_PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
+/// The idle timeout of a connection that needs a new key. Its client then opens another one.
+const REKEY_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of a reply that ends the connection.
 const NO_CALL: i32 = -1;
 const PING: i32 = -4;
@@ -41,7 +42,14 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
     );
     let ended = match handshake.await.unwrap_or_else(|_| Err(ExceptionClass::Protocol.with("the handshake timed out")))
     {
-        Ok(login) => serve_calls(&state, endpoints, login, &mut reader, &mut writer).await,
+        Ok(login) => serve_calls(&state, endpoints, login, &mut reader, &mut writer).await.inspect_err(|error| {
+            if error.class == ExceptionClass::Sasl {
+                state.metrics.invalid_messages.inc();
+                warn!(client = %endpoints.client, %error, "protected connection closed");
+            } else {
+                debug!(client = %endpoints.client, %error, "RPC connection failed");
+            }
+        }),
         Err(error) => {
             state.metrics.refused_logins.inc();
             info!(client = %endpoints.client, %error, "connection refused");
@@ -49,7 +57,6 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
         }
     };
     if let Err(error) = ended {
-        debug!(client = %endpoints.client, %error, "RPC connection failed");
         let header = failure(&CallHeader { call: NO_CALL, client: Vec::new() }, ReplyStatus::Fatal, error);
         if writer.send(&frames::rpc_reply(&header, &[])[..]).await.is_ok() {
             reader.linger(writer).await;
@@ -70,6 +77,8 @@ async fn serve_calls(
     let mut stopped = pin!(state.stop.cancelled());
     let mut is_open = true;
     while is_open || !calls.is_empty() {
+        let needs_new_key = reader.needs_new_key() || writer.needs_new_key();
+        let idle_timeout = if needs_new_key { REKEY_IDLE_TIMEOUT } else { state.settings().idle_timeout };
         tokio::select! {
             biased;
             () = &mut stopped, if is_open => is_open = false,
@@ -84,7 +93,7 @@ async fn serve_calls(
                 None => return Ok(()),
             },
             Some(reply) = calls.next() => replies = reply,
-            () = tokio::time::sleep(state.settings().idle_timeout), if calls.is_empty() => is_open = false,
+            () = tokio::time::sleep(idle_timeout), if calls.is_empty() => is_open = false,
         }
         while !replies.is_empty() {
             replies = send_replies(writer, replies, &mut calls).await?;
@@ -127,16 +136,8 @@ async fn handle_call(
     let mut name = "unknown";
     let result = async {
         let MethodHeader { method, protocol } = MethodHeader::decode_length_delimited(&mut rest)?;
-        if protocol != CLIENT_PROTOCOL {
-            return Err(ExceptionClass::NoSuchProtocol
-                .with(format!("Unknown protocol: {protocol}; use `ashlar admin` instead")));
-        }
-        let unknown = || {
-            ExceptionClass::NoSuchMethod
-                .with(format!("Unknown method {method}: the Ashlar gateway does not support it"))
-        };
         let handler;
-        (name, handler) = methods::find(&method).ok_or_else(unknown)?;
+        (name, handler) = methods::find(&protocol, &method)?;
         standby::check_active(state)?;
         let call = Call::new(state.clone(), endpoints, login, call_id(&header)).await?;
         handler(&call, rest).await

@@ -1,12 +1,21 @@
 //! The configuration of a gateway.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use http_listener::{HttpLimits, Networks};
-use serde::{Deserialize, Serialize};
+use http_listener::{HttpLimits, Networks, TlsSettings};
+use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
+use serde::de::{self, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::principals::PrincipalMap;
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// The longest time for which the cluster keeps the cancellation of a token.
+const MAX_TOKEN_LIFETIME: Duration = Duration::from_secs(30 * DAY.as_secs());
 
 /// The settings of a gateway. Every field has a default; unknown keys are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +27,8 @@ pub struct HdfsSettings {
     pub in_namenode: bool,
     /// The file with the key that signs tokens. All gateways of a cluster need the same key.
     pub key_file: PathBuf,
+    /// Further keys whose tokens are valid, while the key is being replaced.
+    pub accepted_key_files: Vec<PathBuf>,
     /// The other gateways, as `host:port`. The list may include this one.
     pub peers: Vec<String>,
     /// The maximum number of gateways that are listed for a new block.
@@ -25,13 +36,36 @@ pub struct HdfsSettings {
     /// Names that stand for the gateway's own user.
     pub superusers: Vec<String>,
     /// The users for whom each proxy user may act.
-    pub proxy_users: BTreeMap<String, Vec<String>>,
+    #[serde(deserialize_with = "proxy_rules")]
+    pub proxy_users: BTreeMap<String, ProxyRule>,
     /// The networks from which names are accepted without proof.
     pub simple: Vec<SimpleRule>,
     pub kerberos: Option<KerberosSettings>,
+    /// Hadoop's rules that map principals to user names. Without any, the first component of a principal is the name.
+    pub auth_to_local: Vec<String>,
+    /// The levels of protection that clients may choose.
+    pub protection: Vec<Protection>,
+    /// The certificate for `swebhdfs://`.
+    pub tls: Option<TlsSettings>,
+    /// The time after which a delegation token expires even if it is renewed.
+    #[serde(with = "types::duration")]
+    pub token_max_lifetime: Duration,
+    /// The time after which a delegation token expires unless it is renewed. With zero, it needs no renewal.
+    #[serde(with = "types::duration")]
+    pub token_renew_interval: Duration,
+    /// Whether the groups of new entries, the modes of missing parents, and the rights to overwrite and to move follow HDFS.
+    pub hadoop_permissions: bool,
+    /// The time for which the trash of Hadoop's clients keeps a file. With zero, the gateway leaves the trash to them.
+    #[serde(with = "types::duration")]
+    pub trash_interval: Duration,
+    /// Whether WebHDFS replies to `OPEN` and `GETFILECHECKSUM` with a redirect, as HDFS does.
+    pub redirect_reads: bool,
     /// A connection without a call in progress is closed after this time without traffic.
     #[serde(with = "types::duration")]
     pub idle_timeout: Duration,
+    /// The stream of a block is closed after this time without a heartbeat, or after `idle_timeout` if that is longer.
+    #[serde(with = "types::duration")]
+    pub stream_timeout: Duration,
     /// The time for the first request of a connection, including its authentication.
     #[serde(with = "types::duration")]
     pub header_timeout: Duration,
@@ -41,6 +75,78 @@ pub struct HdfsSettings {
     pub connections_per_address: usize,
     /// The networks that may read metrics, beside this machine.
     pub metrics_from: Networks,
+}
+
+/// A level of protection of a connection, as in `hadoop.rpc.protection`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Protection {
+    /// Only the handshake is protected.
+    Authentication,
+    /// Messages are signed.
+    Integrity,
+    /// Messages are encrypted.
+    Privacy,
+}
+
+impl fmt::Display for Protection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Authentication => "authentication",
+            Self::Integrity => "integrity",
+            Self::Privacy => "privacy",
+        })
+    }
+}
+
+/// The users for whom a proxy user may act. Only its own name in `users` matches a superuser.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct ProxyRule {
+    /// Names, or `*` for all.
+    pub users: Vec<String>,
+    /// Groups whose members are also allowed, or `*` for all.
+    pub groups: Vec<String>,
+    /// The networks from which the proxy user must connect. `None` allows all.
+    pub from: Option<Networks>,
+}
+
+/// Reads rules that are tables, or lists of users.
+fn proxy_rules<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, ProxyRule>, D::Error> {
+    let rules = BTreeMap::<String, ProxyRuleOrUsers>::deserialize(deserializer)?;
+    Ok(rules.into_iter().map(|(name, rule)| (name, rule.0)).collect())
+}
+
+struct ProxyRuleOrUsers(ProxyRule);
+
+impl<'de> Deserialize<'de> for ProxyRuleOrUsers {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ProxyRuleVisitor).map(Self)
+    }
+}
+
+struct ProxyRuleVisitor;
+
+impl<'de> Visitor<'de> for ProxyRuleVisitor {
+    type Value = ProxyRule;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a list of users, or a table with users, groups and from")
+    }
+
+    /// Reads a list from an environment variable or from `--set`.
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<ProxyRule, E> {
+        let users = text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        Ok(ProxyRule { users, ..ProxyRule::default() })
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, users: A) -> Result<ProxyRule, A::Error> {
+        Ok(ProxyRule { users: Vec::deserialize(SeqAccessDeserializer::new(users))?, ..ProxyRule::default() })
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<ProxyRule, A::Error> {
+        ProxyRule::deserialize(MapAccessDeserializer::new(table))
+    }
 }
 
 /// Allows the clients in some networks to claim some names.
@@ -80,6 +186,55 @@ impl HdfsSettings {
         HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
     }
 
+    /// Resolves relative paths against `base`.
+    pub fn resolve(&mut self, base: &Path) {
+        let keytab = self.kerberos.as_mut().map(|kerberos| &mut kerberos.keytab);
+        for path in self.accepted_key_files.iter_mut().chain([&mut self.key_file]).chain(keytab) {
+            *path = base.join(&*path);
+        }
+        self.tls.iter_mut().for_each(|tls| tls.resolve(base));
+    }
+
+    /// Returns whether clients on other hosts must sign or encrypt their traffic.
+    pub(crate) fn requires_protection(&self) -> bool {
+        !self.protection.contains(&Protection::Authentication)
+    }
+
+    /// Returns whether clients may sign or encrypt their traffic.
+    pub(crate) fn offers_protection(&self) -> bool {
+        self.protection.iter().any(|level| *level != Protection::Authentication)
+    }
+
+    /// Returns whether all clients are instructed to encrypt their data.
+    pub(crate) fn encrypts_data(&self) -> bool {
+        self.protection.iter().all(|level| *level == Protection::Privacy)
+    }
+
+    /// Returns the time by which a renewal extends a token, if tokens need renewals.
+    pub(crate) fn renew_interval(&self) -> Option<Duration> {
+        Some(self.token_renew_interval).filter(|interval| !interval.is_zero() && *interval < self.token_max_lifetime)
+    }
+
+    pub(crate) fn principal_map(&self) -> Result<PrincipalMap, String> {
+        match &self.kerberos {
+            Some(kerberos) => PrincipalMap::new(&self.auth_to_local, Some(kerberos.parts()?.2), &kerberos.realms),
+            None => PrincipalMap::new(&self.auth_to_local, None, &[]),
+        }
+    }
+
+    fn check_protection(&self) -> Result<(), String> {
+        let problem = if self.protection.is_empty() {
+            "protection needs at least one of authentication, integrity and privacy"
+        } else if self.offers_protection() && self.kerberos.is_none() {
+            "protection with integrity or privacy needs [hdfs.kerberos]"
+        } else if self.requires_protection() && !self.simple.is_empty() {
+            "protection must include authentication while [[hdfs.simple]] has rules, whose clients are not protected"
+        } else {
+            return Ok(());
+        };
+        Err(problem.to_owned())
+    }
+
     /// Refuses settings with which the gateway could not serve its clients.
     pub fn check(&self) -> Result<(), String> {
         if !self.listen.ip().is_loopback() && self.kerberos.is_none() && self.simple.is_empty() {
@@ -101,7 +256,11 @@ impl HdfsSettings {
         if let Some(peer) = self.peers.iter().find(|peer| !has_port(peer)) {
             return Err(format!("peers: {peer:?} is not an address; write HOST:PORT"));
         }
-        self.kerberos.as_ref().map_or(Ok(()), |kerberos| kerberos.parts().map(drop))
+        if self.token_max_lifetime.is_zero() || self.token_max_lifetime > MAX_TOKEN_LIFETIME {
+            return Err("token_max_lifetime must be above 0 and at most 30 days".to_owned());
+        }
+        self.check_protection()?;
+        self.principal_map().map(drop)
     }
 }
 
@@ -111,13 +270,23 @@ impl Default for HdfsSettings {
             listen: SocketAddr::from(([127, 0, 0, 1], 9820)),
             in_namenode: false,
             key_file: PathBuf::from("hdfs.key"),
+            accepted_key_files: Vec::new(),
             peers: Vec::new(),
             write_locations: 3,
             superusers: Vec::new(),
             proxy_users: BTreeMap::new(),
             simple: Vec::new(),
             kerberos: None,
+            auth_to_local: Vec::new(),
+            protection: vec![Protection::Authentication],
+            tls: None,
+            token_max_lifetime: 7 * DAY,
+            token_renew_interval: Duration::ZERO,
+            hadoop_permissions: false,
+            trash_interval: Duration::ZERO,
+            redirect_reads: false,
             idle_timeout: Duration::from_secs(120),
+            stream_timeout: Duration::from_secs(600),
             header_timeout: Duration::from_secs(10),
             connections: 4096,
             connections_per_address: 1024,
@@ -146,11 +315,34 @@ mod tests {
     }
 
     #[test]
+    fn required_protection_excludes_simple_rules() {
+        let kerberos = json!({"keytab": "k", "principal": "nn/host@R"});
+        let simple = json!([{"from": ["192.0.2.1"], "users": ["*"]}]);
+        let with = |protection| check(json!({"kerberos": kerberos, "simple": simple, "protection": protection}));
+        assert_eq!(with(json!(["privacy", "authentication"])), Ok(()));
+        assert!(with(json!(["privacy", "integrity"])).is_err());
+    }
+
+    #[test]
+    fn proxy_rule_is_a_list_or_a_table() {
+        let parse = |rule| serde_json::from_value::<HdfsSettings>(json!({"proxy_users": {"yarn": rule}}));
+        for rule in [json!(["a", "b"]), json!("a, b"), json!({"users": ["a", "b"]})] {
+            assert_eq!(parse(rule).expect("well-formed").proxy_users["yarn"].users, ["a", "b"]);
+        }
+        assert!(parse(json!({"hosts": ["a"]})).is_err_and(|error| error.to_string().contains("hosts")));
+    }
+
+    #[test]
     fn invalid_setting_is_named() {
         for (key, value) in [
             ("connections", json!(0)),
             ("connections_per_address", json!(0)),
             ("write_locations", json!(0)),
+            ("protection", json!([])),
+            ("protection", json!(["authentication", "privacy"])),
+            ("token_max_lifetime", json!("0s")),
+            ("token_max_lifetime", json!("31d")),
+            ("auth_to_local", json!(["RULE:[1:$1](?=a)"])),
             ("peers", json!(["host"])),
             ("peers", json!(["host:65536"])),
             ("kerberos", json!({"keytab": "k", "principal": "nn@R"})),

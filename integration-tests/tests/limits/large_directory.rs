@@ -11,7 +11,7 @@ use crate::support::{check_refused, create_directory, create_empty, path, read, 
 use crate::webhdfs::{get, start_with_gateway};
 
 const MAX_LINKS: usize = 65_000;
-/// The number of entries, which exceeds the WebHDFS listing limit and a mount's directory cache.
+/// The number of entries, which exceeds a mount's directory cache.
 const ENTRIES: usize = 100_001;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -25,8 +25,8 @@ async fn hard_links_and_entries() -> Result<()> {
     check_refused(client.link(file, path(&name(MAX_LINKS))).await, Code::TooManyLinks, "65000")?;
 
     repeat(ENTRIES - MAX_LINKS, async |number| create_empty(&client, &name(MAX_LINKS + number)).await).await?;
-    let refusal = get(gateway, "/large?op=LISTSTATUS").await?["RemoteException"].to_string();
-    ensure!(refusal.contains("more than 100000 entries; use LISTSTATUS_BATCH"), "{refusal}");
+    let listing = get(gateway, "/large?op=LISTSTATUS").await?;
+    ensure!(listing["FileStatuses"]["FileStatus"].as_array().map(Vec::len) == Some(ENTRIES));
 
     if !skipped("hard_links_and_entries", &[no_mounts_here()]) {
         let mount = TestMount::start(&cluster, &["-o", "durability=fsync"])?;

@@ -34,6 +34,8 @@ pub const TARGETS: &[FuzzTarget] = &[
     target("frame-body", transfer::frame_body),
     target("hdfs-credentials", hdfs_gateway::fuzzing::credentials),
     target("hdfs-data", hdfs_gateway::fuzzing::data),
+    target("hdfs-names", hdfs_gateway::fuzzing::names),
+    target("hdfs-protection", hdfs_gateway::fuzzing::protection),
     target("hdfs-rpc", hdfs_gateway::fuzzing::rpc),
     target("id", types::id),
     target("journal", types::journal),

@@ -4,11 +4,11 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf as _, Bytes, BytesMut};
-use client::{FileReader, InodeId, Place};
+use client::{Client, FileReader, InodeId, Place};
 
 use super::DataConnection;
-use crate::operations::place;
-use crate::protocol::checksum::{self, BLOCK_CHUNK, BlockDigest};
+use crate::operations::{checksum_format, place};
+use crate::protocol::checksum::{self, BlockDigest, ChecksumFormat};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::frames;
 use crate::protocol::messages::{
@@ -25,6 +25,8 @@ const REUSE_TIME: Duration = Duration::from_secs(1);
 pub(super) struct OpenBlock {
     header: BlockHeader,
     claims: BlockClaims,
+    /// Acts for the user of the token.
+    client: Client,
     file: FileReader,
     opened_at: Instant,
 }
@@ -52,8 +54,13 @@ fn select(file: &mut FileReader, range: Range<u64>) {
 }
 
 /// Computes the checksum of a range of a file, treating the range as one block.
-pub(crate) async fn digest(file: &mut FileReader, range: Range<u64>, kind: BlockChecksumType) -> Result<Vec<u8>> {
-    let mut digest = BlockDigest::new(kind);
+pub(crate) async fn digest(
+    file: &mut FileReader,
+    range: Range<u64>,
+    kind: BlockChecksumType,
+    format: ChecksumFormat,
+) -> Result<Vec<u8>> {
+    let mut digest = BlockDigest::new(kind, format);
     select(file, range);
     while let Some(chunk) = file.next_chunk().await? {
         digest.update(&chunk);
@@ -80,7 +87,13 @@ impl DataConnection<'_> {
                 relay.open_flushed(target, claims.start.saturating_add(claims.length)).await?
             }
         };
-        Ok(OpenBlock { file: file.with_local_reads_on_demand(), header, claims, opened_at: Instant::now() })
+        Ok(OpenBlock {
+            file: file.with_local_reads_on_demand(),
+            header,
+            claims,
+            client: relay.client().clone(),
+            opened_at: Instant::now(),
+        })
     }
 
     /// Returns whether the client has read everything and keeps the connection.
@@ -124,11 +137,12 @@ impl DataConnection<'_> {
         let length = request.header.block.length();
         let mut block = self.open(request.header).await?;
         let range = block.range(0, length.min(block.claims.length))?;
+        let format = checksum_format::load(&block.client, block.file.attributes().inode).await?;
         let checksum = BlockChecksum {
-            chunk: BLOCK_CHUNK as u32,
-            chunks: (range.end - range.start).div_ceil(BLOCK_CHUNK as u64),
-            value: digest(&mut block.file, range, kind).await?,
-            kind: Some(ChecksumType::Crc32c.into()),
+            chunk: format.chunk,
+            chunks: (range.end - range.start).div_ceil(format.chunk.into()),
+            value: digest(&mut block.file, range, kind, format).await?,
+            kind: Some(format.kind.into()),
             options: Some(BlockChecksumOptions { kind: Some(kind.into()) }),
         };
         self.respond(Status::Success, BlockResponse { block_checksum: Some(checksum), ..BlockResponse::default() })

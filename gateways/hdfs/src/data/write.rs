@@ -7,6 +7,7 @@ use client::InodeId;
 use super::DataConnection;
 use super::acks::PendingAcks;
 use super::tail::FileTail;
+use crate::operations::checksum_format;
 use crate::operations::streams::StreamTurn;
 use crate::protocol::checksum;
 use crate::protocol::exception::{ExceptionClass, Result};
@@ -65,6 +66,9 @@ impl DataConnection<'_> {
         if claims.grant.is_some() && state.streams.has(inode) {
             writer.file(inode, false).await?;
         }
+        if claims.start == 0 && request.stage() == WriteStage::Create {
+            checksum_format::store(relay.client(), state.identity.relay.client(), inode, request.checksum).await?;
+        }
         let mut tail = FileTail::new(writer, &claims, relay.client().defaults().inline_max.get());
         let turn = state.streams.take_over(inode, claims.grant).await;
         state.metrics.streams.inc();
@@ -101,6 +105,7 @@ impl DataConnection<'_> {
         self.respond(Status::Success, BlockResponse::default()).await?;
         self.reader.read_size = READ_SIZE;
         let stop = &self.state.stop;
+        let heartbeat_timeout = self.state.settings().stream_timeout.max(self.state.settings().idle_timeout);
         let locations = request.targets.len() + 1;
         let mut interrupted = std::pin::pin!(stop.run_until_cancelled(turn.replaced.cancelled()));
         loop {
@@ -109,7 +114,7 @@ impl DataConnection<'_> {
                 waiting.cover_all(tail.start_flush(waiting.needs_sync()).await?);
                 continue;
             }
-            let timeout = flush_delay.unwrap_or(self.state.settings().idle_timeout);
+            let timeout = flush_delay.unwrap_or(heartbeat_timeout);
             let packet = tokio::select! {
                 biased;
                 _ = &mut interrupted => return Err(ExceptionClass::Io.with("the gateway is stopping, or a newer stream has replaced this one")),
@@ -126,7 +131,7 @@ impl DataConnection<'_> {
                 }
                 () = tokio::time::sleep(timeout), if !waiting.is_flushing() => {
                     if flush_delay.is_none() {
-                        return Err(ExceptionClass::Io.with("the client sends no heartbeats"));
+                        return Err(ExceptionClass::Io.with("the client has sent no heartbeat within stream_timeout"));
                     }
                     waiting.cover_all(tail.start_flush(waiting.needs_sync()).await?);
                     continue;

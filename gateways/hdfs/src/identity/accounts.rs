@@ -104,8 +104,11 @@ impl Accounts {
         }
     }
 
-    /// Returns the name of a uid, or its decimal number.
+    /// Returns the name of a uid, or its decimal number. The first of `superusers` names the gateway's own user.
     pub(crate) async fn user_name(&self, uid: u32) -> Result<String> {
+        if let Some(alias) = self.superusers.first().filter(|_| uid == self.client.acting_user().uid) {
+            return Ok(alias.clone());
+        }
         let all = async {
             match self.client.user_names().await {
                 Err(error) if error.kind() == client::ErrorKind::Denied => {
@@ -121,9 +124,13 @@ impl Accounts {
         }
     }
 
+    /// Returns the name of a gid, or its decimal number. With `superusers`, `supergroup` replaces `root` and a number.
     pub(crate) async fn group_name(&self, gid: u32) -> Result<String> {
         let name = async {
             let group = blocking(move || name_service::group_name(gid).ok()?).await;
+            if !self.superusers.is_empty() && (gid == 0 || group.is_none()) && self.gid(SUPERGROUP).await? == gid {
+                return Ok(SUPERGROUP.to_owned());
+            }
             Ok(group.unwrap_or_else(|| gid.to_string()))
         };
         self.group_names.get(gid, name).await
@@ -134,6 +141,8 @@ impl Accounts {
 pub(crate) trait AccountLookup {
     fn caller_uid(&self, name: &str) -> impl Future<Output = Result<u32>> + Send;
     fn is_superuser(&self, name: &str) -> impl Future<Output = Result<bool>> + Send;
+    /// Returns the names of a user's groups, beginning with the primary one.
+    fn groups(&self, name: &str) -> impl Future<Output = Result<Vec<String>>> + Send;
     fn local_name(&self, uid: u32) -> impl Future<Output = String> + Send;
 }
 
@@ -144,6 +153,15 @@ impl AccountLookup for Accounts {
 
     async fn is_superuser(&self, name: &str) -> Result<bool> {
         Ok(self.find(name).await?.is_superuser)
+    }
+
+    async fn groups(&self, name: &str) -> Result<Vec<String>> {
+        let User { gid, groups, .. } = self.find(name).await?.user;
+        let mut names = vec![self.group_name(gid).await?];
+        for other in groups.into_iter().filter(|other| *other != gid) {
+            names.push(self.group_name(other).await?);
+        }
+        Ok(names)
     }
 
     async fn local_name(&self, uid: u32) -> String {

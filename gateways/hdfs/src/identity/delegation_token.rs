@@ -1,21 +1,26 @@
 //! Delegation tokens, with which the tasks of a job authenticate without Kerberos.
 //!
-//! A token is valid by its signature until it expires. The cluster stores only cancellations.
+//! A token is valid by its signature until its first expiry. The cluster stores only renewals and cancellations.
 
 use std::time::Duration;
 
 use client::{CallId, Relay, Timestamp};
 use sha2::{Digest as _, Sha256};
-use subtle::ConstantTimeEq as _;
 
-use super::key::{SIGNATURE_LENGTH, SigningKey, random};
-use super::{AuthMethod, Authenticator, Login, short_name};
+use super::key::{KeyRing, Signature, random};
+use super::{AuthMethod, Authenticator, Login};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::Token;
 use crate::protocol::{now_ms, writable};
 
-const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 const PURPOSE: &str = "delegation";
+/// The cluster level from which renewals can be stored.
+pub(crate) const RENEWAL_LEVEL: u32 = 4;
+/// The lifetime of the token in a redirect of WebHDFS.
+const REDIRECT_LIFETIME: Duration = Duration::from_secs(3600);
+/// The numbers of the calls under which the cluster stores the state of a token.
+const CANCELLATION: u32 = 0;
+const RENEWAL: u32 = 1;
 
 /// The content of a token, in the format that YARN and Spark decode.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,8 +29,11 @@ pub(crate) struct TokenIdentifier {
     renewer: String,
     proxy: String,
     issued_ms: u64,
+    /// The time beyond which no renewal extends the token.
     expires_ms: u64,
     sequence: u64,
+    /// The validity after the issue and after each renewal, if the token needs renewals. It follows the fields of Hadoop.
+    renew_interval_ms: Option<u64>,
 }
 
 impl TokenIdentifier {
@@ -34,9 +42,10 @@ impl TokenIdentifier {
         [&self.owner, &self.renewer, &self.proxy]
             .iter()
             .for_each(|text| writable::put_bytes(&mut bytes, text.as_bytes()));
-        // The last number is the id of the key.
+        // The zero is the id of the key.
         [self.issued_ms, self.expires_ms, self.sequence, 0]
             .iter()
+            .chain(&self.renew_interval_ms)
             .for_each(|number| writable::put_number(&mut bytes, *number));
         bytes
     }
@@ -49,7 +58,14 @@ impl TokenIdentifier {
         let issued_ms = writable::number(input)?;
         let expires_ms = writable::number(input)?;
         let sequence = writable::number(input)?;
-        Some(Self { owner, renewer, proxy, issued_ms, expires_ms, sequence })
+        let _key_id = writable::number(input)?;
+        let renew_interval_ms = if input.is_empty() { None } else { Some(writable::number(input)?) };
+        Some(Self { owner, renewer, proxy, issued_ms, expires_ms, sequence, renew_interval_ms })
+    }
+
+    /// Returns the expiry after an issue or a renewal at a time.
+    fn expiry_from(&self, time_ms: u64) -> u64 {
+        self.renew_interval_ms.map_or(self.expires_ms, |interval| self.expires_ms.min(time_ms.saturating_add(interval)))
     }
 
     fn is_renewable_by(&self, login: &Login) -> bool {
@@ -60,21 +76,47 @@ impl TokenIdentifier {
         self.owner == login.name || self.renewer == login.name
     }
 
-    /// Returns the call under which a cancellation is recorded, and the time until which it is needed.
-    fn cancellation(&self) -> (CallId, Timestamp) {
-        let client = *Sha256::digest(self.encode()).first_chunk().expect("a hash has 32 bytes");
-        (CallId { client, number: 0 }, Timestamp::from_nanos(self.expires_ms.saturating_mul(1_000_000)))
+    /// Returns the call under which a cancellation or a renewal is recorded, and the time until which it is needed.
+    fn record(&self, number: u32) -> (CallId, Timestamp) {
+        // Gateways of version 0.3.0 hash only the fields of Hadoop.
+        let fields = Self { renew_interval_ms: None, ..self.clone() }.encode();
+        let client = *Sha256::digest(fields).first_chunk().expect("a hash has 32 bytes");
+        (CallId { client, number }, Timestamp::from_nanos(self.expires_ms.saturating_mul(1_000_000)))
     }
+}
+
+/// The terms of a new token.
+struct TokenTerms {
+    renewer: String,
+    lifetime: Duration,
+    renew_interval: Option<Duration>,
 }
 
 impl Authenticator {
     /// Returns a token, or none for a client that does not need one.
-    pub(crate) fn issue_token(&self, login: &Login, renewer: &str) -> Result<Option<Token>> {
-        issue(&self.key, login, renewer, now_ms())
+    pub(crate) async fn issue_token(&self, login: &Login, renewer: &str) -> Result<Option<Token>> {
+        let renew_interval = match self.settings.renew_interval() {
+            Some(interval) if self.relay.has_level(RENEWAL_LEVEL).await => Some(interval),
+            _ => None,
+        };
+        let renewer = self.principals.short_name(renewer)?;
+        issue(
+            &self.keys,
+            login,
+            TokenTerms { renewer, lifetime: self.settings.token_max_lifetime, renew_interval },
+            now_ms(),
+        )
     }
 
-    pub(crate) fn token_password(&self, identifier: &[u8]) -> [u8; SIGNATURE_LENGTH] {
-        self.key.sign(PURPOSE, identifier)
+    /// Returns a short-lived token for the target of a redirect, to which clients send no ticket.
+    pub(crate) fn issue_redirect_token(&self, login: &Login) -> Result<Option<Token>> {
+        let lifetime = REDIRECT_LIFETIME.min(self.settings.token_max_lifetime);
+        issue(&self.keys, login, TokenTerms { renewer: String::new(), lifetime, renew_interval: None }, now_ms())
+    }
+
+    /// Returns the valid passwords of an identifier.
+    pub(crate) fn token_passwords(&self, identifier: &[u8]) -> Vec<Signature> {
+        self.keys.signatures(PURPOSE, identifier)
     }
 
     pub(crate) async fn log_in_with_token(&self, token: &Token) -> Result<Login> {
@@ -82,15 +124,20 @@ impl Authenticator {
         Ok(Login { name: owner, proxy: Some(proxy).filter(|proxy| !proxy.is_empty()), method: AuthMethod::Token })
     }
 
-    /// Returns the expiry of a token, which a renewal does not change.
+    /// Extends a valid token, and returns its new expiry.
     pub(crate) async fn renew_token(&self, login: &Login, token: &Token) -> Result<u64> {
-        let (identifier, _) = self.verify_token(token).await?;
+        let (identifier, relay) = self.verify_token(token).await?;
         if !identifier.is_renewable_by(login) {
             let message =
                 format!("{} tries to renew a token with non-matching renewer {:?}", login.name, identifier.renewer);
             return Err(ExceptionClass::AccessControl.with(message));
         }
-        Ok(identifier.expires_ms)
+        let expiry = identifier.expiry_from(now_ms());
+        if identifier.renew_interval_ms.is_some() {
+            let (call, until) = identifier.record(RENEWAL);
+            relay.record_value(call, until, expiry).await?;
+        }
+        Ok(expiry)
     }
 
     pub(crate) async fn cancel_token(&self, login: &Login, token: &Token) -> Result<()> {
@@ -100,20 +147,30 @@ impl Authenticator {
                 ExceptionClass::AccessControl.with(format!("{} is not authorized to cancel the token", login.name))
             );
         }
-        let (call, until) = identifier.cancellation();
+        let (call, until) = identifier.record(CANCELLATION);
         Ok(relay.record_call(call, until).await?)
     }
 
     /// Returns the content of a valid token, and a handle that acts for its owner.
     async fn verify_token(&self, token: &Token) -> Result<(TokenIdentifier, Relay)> {
-        let identifier = verify(&self.key, token, now_ms())?;
+        let now_ms = now_ms();
+        let identifier = verify(&self.keys, token, now_ms)?;
         let relay = self.relay.acting_for(self.accounts.find(&identifier.owner).await?.user, None);
-        let (call, until) = identifier.cancellation();
-        if relay.has_call(call, Some(until)).await? { Err(invalid("was cancelled")) } else { Ok((identifier, relay)) }
+        let (cancellation, until) = identifier.record(CANCELLATION);
+        if relay.has_call(cancellation, Some(until)).await? {
+            return Err(invalid("was cancelled"));
+        }
+        if identifier.expiry_from(identifier.issued_ms) < now_ms {
+            let (renewal, until) = identifier.record(RENEWAL);
+            if relay.recorded_value(renewal, until).await?.is_none_or(|expiry| expiry < now_ms) {
+                return Err(invalid("has expired, because it was not renewed in time"));
+            }
+        }
+        Ok((identifier, relay))
     }
 }
 
-fn issue(key: &SigningKey, login: &Login, renewer: &str, now_ms: u64) -> Result<Option<Token>> {
+fn issue(keys: &KeyRing, login: &Login, terms: TokenTerms, now_ms: u64) -> Result<Option<Token>> {
     match login.method {
         AuthMethod::Simple => return Ok(None),
         AuthMethod::Token => {
@@ -123,20 +180,21 @@ fn issue(key: &SigningKey, login: &Login, renewer: &str, now_ms: u64) -> Result<
     }
     let identifier = TokenIdentifier {
         owner: login.name.clone(),
-        renewer: short_name(renewer).to_owned(),
+        renewer: terms.renewer,
         proxy: login.proxy.clone().unwrap_or_default(),
         issued_ms: now_ms,
-        expires_ms: now_ms + LIFETIME.as_millis() as u64,
+        expires_ms: now_ms + terms.lifetime.as_millis() as u64,
         sequence: u64::from(u32::from_ne_bytes(random()) >> 1),
+        renew_interval_ms: terms.renew_interval.map(|interval| interval.as_millis() as u64),
     }
     .encode();
-    let password = key.sign(PURPOSE, &identifier).to_vec();
+    let password = keys.current().sign(PURPOSE, &identifier).to_vec();
     Ok(Some(Token { identifier, password, kind: "HDFS_DELEGATION_TOKEN".to_owned(), service: String::new() }))
 }
 
-/// Checks the signature and the expiry of a token, but not whether it was cancelled.
-fn verify(key: &SigningKey, token: &Token, now_ms: u64) -> Result<TokenIdentifier> {
-    let is_signed = bool::from(key.sign(PURPOSE, &token.identifier).ct_eq(&token.password));
+/// Checks the signature and the maximum lifetime of a token, but not its state in the cluster.
+fn verify(keys: &KeyRing, token: &Token, now_ms: u64) -> Result<TokenIdentifier> {
+    let is_signed = keys.signer(PURPOSE, &token.identifier, &token.password).is_some();
     let identifier =
         TokenIdentifier::decode(&token.identifier).filter(|_| is_signed).ok_or_else(|| invalid("is invalid"))?;
     if identifier.expires_ms < now_ms {
@@ -154,8 +212,12 @@ mod tests {
     use super::*;
     use crate::identity::block_token;
 
-    fn key() -> SigningKey {
-        SigningKey::new(b"key")
+    fn key() -> KeyRing {
+        KeyRing::of(&["key"])
+    }
+
+    fn terms() -> TokenTerms {
+        TokenTerms { renewer: "yarn".to_owned(), lifetime: Duration::from_secs(7 * 24 * 3600), renew_interval: None }
     }
 
     fn login(name: &str, method: AuthMethod) -> Login {
@@ -163,13 +225,13 @@ mod tests {
     }
 
     fn token() -> Token {
-        issue(&key(), &login("ann", AuthMethod::Kerberos), "yarn/host@REALM", 5).expect("allowed").expect("a token")
+        issue(&key(), &login("ann", AuthMethod::Kerberos), terms(), 5).expect("allowed").expect("a token")
     }
 
     #[test]
     fn token_is_issued_only_with_kerberos() {
-        assert_eq!(issue(&key(), &login("ann", AuthMethod::Simple), "yarn", 0), Ok(None));
-        assert!(issue(&key(), &login("ann", AuthMethod::Token), "yarn", 0).is_err());
+        assert_eq!(issue(&key(), &login("ann", AuthMethod::Simple), terms(), 0), Ok(None));
+        assert!(issue(&key(), &login("ann", AuthMethod::Token), terms(), 0).is_err());
         assert_eq!(token().kind, "HDFS_DELEGATION_TOKEN");
     }
 
@@ -186,11 +248,12 @@ mod tests {
         for changed in [
             Token { identifier: other_owner.encode(), ..token.clone() },
             Token { password: Vec::new(), ..token.clone() },
-            Token { password: block_token::password_of(&key(), &token.identifier).to_vec(), ..token.clone() },
+            Token { password: block_token::passwords(&key(), &token.identifier)[0].to_vec(), ..token.clone() },
         ] {
             assert_eq!(verify(&key(), &changed, 5), Err(invalid("is invalid")));
         }
-        assert_eq!(verify(&SigningKey::new(b"other"), &token, 5), Err(invalid("is invalid")));
+        assert_eq!(verify(&KeyRing::of(&["other"]), &token, 5), Err(invalid("is invalid")));
+        assert!(verify(&KeyRing::of(&["other", "key"]), &token, 5).is_ok());
     }
 
     #[test]
@@ -215,16 +278,26 @@ mod tests {
         let bytes = b"\0\x03ann\x04yarn\x03hue\x05\x8e\x01\0\x09\0";
         assert_eq!(identifier.encode(), bytes);
         assert_eq!(TokenIdentifier::decode(bytes), Some(identifier));
-        // The last byte, the id of the key, is not read.
-        assert!((0..bytes.len() - 1).all(|length| TokenIdentifier::decode(&bytes[..length]).is_none()));
+        assert!((0..bytes.len()).all(|length| TokenIdentifier::decode(&bytes[..length]).is_none()));
+    }
+
+    #[test]
+    fn renewal_extends_a_token_up_to_its_lifetime() {
+        let released = verify(&key(), &token(), 5).expect("valid");
+        let renewable = TokenIdentifier { renew_interval_ms: Some(100), ..released.clone() };
+        assert_eq!([5, 604_800_000].map(|time| renewable.expiry_from(time)), [105, 604_800_005]);
+        assert_eq!(released.expiry_from(5), 604_800_005);
+        assert_eq!(renewable.encode(), [released.encode(), vec![100]].concat());
+        assert_eq!(renewable.record(CANCELLATION), released.record(CANCELLATION));
+        assert_eq!(TokenIdentifier::decode(&renewable.encode()), Some(renewable));
     }
 
     #[test]
     fn cancellation_covers_one_token_until_its_expiry() {
         let identifier = verify(&key(), &token(), 5).expect("valid");
-        let (call, until) = identifier.cancellation();
+        let (call, until) = identifier.record(CANCELLATION);
         assert_eq!(until, Timestamp::from_nanos(604_800_005_000_000));
         let sibling = TokenIdentifier { sequence: identifier.sequence + 1, ..identifier };
-        assert_ne!(sibling.cancellation().0.client, call.client);
+        assert_ne!(sibling.record(CANCELLATION).0.client, call.client);
     }
 }

@@ -3,15 +3,19 @@
 use std::ffi::{CString, c_char, c_int, c_void};
 use std::os::unix::ffi::OsStrExt as _;
 use std::ptr::{null, null_mut};
+use std::sync::Arc;
 
 use libloading::Library;
+use nonpoison::Mutex;
 
-use super::{AuthMethod, Login, short_name};
 use crate::protocol::exception::{ExceptionClass, Result};
+use crate::protocol::layer::{SaslChannel, Transform};
 use crate::settings::KerberosSettings;
 
 const LIBRARY: &str = "libgssapi_krb5.so.2";
 const COMPLETE: u32 = 0;
+/// The status whose cause only the mechanism can describe.
+const FAILURE: u32 = 13 << 16;
 const USAGE_ACCEPT: c_int = 2;
 const GSS_CODE: c_int = 1;
 const MECHANISM_CODE: c_int = 2;
@@ -71,8 +75,8 @@ functions! {
     gss_accept_sec_context(*mut Handle, Handle, *const GssBuffer, Unused, *mut Handle, Unused, *mut GssBuffer, Unused, Unused, Unused);
     gss_display_name(Handle, *mut GssBuffer, Unused);
     gss_display_status(u32, c_int, Unused, *mut u32, *mut GssBuffer);
-    gss_wrap(Handle, c_int, u32, *const GssBuffer, Unused, *mut GssBuffer);
-    gss_unwrap(Handle, *const GssBuffer, *mut GssBuffer, Unused, Unused);
+    gss_wrap(Handle, c_int, u32, *const GssBuffer, *mut c_int, *mut GssBuffer);
+    gss_unwrap(Handle, *const GssBuffer, *mut GssBuffer, *mut c_int, Unused);
     gss_release_buffer(*mut GssBuffer);
     gss_release_name(*mut Handle);
     gss_release_cred(*mut Handle);
@@ -88,8 +92,8 @@ impl Gss {
         let bytes = self.take(output);
         match (major, minor) {
             (COMPLETE, _) => Ok(bytes),
-            (_, 0) => Err(self.describe(major, GSS_CODE)),
-            _ => Err(self.describe(minor, MECHANISM_CODE)),
+            (FAILURE, 1..) => Err(self.describe(minor, MECHANISM_CODE)),
+            _ => Err(self.describe(major, GSS_CODE)),
         }
     }
 
@@ -117,21 +121,19 @@ impl Gss {
 /// The acceptor for all principals of a keytab.
 #[derive(Debug)]
 pub(crate) struct Kerberos {
-    gss: Gss,
+    gss: Arc<Gss>,
     keytab: CString,
     pub(crate) service: String,
     pub(crate) host: String,
-    realms: Vec<String>,
 }
 
 impl Kerberos {
     pub(crate) fn load(settings: &KerberosSettings) -> Result<Self, String> {
-        let (service, host, realm) = settings.parts()?;
+        let (service, host, _) = settings.parts()?;
         let gss = Gss::load()
             .map_err(|error| format!("{error}; install the Kerberos library (libgssapi-krb5-2 or krb5-libs)"))?;
         let keytab = CString::new(settings.keytab.as_os_str().as_bytes()).map_err(|error| error.to_string())?;
-        let realms = settings.realms.iter().cloned().chain([realm.to_owned()]).collect();
-        let kerberos = Self { gss, keytab, service: service.to_owned(), host: host.to_owned(), realms };
+        let kerberos = Self { gss: Arc::new(gss), keytab, service: service.to_owned(), host: host.to_owned() };
         kerberos
             .context()
             .map(drop)
@@ -140,9 +142,9 @@ impl Kerberos {
     }
 
     /// Reads the keytab each time, so that new keys need no restart.
-    fn context(&self) -> Result<SecurityContext<'_>, String> {
+    fn context(&self) -> Result<SecurityContext, String> {
         let mut context =
-            SecurityContext { gss: &self.gss, credential: null_mut(), context: null_mut(), client: null_mut() };
+            SecurityContext { gss: self.gss.clone(), credential: null_mut(), context: null_mut(), client: null_mut() };
         let pair = [c"keytab".as_ptr(), self.keytab.as_ptr()];
         let store = CredentialStore { count: 1, elements: &raw const pair };
         let credential = &raw mut context.credential;
@@ -164,8 +166,8 @@ impl Kerberos {
         Ok(context)
     }
 
-    /// Verifies the first token of a client, of GSSAPI or SPNEGO. Returns the client, the reply, and the established context.
-    pub(crate) fn accept(&self, token: &[u8]) -> Result<(Login, Vec<u8>, SecurityContext<'_>)> {
+    /// Verifies the first token of a client, of GSSAPI or SPNEGO. Returns its principal, the reply, and the established context.
+    pub(crate) fn accept(&self, token: &[u8]) -> Result<(String, Vec<u8>, SecurityContext)> {
         let mut accepted = self.context().map_err(failure)?;
         let gss = &self.gss;
         let input = GssBuffer::input(token);
@@ -192,18 +194,9 @@ impl Kerberos {
         let reply = reply.map_err(failure)?;
         // SAFETY: a complete context has the name of its client.
         let name = gss.call(|minor, output| unsafe { (gss.gss_display_name)(minor, accepted.client, output, no) });
-        let name = user_of(&self.realms, &String::from_utf8_lossy(&name.map_err(failure)?))?;
-        Ok((Login { name, proxy: None, method: AuthMethod::Kerberos }, reply, accepted))
-    }
-}
-
-/// Returns the user name of a principal, which must be in one of `realms`.
-fn user_of(realms: &[String], principal: &str) -> Result<String> {
-    match principal.split_once('@') {
-        Some((name, realm)) if !name.contains('\\') && realms.iter().any(|known| known == realm) => {
-            Ok(short_name(name).to_owned())
-        }
-        _ => Err(ExceptionClass::AccessControl.with(format!("the realm of {principal} is not in kerberos.realms"))),
+        let principal =
+            String::from_utf8(name.map_err(failure)?).map_err(|_| failure("the principal is not UTF-8".to_owned()))?;
+        Ok((principal, reply, accepted))
     }
 }
 
@@ -212,63 +205,84 @@ fn failure(reason: String) -> crate::protocol::exception::Exception {
 }
 
 /// The keys that are shared with one client.
-pub(crate) struct SecurityContext<'a> {
-    gss: &'a Gss,
+pub(crate) struct SecurityContext {
+    gss: Arc<Gss>,
     credential: Handle,
     context: Handle,
     client: Handle,
 }
 
 // SAFETY: the handles belong to this value alone, and the library allows their use by one thread at a time.
-unsafe impl Send for SecurityContext<'_> {}
+unsafe impl Send for SecurityContext {}
 
-impl SecurityContext<'_> {
-    /// Signs a message.
-    pub(crate) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>> {
-        let gss = self.gss;
+impl SecurityContext {
+    /// Signs a message, and encrypts it if `is_private`.
+    pub(crate) fn wrap(&mut self, message: &[u8], is_private: bool) -> Result<Vec<u8>> {
+        let gss = &self.gss;
         let input = GssBuffer::input(message);
-        // SAFETY: the context is established, and the input outlives the call.
-        gss.call(|minor, output| unsafe {
-            (gss.gss_wrap)(minor, self.context, 0, 0, &raw const input, null_mut(), output)
-        })
-        .map_err(failure)
+        let mut is_encrypted = 0;
+        // SAFETY: the context is established, and the input and the flag outlive the call.
+        let token = gss.call(|minor, output| unsafe {
+            (gss.gss_wrap)(minor, self.context, is_private.into(), 0, &raw const input, &raw mut is_encrypted, output)
+        });
+        check_token(token, is_private && is_encrypted == 0)
     }
 
-    /// Verifies a message of the client.
-    pub(crate) fn verify(&mut self, message: &[u8]) -> Result<Vec<u8>> {
-        let gss = self.gss;
-        let input = GssBuffer::input(message);
+    /// Verifies a token of the client. If `is_private`, it must have been encrypted.
+    ///
+    /// The library reports a repeated or missing token with a supplementary status, which is an error here.
+    pub(crate) fn unwrap(&mut self, token: &[u8], is_private: bool) -> Result<Vec<u8>> {
+        let gss = &self.gss;
+        let input = GssBuffer::input(token);
+        let mut is_encrypted = 0;
         // SAFETY: as in `wrap`.
-        gss.call(|minor, output| unsafe {
-            (gss.gss_unwrap)(minor, self.context, &raw const input, output, null_mut(), null_mut())
-        })
-        .map_err(failure)
+        let message = gss.call(|minor, output| unsafe {
+            (gss.gss_unwrap)(minor, self.context, &raw const input, output, &raw mut is_encrypted, null_mut())
+        });
+        check_token(message, is_private && is_encrypted == 0)
+    }
+
+    pub(crate) fn into_channel(self, is_private: bool) -> SaslChannel {
+        let context = Arc::new(Mutex::new(self));
+        SaslChannel {
+            wrap: Box::new(GssTransform { context: context.clone(), function: Self::wrap, is_private }),
+            unwrap: Box::new(GssTransform { context, function: Self::unwrap, is_private }),
+        }
     }
 }
 
-impl Drop for SecurityContext<'_> {
+fn check_token(result: Result<Vec<u8>, String>, lacks_encryption: bool) -> Result<Vec<u8>> {
+    match result {
+        Ok(_) if lacks_encryption => {
+            Err(ExceptionClass::Sasl.with("a message is not encrypted although privacy was chosen"))
+        }
+        Ok(bytes) => Ok(bytes),
+        Err(reason) => {
+            Err(ExceptionClass::Sasl.with(format!("a protected message was altered, repeated or lost: {reason}")))
+        }
+    }
+}
+
+/// One direction of a context.
+struct GssTransform {
+    context: Arc<Mutex<SecurityContext>>,
+    function: fn(&mut SecurityContext, &[u8], bool) -> Result<Vec<u8>>,
+    is_private: bool,
+}
+
+impl Transform for GssTransform {
+    fn apply(&mut self, input: &[u8]) -> Result<Vec<u8>> {
+        (self.function)(&mut self.context.lock(), input, self.is_private)
+    }
+}
+
+impl Drop for SecurityContext {
     fn drop(&mut self) {
         // SAFETY: each handle is null, which the library ignores, or is released only here.
         unsafe {
             (self.gss.gss_delete_sec_context)(&mut 0, &raw mut self.context, null_mut());
             (self.gss.gss_release_name)(&mut 0, &raw mut self.client);
             (self.gss.gss_release_cred)(&mut 0, &raw mut self.credential);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn principal_must_be_in_a_trusted_realm() {
-        let realms = ["A.ORG", "B.ORG"].map(str::to_owned);
-        for principal in ["ann@A.ORG", "ann/host@B.ORG"] {
-            assert_eq!(user_of(&realms, principal).as_deref(), Ok("ann"));
-        }
-        for principal in ["", "ann", "ann@C.ORG", "ann@a.org", "ann@A.ORG@C.ORG", r"ann\@A.ORG", r"ann\/x@A.ORG"] {
-            assert!(user_of(&realms, principal).is_err(), "{principal}");
         }
     }
 }

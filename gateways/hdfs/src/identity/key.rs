@@ -5,10 +5,15 @@ use std::{fmt, io};
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
+use subtle::ConstantTimeEq as _;
 use tls::{KeyFileError, key_file};
+
+use crate::settings::HdfsSettings;
 
 const MIN_LENGTH: usize = 32;
 pub(crate) const SIGNATURE_LENGTH: usize = 32;
+
+pub(crate) type Signature = [u8; SIGNATURE_LENGTH];
 
 #[derive(Debug, thiserror::Error)]
 pub enum KeyError {
@@ -52,13 +57,49 @@ impl SigningKey {
     }
 
     /// Signs a message. Signatures for different purposes are unrelated.
-    pub(crate) fn sign(&self, purpose: &str, message: &[u8]) -> [u8; SIGNATURE_LENGTH] {
+    pub(crate) fn sign(&self, purpose: &str, message: &[u8]) -> Signature {
         self.0.clone().chain_update(purpose).chain_update([0]).chain_update(message).finalize().into_bytes().into()
     }
 
     /// Returns a public value by which gateways compare their keys.
     pub(crate) fn fingerprint(&self) -> String {
         hex::encode(&self.sign("fingerprint", &[])[..8])
+    }
+}
+
+/// The key with which a gateway signs, followed by the further keys that it accepts.
+#[derive(Debug)]
+pub struct KeyRing(Vec<SigningKey>);
+
+impl KeyRing {
+    /// Reads `key_file` and `accepted_key_files`.
+    pub fn load(settings: &HdfsSettings) -> Result<Self, KeyError> {
+        let paths = std::iter::once(&settings.key_file).chain(&settings.accepted_key_files);
+        paths.map(|path| SigningKey::load(path)).collect::<Result<_, _>>().map(Self)
+    }
+
+    #[cfg(test)]
+    pub(crate) fn of(secrets: &[&str]) -> Self {
+        Self(secrets.iter().map(|secret| SigningKey::new(secret.as_bytes())).collect())
+    }
+
+    pub(crate) fn current(&self) -> &SigningKey {
+        &self.0[0]
+    }
+
+    /// Returns every valid signature of a message.
+    pub(crate) fn signatures(&self, purpose: &str, message: &[u8]) -> Vec<Signature> {
+        self.0.iter().map(|key| key.sign(purpose, message)).collect()
+    }
+
+    /// Returns the key that has made a signature, if it is one of these.
+    pub(crate) fn signer(&self, purpose: &str, message: &[u8], signature: &[u8]) -> Option<&SigningKey> {
+        self.0.iter().find(|key| key.sign(purpose, message).ct_eq(signature).into())
+    }
+
+    /// Returns the fingerprints of the keys other than the current one.
+    pub(crate) fn accepted_fingerprints(&self) -> Vec<String> {
+        self.0[1..].iter().map(SigningKey::fingerprint).collect()
     }
 }
 

@@ -169,14 +169,14 @@ impl Call {
         for (is_default, list) in [(false, extended), (true, default.as_ref().map(entries_of).unwrap_or_default())] {
             for ((kind, id), permissions) in list {
                 let name = match id {
-                    Some(uid) if kind == AclKind::User => Some(self.accounts().user_name(uid).await?),
+                    Some(uid) if kind == AclKind::User => Some(self.user_name(uid).await?),
                     Some(gid) => Some(self.accounts().group_name(gid).await?),
                     None => None,
                 };
                 entries.push(AclEntry { kind: kind.into(), is_default, permissions: permissions.bits(), name });
             }
         }
-        let owner = self.accounts().user_name(file.uid).await?;
+        let owner = self.user_name(file.uid).await?;
         let group = self.accounts().group_name(file.gid).await?;
         let permission = Some(Permission { mode: file.mode & MODE_BITS });
         Ok(AclResponse { status: AclStatus { owner, group, sticky: file.mode & STICKY != 0, entries, permission } })

@@ -40,6 +40,13 @@ impl Call {
         }
     }
 
+    /// Fails as opening a file for reading would.
+    pub(crate) async fn check_readable(&self, path: &str) -> Result<()> {
+        const READ: u32 = 4;
+        let file = self.file(path).await?;
+        Ok(self.client().access(file.inode, READ).await.map_err(|error| error.about(path))?)
+    }
+
     async fn change(&self, path: &str, change: AttrChange) -> Result<Empty> {
         Ok(self.client().set_attr(place(path)?, change).await.map(|_| Empty {})?)
     }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use client::{DatanodeReport, Found, Liveness, Service};
+use client::{BlockCondition, DatanodeReport, DetailedFinding, Found, Fsck, Liveness, Service};
 
-use super::paths::path;
+use super::paths::{self, path};
 use super::{Call, place};
-use crate::protocol::checksum::BLOCK_CHUNK;
+use crate::protocol::checksum::ChecksumFormat;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
-    BlockStatistics, BoolResponse, ChecksumType, ClusterStatistics, CorruptFiles, CorruptFilesResponse, Empty,
-    EncryptionZones, Node, NodeAddress, NumberResponse, PathAndName, PathRequest, ReportKind, ReportRequest,
-    ReportResponse, SafeModeAction, SafeModeRequest, ServerDefaults, ServerDefaultsResponse, TextMessage,
+    BlockStatistics, BoolResponse, ClusterStatistics, CorruptFiles, CorruptFilesResponse, Empty, EmptyPage, Node,
+    NodeAddress, NumberResponse, PathAndName, PathRequest, ReportKind, ReportRequest, ReportResponse, SafeModeAction,
+    SafeModeRequest, ServerDefaults, ServerDefaultsResponse, TextMessage,
 };
 use crate::protocol::now_ms;
 
@@ -23,11 +23,13 @@ impl Call {
         let cluster = self.client().defaults();
         let defaults = ServerDefaults {
             block_size: cluster.block_size.get(),
-            checksum_chunk: BLOCK_CHUNK as u32,
+            checksum_chunk: ChecksumFormat::DEFAULT.chunk,
             packet_size: 64 << 10,
             replication: cluster.replication.into(),
             buffer_size: 4096,
-            checksum: Some(ChecksumType::Crc32c.into()),
+            checksum: Some(ChecksumFormat::DEFAULT.kind.into()),
+            encrypts_data: Some(self.state.settings().encrypts_data()),
+            trash_minutes: Some(self.state.settings().trash_interval.as_secs().div_ceil(60)),
         };
         Ok(ServerDefaultsResponse { defaults })
     }
@@ -82,19 +84,23 @@ impl Call {
         })
     }
 
-    /// Checks a tree, and returns its files that have a block without a live replica.
-    pub(crate) async fn corrupt_files(&self, request: PathAndName) -> Result<CorruptFilesResponse> {
+    /// Begins to check a tree. With `all_blocks`, the findings include healthy blocks.
+    pub(crate) async fn fsck(&self, tree: &str, all_blocks: bool) -> Result<Fsck> {
         self.check_superuser()?;
+        self.client().stat(path(tree)?).await?;
+        Ok(self.client().admin().fsck(&path(tree)?, all_blocks, false).await?)
+    }
+
+    /// Checks a tree, and returns its files that have a block which can be neither read nor decoded.
+    pub(crate) async fn corrupt_files(&self, request: PathAndName) -> Result<CorruptFilesResponse> {
         let mut paths = BTreeSet::new();
         if request.name().is_empty() {
-            let mut fsck = self.client().admin().fsck(&path(&request.path)?, false, false).await?;
+            let mut fsck = self.fsck(&request.path, false).await?;
             while paths.len() < MAX_CORRUPT_FILES
-                && let Some((findings, _)) = fsck.next().await?
+                && let Some((findings, _)) = fsck.next_detailed().await?
             {
-                let lost = findings
-                    .iter()
-                    .filter(|found| matches!(&found.what, Found::Block(block) if block.live == 0 && !block.writing));
-                paths.extend(lost.map(|found| String::from_utf8_lossy(&found.path).into_owned()));
+                let lost = findings.iter().filter(|found| block_condition(found) == Some(BlockCondition::Missing));
+                paths.extend(lost.map(|found| paths::escape(&found.finding.path)));
             }
         }
         Ok(CorruptFilesResponse {
@@ -114,7 +120,7 @@ impl Call {
         Ok(NumberResponse { number: HA_ACTIVE })
     }
 
-    /// Returns an empty response: for `msync`, because reads are always current, and for unsupported keys and policies.
+    /// Returns an empty response: for `msync`, because reads are always current, and for features that are off.
     pub(crate) async fn empty_response(&self, _: Empty) -> Result<Empty> {
         Ok(Empty {})
     }
@@ -124,12 +130,21 @@ impl Call {
         Ok(self.client().stat(place(&request.path)?).await.map(|_| Empty {})?)
     }
 
-    pub(crate) async fn encryption_zones(&self, _: Empty) -> Result<EncryptionZones> {
-        Ok(EncryptionZones { more: false })
+    /// Lists encryption zones, cache pools or cache directives, of which there are none.
+    pub(crate) async fn empty_page(&self, _: Empty) -> Result<EmptyPage> {
+        Ok(EmptyPage { more: false })
     }
 
     pub(crate) async fn enclosing_root(&self, _: Empty) -> Result<TextMessage> {
         Ok(TextMessage { text: "/".to_owned() })
+    }
+}
+
+/// Returns the condition of the block of a finding, or `None` for a violated invariant of the namespace.
+pub(crate) fn block_condition(found: &DetailedFinding) -> Option<BlockCondition> {
+    match &found.finding.what {
+        Found::Block(block) => Some(block.condition(found.stripe.as_ref())),
+        Found::Broken(_) => None,
     }
 }
 

@@ -4,6 +4,7 @@ use client::{Attributes, Code, InodeStatus, Kind, Name, Timestamp};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 
+use super::locations::blocks_in_listing;
 use super::{Call, paths, place};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
@@ -19,8 +20,10 @@ const ACL_BIT: u32 = 1 << 12;
 pub(crate) const ACL_FLAG: u32 = 1;
 pub(crate) const SNAPSHOT_FLAG: u32 = 8;
 const CONCURRENT_ENTRIES: usize = 64;
-/// A batched listing ends with the page that reaches this number of entries.
-const BATCH_ENTRIES: usize = 1000;
+/// A page with locations ends with the file that reaches this number of blocks.
+const PAGE_BLOCKS: u64 = 2000;
+/// A batched listing ends with the page that reaches this number of entries and blocks.
+const BATCH_ITEMS: usize = 1000;
 const MAX_BATCH_PATHS: usize = 100;
 
 pub(super) fn millis(time: Timestamp) -> u64 {
@@ -52,14 +55,14 @@ fn file_status(name: &[u8], attributes: &Attributes, allows_snapshots: bool, own
     let allows_snapshots = allows_snapshots && !client::is_in_snapshot(attributes.inode);
     FileStatus {
         kind: kind.into(),
-        name: name.to_vec(),
+        name: paths::escape(name).into_bytes(),
         length,
         permission: Permission { mode: attributes.mode & MODE_BITS | if has_acl { ACL_BIT } else { 0 } },
         owner: owner.user.clone(),
         group: owner.group.clone(),
         modified: millis(attributes.mtime),
         accessed: millis(attributes.atime),
-        target: attributes.target.clone(),
+        target: attributes.target.as_deref().map(|target| paths::escape_target(target).into_bytes()),
         replication: Some(attributes.replication.into()),
         block_size: Some(attributes.block_size.get()),
         locations: None,
@@ -70,9 +73,15 @@ fn file_status(name: &[u8], attributes: &Attributes, allows_snapshots: bool, own
     }
 }
 
+/// Returns how many entries with these numbers of blocks form a page. The first always does.
+fn entries_within_budget(blocks: impl Iterator<Item = u64>) -> usize {
+    let earlier_blocks = blocks.scan(0, |sum, blocks| Some(std::mem::replace(sum, *sum + blocks)));
+    earlier_blocks.take_while(|earlier| *earlier < PAGE_BLOCKS).count()
+}
+
 impl Call {
     async fn owner_names(&self, &Attributes { uid, gid, .. }: &Attributes) -> Result<OwnerNames> {
-        let user = self.accounts().user_name(uid).await?;
+        let user = self.user_name(uid).await?;
         let group = self.accounts().group_name(gid).await?;
         Ok(OwnerNames { ids: (uid, gid), user, group })
     }
@@ -103,7 +112,7 @@ impl Call {
 
     pub(crate) async fn link_target(&self, request: PathRequest) -> Result<TextMessage> {
         let target = self.client().read_link(place(&request.path)?).await?;
-        Ok(TextMessage { text: String::from_utf8_lossy(&target).into_owned() })
+        Ok(TextMessage { text: paths::escape_target(&target) })
     }
 
     pub(crate) async fn located_file_info(&self, request: PathRequest) -> Result<StatusResponse> {
@@ -114,25 +123,31 @@ impl Call {
         Ok(StatusResponse { status: Some(entry) })
     }
 
-    /// Returns the status of a file in a listing. A symbolic link shows its target, as in every other operation.
+    /// Replaces a symbolic link with its target, as every other operation does, if that can be reached.
+    async fn follow_link(&self, directory: &str, name: &Name, found: InodeStatus) -> Result<InodeStatus> {
+        if found.attributes.kind != Kind::Symlink {
+            return Ok(found);
+        }
+        match self.client().status(place(&paths::child(directory, name.as_bytes()))?).await {
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Code::NotFound | Code::NotDirectory | Code::Denied | Code::SymbolicLink | Code::NameTooLong
+                ) =>
+            {
+                Ok(found)
+            }
+            target => Ok(target?),
+        }
+    }
+
     async fn entry_status(
         &self,
         path: &str,
         name: &[u8],
-        mut found: InodeStatus,
+        found: InodeStatus,
         with_locations: bool,
     ) -> Result<FileStatus> {
-        if found.attributes.kind == Kind::Symlink {
-            match self.client().status(place(path)?).await {
-                Ok(target) => found = target,
-                Err(error)
-                    if matches!(
-                        error.code(),
-                        Code::NotFound | Code::NotDirectory | Code::Denied | Code::SymbolicLink | Code::NameTooLong
-                    ) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
         let mut status = self.full_status(name, &found).await?;
         if with_locations && status.kind() == FileType::File {
             status.locations = Some(self.locations_in_listing(path, &found.attributes).await?);
@@ -142,7 +157,8 @@ impl Call {
 
     pub(crate) async fn listing(&self, request: ListingRequest) -> Result<ListingResponse> {
         let ListingRequest { path, after, with_locations } = &request;
-        let (entries, more) = match self.client().status_page(place(path)?, after).await {
+        let after = paths::unescape(&String::from_utf8_lossy(after));
+        let (mut entries, more) = match self.client().status_page(place(path)?, &after).await {
             Ok(page) => page,
             Err(error) if error.code() == Code::NotFound => return Ok(ListingResponse { listing: None }),
             Err(error) if error.code() == Code::NotDirectory => {
@@ -153,15 +169,23 @@ impl Call {
             }
             Err(error) => return Err(error.into()),
         };
-        let entries = if *with_locations || entries.iter().any(|(_, found)| found.attributes.kind == Kind::Symlink) {
-            let statuses = stream::iter(entries).map(|(name, found)| async move {
-                self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), found, *with_locations).await
+        if entries.iter().any(|(_, found)| found.attributes.kind == Kind::Symlink) {
+            let followed = stream::iter(entries).map(|(name, found)| async move {
+                self.follow_link(path, &name, found).await.map(|found| (name, found))
             });
-            statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?
-        } else {
-            self.plain_statuses(&entries).await?
-        };
-        Ok(ListingResponse { listing: Some(Listing { entries, remaining: more.into() }) })
+            entries = followed.buffered(CONCURRENT_ENTRIES).try_collect().await?;
+        }
+        if !with_locations {
+            let entries = self.plain_statuses(&entries).await?;
+            return Ok(ListingResponse { listing: Some(Listing { entries, remaining: more.into() }) });
+        }
+        let fitting = entries_within_budget(entries.iter().map(|(_, found)| blocks_in_listing(&found.attributes)));
+        let remaining = (more || fitting < entries.len()).into();
+        let statuses = stream::iter(entries).take(fitting).map(|(name, found)| async move {
+            self.entry_status(&paths::child(path, name.as_bytes()), name.as_bytes(), found, true).await
+        });
+        let entries = statuses.buffered(CONCURRENT_ENTRIES).try_collect().await?;
+        Ok(ListingResponse { listing: Some(Listing { entries, remaining }) })
     }
 
     /// Converts entries that need no further query. Neighbors usually have the same owner.
@@ -188,7 +212,7 @@ impl Call {
         let mut cursor = BatchedListingCursor::decode(&request.cursor[..])?;
         let mut listings = Vec::new();
         let mut count = 0;
-        while count < BATCH_ENTRIES
+        while count < BATCH_ITEMS
             && let Some(path) = request.paths.get(cursor.index as usize)
         {
             let index = cursor.index;
@@ -211,7 +235,8 @@ impl Call {
                 Some(last) => cursor.after.clone_from(&last.name),
                 None => cursor.index += 1,
             }
-            count += entries.len();
+            let located = entries.iter().filter_map(|entry| entry.locations.as_ref());
+            count += entries.len() + located.map(|located| located.blocks.len()).sum::<usize>();
             listings.push(BatchedListing { entries, index, exception });
         }
         Ok(BatchedListingResponse {
@@ -219,5 +244,19 @@ impl Call {
             more: (cursor.index as usize) < request.paths.len(),
             cursor: cursor.encode_to_vec(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn page_ends_with_the_file_that_exhausts_the_budget() {
+        for (blocks, expected) in
+            [(&[][..], 0), (&[0, 0, 1], 3), (&[PAGE_BLOCKS - 1, 1, 0], 2), (&[5 * PAGE_BLOCKS, 1], 1)]
+        {
+            assert_eq!(entries_within_budget(blocks.iter().copied()), expected, "{blocks:?}");
+        }
     }
 }

@@ -7,7 +7,8 @@ use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind, LocatedC
 
 use super::block_pool::BlockPool;
 use super::{Call, place};
-use crate::identity::{AuthMethod, block_token};
+use crate::identity::AuthMethod;
+use crate::identity::block_token::{self, TokenLayout};
 use crate::peers::GatewayAddress;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
@@ -20,8 +21,21 @@ pub(super) const STORAGE_DISK: u32 = 1;
 const READ_LOCATIONS: usize = 3;
 /// The maximum number of blocks in a reply. With blocks of 128 MiB, this is a range of 12 TiB.
 const MAX_BLOCKS: u64 = 100_000;
+/// The maximum number of blocks of a file in a listing. A longer file is presented in multiples of its block size.
+const MAX_LISTED_BLOCKS: u64 = 8192;
 /// The bytes of a token that its block map and its path may take. With SASL, a token in Base64 is part of a message of at most 4 KiB.
 const TOKEN_MAP: usize = 2048;
+
+/// Returns the length of the blocks in which a listing presents a file.
+fn listed_block_size(file: &Attributes) -> u64 {
+    let size = file.block_size.get().max(1);
+    size.saturating_mul(file.length.get().div_ceil(size).div_ceil(MAX_LISTED_BLOCKS).max(1))
+}
+
+/// Returns the number of blocks that a listing has for an entry.
+pub(super) fn blocks_in_listing(entry: &Attributes) -> u64 {
+    if entry.kind == Kind::File { entry.length.get().div_ceil(listed_block_size(entry)) } else { 0 }
+}
 
 /// Returns a gateway as a DataNode. `host` is for schedulers.
 pub(super) fn node(gateway: &GatewayAddress, host: &str) -> Node {
@@ -79,6 +93,15 @@ impl Call {
         self.state.peers.all(self.endpoints.gateway, self.endpoints.client)
     }
 
+    fn token_layout(&self) -> TokenLayout {
+        match self.login.method {
+            AuthMethod::Simple => TokenLayout::WithoutIdentifier,
+            // Gateways of version 0.3.0 cannot have this setting, so no peer is one.
+            _ if self.state.settings().offers_protection() => TokenLayout::Envelope,
+            _ => TokenLayout::BareIdentifier,
+        }
+    }
+
     /// Describes a block, with a token for the caller.
     pub(super) fn located(
         &self,
@@ -94,7 +117,7 @@ impl Call {
             block: Block { pool, id: claims.start, generation, length: Some(length) },
             offset: claims.start,
             corrupt: false,
-            token: block_token::issue(&self.state.identity.key, claims, self.login.method != AuthMethod::Simple),
+            token: block_token::issue(&self.state.identity.keys, claims, self.token_layout()),
             cached: vec![false; nodes.len()],
             storage_types: vec![STORAGE_DISK; nodes.len()],
             storage_ids: nodes.iter().map(|node| format!("DS-{}", node.address.uuid)).collect(),
@@ -120,7 +143,7 @@ impl Call {
         let size = file.block_size.get().max(1);
         let gateways = self.gateways();
         let block = |index: u64, map_limit: usize| {
-            let range = index * size..length.min((index + 1) * size);
+            let range = index * size..length.min((index + 1).saturating_mul(size));
             let mut nodes = nodes_for(&hosts_of(extents, &range), &gateways);
             let is_on_client_host = self.endpoints.is_local() && self.state.namenode.is_none();
             if is_on_client_host || gateways[0].address.ip() == self.endpoints.client_ip() {
@@ -168,7 +191,8 @@ impl Call {
     pub(super) async fn locations_in_listing(&self, path: &str, file: &Attributes) -> Result<LocatedBlocks> {
         // One unavailable block must not fail a listing, whose lengths may lag.
         let length = self.relay.flushed_length(file).await.map_or(file.length, ByteSize::new);
-        let file = &Attributes { length, ..file.clone() };
+        let mut file = Attributes { length, ..file.clone() };
+        file.block_size = ByteSize::new(listed_block_size(&file));
         let range = 0..length.get();
         let located = match file.kind == Kind::File && !range.is_empty() {
             false => None,
@@ -178,7 +202,7 @@ impl Call {
             },
         };
         // Clients locate a file again when they open it, so these tokens need no block maps.
-        self.blocks(path, file, located.as_ref(), range, 0)
+        self.blocks(path, &file, located.as_ref(), range, 0)
     }
 }
 

@@ -3,10 +3,11 @@
 //! Each method sends its change before it examines anything. A repeated call then gets the result of its first attempt, which may be
 //! the reason why the change would fail now.
 
-use client::{Attributes, Client, Code, MkdirOptions, Path, Place};
+use client::{Attributes, Client, Code, MkdirOptions, Place};
 
+use super::Call;
 use super::listing::{MODE_BITS, existing};
-use super::{Call, paths};
+use super::paths::{self, HadoopPath};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     BoolResponse, DeleteRequest, Empty, MkdirsRequest, Permission, RenameRequest, SymlinkRequest,
@@ -32,15 +33,20 @@ pub(crate) fn creation_error(error: client::Error) -> Exception {
     }
 }
 
+/// Converts the error of opening a file for appending.
+pub(crate) fn append_error(error: client::Error) -> Exception {
+    if error.code() == Code::IsDirectory { creation_error(error) } else { error.into() }
+}
+
 /// Whether the source and the destination of a rename are directories, if they exist.
 type RenameEnds = (Option<bool>, Option<bool>);
 
-fn cannot_rename(from: &Path, to: &Path, reason: &str) -> Exception {
+fn cannot_rename(from: &HadoopPath, to: &HadoopPath, reason: &str) -> Exception {
     ExceptionClass::Io.with(format!("Cannot rename {from} to {to}: {reason}"))
 }
 
 /// Returns the exception for a rename that the cluster has refused with `code`. HDFS checks the ends in another order.
-fn rename_conflict(from: &Path, to: &Path, ends: RenameEnds, code: Code, cause: &str) -> Exception {
+fn rename_conflict(from: &HadoopPath, to: &HadoopPath, ends: RenameEnds, code: Code, cause: &str) -> Exception {
     match (ends, code) {
         ((Some(_), _), _) if to.starts_with(from) => cannot_rename(from, to, "the destination is below the source"),
         ((Some(source), Some(destination)), _) if source != destination => {
@@ -53,12 +59,12 @@ fn rename_conflict(from: &Path, to: &Path, ends: RenameEnds, code: Code, cause: 
 }
 
 impl Call {
-    async fn is_directory(&self, path: &Path) -> Result<bool> {
+    async fn is_directory(&self, path: &HadoopPath) -> Result<bool> {
         Ok(existing(self.client().stat(path).await)?.is_some_and(|found| found.is_directory()))
     }
 
     pub(crate) async fn mkdirs(&self, request: MkdirsRequest) -> Result<BoolResponse> {
-        let path = paths::path(&request.path)?;
+        let path = HadoopPath::parse(&request.path)?;
         let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
         // Jobs often recreate existing directories, and a query is cheaper than a change.
         if request.parents && self.is_directory(&path).await? {
@@ -77,7 +83,7 @@ impl Call {
     }
 
     /// Looks up the ends of a failed rename. Fails as HDFS does if a parent is a file.
-    async fn examine(&self, from: &Path, to: &Path) -> Result<RenameEnds> {
+    async fn examine(&self, from: &HadoopPath, to: &HadoopPath) -> Result<RenameEnds> {
         let kind = |found: Result<Attributes, client::Error>| match found {
             Err(error) if error.code() == Code::NotFound => Ok(None),
             found => found.map(|found| Some(found.is_directory())),
@@ -87,17 +93,17 @@ impl Call {
 
     /// Moves into a destination that is a directory, and reports most failures as `false`.
     pub(crate) async fn rename(&self, request: RenameRequest) -> Result<BoolResponse> {
-        let from = paths::path(&request.from)?;
-        let to = paths::path(&request.to)?;
-        let Some(name) = from.last() else { return Ok(BoolResponse { result: false }) };
+        let from = HadoopPath::parse(&request.from)?;
+        let to = HadoopPath::parse(&request.to)?;
+        let Some((_, name)) = from.split_last() else { return Ok(BoolResponse { result: false }) };
         if from == to {
             return Ok(BoolResponse { result: self.examine(&from, &to).await?.0 == Some(false) });
         }
         let mut renamed = self.client().rename(&from, &to, false).await;
         let is_occupied = renamed.as_ref().is_err_and(|error| error.code() == Code::Exists || to.is_root());
         if is_occupied && self.is_directory(&to).await? {
-            let inside = to.join(name.clone()).map_err(|error| ExceptionClass::InvalidPath.with(error))?;
-            renamed = self.client().rename(&from, inside, false).await;
+            let inside = to.join(name.clone())?;
+            renamed = self.client().rename(&from, &inside, false).await;
         }
         match renamed {
             Ok(()) => Ok(BoolResponse { result: true }),
@@ -109,8 +115,8 @@ impl Call {
     }
 
     pub(crate) async fn rename2(&self, request: RenameRequest) -> Result<Empty> {
-        let from = paths::path(&request.from)?;
-        let to = paths::path(&request.to)?;
+        let from = HadoopPath::parse(&request.from)?;
+        let to = HadoopPath::parse(&request.to)?;
         if from == to {
             self.client().lstat(&from).await?;
             return Err(
@@ -128,7 +134,7 @@ impl Call {
     }
 
     pub(crate) async fn delete(&self, request: DeleteRequest) -> Result<BoolResponse> {
-        let path = paths::path(&request.path)?;
+        let path = HadoopPath::parse(&request.path)?;
         if path.is_root() {
             let has_entries = !request.recursive && !self.client().list_page(&path, b"").await?.0.is_empty();
             return if has_entries {
@@ -153,19 +159,19 @@ impl Call {
     }
 
     pub(crate) async fn create_symlink(&self, request: SymlinkRequest) -> Result<Empty> {
-        let path = paths::path(&request.path)?;
+        let path = HadoopPath::parse(&request.path)?;
         if let Some((parent, _)) = path.split_last().filter(|_| request.parents) {
             self.client()
-                .mkdir(parent, MkdirOptions { parents: true, ..MkdirOptions::default() })
+                .mkdir(&parent, MkdirOptions { parents: true, ..MkdirOptions::default() })
                 .await
                 .map_err(creation_error)?;
         }
-        self.client().symlink(request.target.as_bytes(), path).await.map(|_| Empty {}).map_err(creation_error)
+        self.client().symlink(&paths::unescape(&request.target), &path).await.map(|_| Empty {}).map_err(creation_error)
     }
 }
 
 /// Empties a tree that has too many entries to check their permissions in one step.
-async fn delete_entries(client: &Client, top: Place) -> Result<(), client::Error> {
+pub(crate) async fn delete_entries(client: &Client, top: Place) -> Result<(), client::Error> {
     // The stack of directories down to the directory that is being emptied. Each is removed from its parent in the next
     // pass over that.
     let mut directories = vec![client.stat(top).await?.inode];
@@ -206,7 +212,7 @@ mod tests {
     fn rename_conflicts_have_the_precedence_of_hdfs() {
         const FILE: Option<bool> = Some(false);
         const DIRECTORY: Option<bool> = Some(true);
-        let path = |text| paths::path(text).expect("valid");
+        let path = |text| HadoopPath::parse(text).expect("valid");
         for (to, ends, code, expected) in [
             ("/a/missing/b", (DIRECTORY, None), Code::NotFound, ExceptionClass::Io),
             ("/a/b", (DIRECTORY, DIRECTORY), Code::Exists, ExceptionClass::Io),

@@ -159,7 +159,8 @@ impl Call {
 
     /// Returns the class in force in the parent of a path.
     async fn inherited_class(&self, path: &str) -> Result<Option<String>> {
-        let Some((parent, _)) = paths::path(path)?.split_last() else { return Ok(None) };
+        let path = paths::HadoopPath::parse(path)?;
+        let Some((parent, _)) = path.split_last() else { return Ok(None) };
         self.class_in_force(&self.client().status(&parent).await?).await
     }
 

@@ -12,8 +12,8 @@ use super::attributes::replication;
 use super::block_pool::BlockPool;
 use super::listing::existing;
 use super::locations::{FIRST_GENERATION, is_at, node};
-use super::names::{creation_error, mode_and_umask};
-use super::{Call, place};
+use super::names::{append_error, creation_error, mode_and_umask};
+use super::{Call, NO_ERASURE_CODING, paths, place};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     AbandonBlockRequest, AddBlockRequest, AdditionalNodeRequest, AppendResponse, BadBlocksRequest, Block, BlockClaims,
@@ -54,7 +54,8 @@ impl Call {
 
     pub(crate) fn create_options(request: &CreateRequest) -> Result<CreateOptions> {
         if !["", "replication"].contains(&request.erasure_coding()) {
-            return Err(ExceptionClass::Unsupported.with("erasure coding policies are not supported"));
+            return Err(ExceptionClass::Unsupported
+                .with(format!("erasure coding policies are not supported: {NO_ERASURE_CODING}")));
         }
         let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
         Ok(CreateOptions {
@@ -108,8 +109,7 @@ impl Call {
                 "Failed to APPEND_FILE {} because lease recovery is in progress. Try again later.",
                 request.path
             ))),
-            Err(error) if error.code() == Code::IsDirectory => Err(creation_error(error)),
-            Err(error) => Err(error.into()),
+            Err(error) => Err(append_error(error)),
         }
     }
 
@@ -314,7 +314,7 @@ impl Call {
             let Some(last) = page.last() else { break };
             after = last.inode;
             files.extend(page.into_iter().filter_map(|file| {
-                let path = String::from_utf8_lossy(&file.path?).into_owned();
+                let path = paths::escape(&file.path?);
                 let is_selected = path.starts_with(request.path());
                 is_selected.then(|| OpenFile {
                     id: file.inode.get(),

@@ -3,7 +3,7 @@
 use client::{Code, XattrMode};
 use futures::future::try_join_all;
 
-use super::{Call, place};
+use super::{Call, checksum_format, place};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{Empty, PathRequest, Xattr, XattrNamespace, XattrRequest, XattrResponse};
 
@@ -63,7 +63,8 @@ impl Call {
 
     pub(crate) async fn list_xattrs(&self, request: PathRequest) -> Result<XattrResponse> {
         let names = self.client().xattr_names(place(&request.path)?).await?;
-        Ok(XattrResponse { xattrs: names.iter().filter_map(|name| Xattr::named(str::from_utf8(name).ok()?)).collect() })
+        let names = names.iter().filter(|name| *name != checksum_format::ATTRIBUTE);
+        Ok(XattrResponse { xattrs: names.filter_map(|name| Xattr::named(str::from_utf8(name).ok()?)).collect() })
     }
 
     /// Returns the values of the named attributes, or of all.

@@ -30,6 +30,7 @@ classes! {
     FileNotFound = "java.io.FileNotFoundException",
     IllegalArgument = "org.apache.hadoop.HadoopIllegalArgumentException",
     InodeQuota = "org.apache.hadoop.hdfs.protocol.NSQuotaExceededException",
+    InvalidParameter = "java.lang.IllegalArgumentException",
     InvalidPath = "org.apache.hadoop.fs.InvalidPathException",
     InvalidToken = "org.apache.hadoop.security.token.SecretManager$InvalidToken",
     Io = "java.io.IOException",

@@ -4,9 +4,14 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use prost::Message;
 
 use super::exception::{ExceptionClass, Result};
-use super::messages::{CallHeader, ChecksumBlock, PacketHeader, ReadBlock, ReplyHeader, TransferBlock, WriteBlock};
+use super::messages::{
+    CallHeader, ChecksumBlock, PacketHeader, ReadBlock, ReplyHeader, ReplyStatus, SaslMessage, SaslState,
+    TransferBlock, WriteBlock,
+};
 
 pub(crate) const RPC_VERSION: u8 = 9;
+/// The number of the calls that carry SASL.
+pub(crate) const SASL_CALL: i32 = -33;
 const DATA_VERSION: u16 = 28;
 /// Begins a data connection that negotiates SASL first.
 const DATA_SASL: [u8; 4] = [0xde, 0xad, 0xbe, 0xef];
@@ -14,6 +19,8 @@ const MAX_CALL: usize = 1 << 20;
 const MAX_MESSAGE: usize = 64 << 10;
 /// The limit of Hadoop.
 const MAX_PACKET: usize = 16 << 20;
+/// The most bytes that SASL adds to a message.
+const WRAP_OVERHEAD: usize = 1024;
 
 /// Parses the header of an RPC connection, and returns whether SASL follows.
 pub(crate) fn rpc_preamble(input: &mut BytesMut) -> Result<Option<bool>> {
@@ -34,13 +41,43 @@ pub(crate) fn rpc_preamble(input: &mut BytesMut) -> Result<Option<bool>> {
 
 /// Parses a call into its header and the messages behind that.
 pub(crate) fn rpc_call(input: &mut BytesMut) -> Result<Option<(CallHeader, Bytes)>> {
-    let Some(length) = input.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) else { return Ok(None) };
-    check_length("call", length, MAX_CALL)?;
-    if input.len() < 4 + length {
-        return Ok(None);
-    }
-    let mut frame = input.split_to(4 + length).split_off(4).freeze();
+    call_within(input, MAX_CALL)
+}
+
+fn call_within(input: &mut BytesMut, limit: usize) -> Result<Option<(CallHeader, Bytes)>> {
+    let Some(mut frame) = sized(input, "call", limit)? else { return Ok(None) };
     Ok(Some((CallHeader::decode_length_delimited(&mut frame)?, frame)))
+}
+
+/// Parses bytes that are preceded by a length of 32 bits.
+fn sized(input: &mut BytesMut, kind: &str, limit: usize) -> Result<Option<Bytes>> {
+    let Some(length) = input.first_chunk().map(|length| u32::from_be_bytes(*length) as usize) else { return Ok(None) };
+    check_length(kind, length, limit)?;
+    Ok((input.len() >= 4 + length).then(|| input.split_to(4 + length).split_off(4).freeze()))
+}
+
+/// Parses a call of a protected connection, and returns its SASL token.
+pub(crate) fn wrapped_call(input: &mut BytesMut) -> Result<Option<Bytes>> {
+    let Some((header, rest)) = call_within(input, MAX_CALL + WRAP_OVERHEAD)? else { return Ok(None) };
+    let message = (header.call == SASL_CALL).then(|| SaslMessage::decode_length_delimited(rest)).transpose()?;
+    match message.filter(|message| message.state() == SaslState::Wrap).and_then(|message| message.token) {
+        Some(token) => Ok(Some(token.into())),
+        None => Err(ExceptionClass::Sasl.with("a call without protection has arrived on a protected connection")),
+    }
+}
+
+/// Parses a SASL token of a data connection with integrity.
+pub(crate) fn wrapped_data(input: &mut BytesMut) -> Result<Option<Bytes>> {
+    sized(input, "protected message", MAX_PACKET + WRAP_OVERHEAD)
+}
+
+/// Encodes a reply of SASL.
+pub(crate) fn sasl_reply(message: &SaslMessage) -> Vec<u8> {
+    let status = ReplyStatus::Success.into();
+    let version = Some(RPC_VERSION.into());
+    let header =
+        ReplyHeader { call: SASL_CALL as u32, status, version, client: Some(Vec::new()), ..ReplyHeader::default() };
+    rpc_reply(&header, &message.encode_length_delimited_to_vec())
 }
 
 /// Encodes a reply. `body` is a message with its length, or empty for an error.

@@ -1,22 +1,22 @@
-//! The start of an RPC connection, which establishes the user of all its calls.
+//! The start of an RPC connection, which establishes the user and the protection of all its calls.
 
 use prost::Message;
 
-use crate::identity::digest::DigestExchange;
+use crate::identity::digest::{self, DigestExchange};
 use crate::identity::kerberos::Kerberos;
 use crate::identity::{Authenticator, Endpoints, Login};
 use crate::protocol::exception::{ExceptionClass, Result};
-use crate::protocol::frames::{self, RPC_VERSION};
-use crate::protocol::messages::{
-    ConnectionContext, ReplyHeader, ReplyStatus, SaslMessage, SaslMethod, SaslState, Token,
-};
+use crate::protocol::frames::{self, SASL_CALL};
+use crate::protocol::layer::{SaslChannel, SecurityLayer};
+use crate::protocol::messages::{ConnectionContext, SaslMessage, SaslMethod, SaslState, Token};
 use crate::protocol::reader::{FrameReader, FrameWriter};
+use crate::settings::Protection;
 
 const CONTEXT_CALL: i32 = -3;
-const SASL_CALL: i32 = -33;
 const TOKEN_REALM: &str = "default";
-/// The offer of RFC 4752: no integrity or privacy, and therefore no buffer.
-const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
+/// The bits of the levels in the offer and the choice of RFC 4752.
+const GSSAPI_BITS: [(Protection, u8); 3] =
+    [(Protection::Authentication, 1), (Protection::Integrity, 2), (Protection::Privacy, 4)];
 
 pub(super) async fn run(
     identity: &Authenticator,
@@ -33,7 +33,7 @@ pub(super) async fn run(
         None => identity.names().simple(endpoints, claimed.real.as_deref().unwrap_or(claimed.effective())).await?,
     };
     match claimed.effective.filter(|name| !name.is_empty()) {
-        Some(effective) => identity.names().act_for(login, &effective).await,
+        Some(effective) => identity.names().act_for(endpoints, login, &effective).await,
         None => Ok(login),
     }
 }
@@ -55,12 +55,7 @@ impl RpcHandshake<'_> {
     }
 
     async fn send(&mut self, state: SaslState, token: Option<Vec<u8>>, methods: Vec<SaslMethod>) -> Result<()> {
-        let status = ReplyStatus::Success.into();
-        let version = Some(RPC_VERSION.into());
-        let header =
-            ReplyHeader { call: SASL_CALL as u32, status, version, client: Some(Vec::new()), ..ReplyHeader::default() };
-        let message = SaslMessage { state: state.into(), token, methods }.encode_length_delimited_to_vec();
-        self.writer.send(&frames::rpc_reply(&header, &message)[..]).await
+        self.writer.send(&frames::sasl_reply(&SaslMessage { state: state.into(), token, methods })[..]).await
     }
 
     async fn challenge(&mut self, token: Vec<u8>) -> Result<Vec<u8>> {
@@ -75,7 +70,7 @@ impl RpcHandshake<'_> {
         let Some(kerberos) = &identity.kerberos else {
             return self.send(SaslState::Success, None, Vec::new()).await.map(|()| None);
         };
-        let digest = DigestExchange::new(TOKEN_REALM);
+        let digest = DigestExchange::new(TOKEN_REALM, &identity.settings.protection);
         let method = |method: &str, mechanism: &str, service: &str, host: &str, challenge| SaslMethod {
             method: method.to_owned(),
             mechanism: mechanism.to_owned(),
@@ -89,30 +84,71 @@ impl RpcHandshake<'_> {
         ];
         self.send(SaslState::Negotiate, None, offer).await?;
         let choice: SaslMessage = self.receive(SASL_CALL).await?;
-        let (login, proof) = match choice.methods.first().map(|method| method.method.as_str()) {
-            Some("KERBEROS") => (self.gssapi(kerberos, choice.token()).await?, None),
+        let (login, proof, channel) = match choice.methods.first().map(|method| method.method.as_str()) {
+            Some("KERBEROS") => {
+                let (login, channel) = self.gssapi(kerberos, choice.token()).await?;
+                (login, None, channel)
+            }
             Some("TOKEN") => {
-                let (identifier, proof) =
-                    digest.verify(choice.token(), |identifier| identity.token_password(identifier).to_vec())?;
-                let token =
-                    Token { password: identity.token_password(&identifier).to_vec(), identifier, ..Token::default() };
-                (identity.log_in_with_token(&token).await?, Some(proof))
+                let session = digest
+                    .verify(choice.token(), |user| Ok(identity.token_passwords(&digest::token_identifier(user)?)))?;
+                let identifier = digest::token_identifier(&session.user)?;
+                let token = Token { identifier, password: session.password.to_vec(), ..Token::default() };
+                (identity.log_in_with_token(&token).await?, Some(session.proof.clone()), session.channel())
             }
             _ => return Err(ExceptionClass::AccessControl.with("Client cannot authenticate via:[TOKEN, KERBEROS]")),
         };
-        self.send(SaslState::Success, proof, Vec::new()).await.map(|()| Some(login))
+        // This is the last message without protection.
+        self.send(SaslState::Success, proof, Vec::new()).await?;
+        if let Some(SaslChannel { wrap, unwrap }) = channel {
+            self.writer.protect(SecurityLayer::WrappedRpc(wrap));
+            self.reader.protect(SecurityLayer::WrappedRpc(unwrap));
+        }
+        Ok(Some(login))
     }
 
-    async fn gssapi(&mut self, kerberos: &Kerberos, ticket: &[u8]) -> Result<Login> {
-        let (login, reply, mut context) = tokio::task::block_in_place(|| kerberos.accept(ticket))?;
+    async fn gssapi(&mut self, kerberos: &Kerberos, ticket: &[u8]) -> Result<(Login, Option<SaslChannel>)> {
+        let (principal, reply, mut context) = tokio::task::block_in_place(|| kerberos.accept(ticket))?;
+        let login = self.identity.log_in_principal(&principal)?;
         if !reply.is_empty() {
             self.challenge(reply).await?;
         }
-        let choice = self.challenge(context.wrap(&NO_SECURITY_LAYER)?).await?;
-        if context.verify(&choice)?.first() != NO_SECURITY_LAYER.first() {
-            return Err(ExceptionClass::Sasl
-                .with("hadoop.rpc.protection integrity and privacy are not supported; use authentication"));
+        let accepted = &self.identity.settings.protection;
+        let choice = self.challenge(context.wrap(&gssapi_offer(accepted), false)?).await?;
+        let channel = match gssapi_choice(&context.unwrap(&choice, false)?, accepted)? {
+            Protection::Authentication => None,
+            chosen => Some(context.into_channel(chosen == Protection::Privacy)),
+        };
+        Ok((login, channel))
+    }
+}
+
+/// Returns the mask of the accepted levels and a buffer size of 64 KiB, which must be zero if no level needs a buffer.
+fn gssapi_offer(accepted: &[Protection]) -> [u8; 4] {
+    let mask = GSSAPI_BITS.iter().filter(|(level, _)| accepted.contains(level)).map(|(_, bit)| bit).sum();
+    [mask, u8::from(mask > 1), 0, 0]
+}
+
+fn gssapi_choice(choice: &[u8], accepted: &[Protection]) -> Result<Protection> {
+    match GSSAPI_BITS.iter().find(|(_, bit)| choice.first() == Some(bit)) {
+        Some((chosen, _)) if accepted.contains(chosen) => Ok(*chosen),
+        Some((chosen, _)) => Err(digest::refused_protection(chosen, accepted)),
+        None => Err(ExceptionClass::Sasl.with("the client has not chosen exactly one level of protection")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gssapi_accepts_only_one_offered_level() {
+        let accepted = [Protection::Privacy, Protection::Integrity];
+        assert_eq!(gssapi_offer(&accepted), [6, 1, 0, 0]);
+        assert_eq!(gssapi_offer(&[Protection::Authentication]), [1, 0, 0, 0]);
+        assert_eq!(gssapi_choice(&[4, 1, 0, 0], &accepted), Ok(Protection::Privacy));
+        for choice in [&[1, 0, 0, 0][..], &[6, 1, 0, 0], &[0], &[]] {
+            assert!(gssapi_choice(choice, &accepted).is_err(), "{choice:?}");
         }
-        Ok(login)
     }
 }

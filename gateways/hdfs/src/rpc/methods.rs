@@ -1,19 +1,83 @@
-//! The methods of `ClientProtocol` that the gateway serves.
+//! The methods of `ClientProtocol`, each of which is served or refused, and that of `hdfs groups`.
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use prost::Message;
 
-use crate::operations::Call;
-use crate::protocol::exception::Result;
+use crate::operations::{Call, NO_ERASURE_CODING};
+use crate::protocol::exception::{ExceptionClass, Result};
+
+const CLIENT_PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
+const GROUPS_PROTOCOL: &str = "org.apache.hadoop.tools.GetUserMappingsProtocol";
 
 /// Decodes the parameter of a method, runs it, and encodes the result.
 type Handler = for<'a> fn(&'a Call, Bytes) -> BoxFuture<'a, Result<Vec<u8>>>;
 
+/// Returns the name and the handler of a method. A refusal has the class on which clients fall back to older methods.
+pub(super) fn find(protocol: &str, method: &str) -> Result<(&'static str, Handler)> {
+    let found = match protocol {
+        CLIENT_PROTOCOL => client_method(method),
+        GROUPS_PROTOCOL => groups_method(method),
+        _ => {
+            return Err(ExceptionClass::NoSuchProtocol
+                .with(format!("Unknown protocol: {protocol}; use `ashlar admin` instead")));
+        }
+    };
+    found.ok_or_else(|| {
+        ExceptionClass::NoSuchMethod.with(match REFUSED.iter().find(|(methods, _)| methods.contains(&method)) {
+            Some((_, reason)) => format!("{method} is not supported: {reason}"),
+            None => format!("Unknown method {method}: the Ashlar gateway does not support it"),
+        })
+    })
+}
+
+/// The methods that are not served, with the alternative.
+const REFUSED: [(&[&str], &str); 5] = [
+    (
+        &[
+            "finalizeUpgrade",
+            "getDatanodeStorageReport",
+            "metaSave",
+            "refreshNodes",
+            "restoreFailedStorage",
+            "rollEdits",
+            "rollingUpgrade",
+            "saveNamespace",
+            "setBalancerBandwidth",
+            "upgradeStatus",
+        ],
+        "administer the cluster with `ashlar admin`",
+    ),
+    (
+        &[
+            "addCacheDirective",
+            "addCachePool",
+            "modifyCacheDirective",
+            "modifyCachePool",
+            "removeCacheDirective",
+            "removeCachePool",
+        ],
+        "datanodes use the page cache",
+    ),
+    (
+        &[
+            "addErasureCodingPolicies",
+            "disableErasureCodingPolicy",
+            "enableErasureCodingPolicy",
+            "getECTopologyResultForPolicies",
+            "removeErasureCodingPolicy",
+            "setErasureCodingPolicy",
+            "unsetErasureCodingPolicy",
+        ],
+        NO_ERASURE_CODING,
+    ),
+    (&["createEncryptionZone", "reencryptEncryptionZone"], "there are no encryption zones"),
+    (&["getCurrentEditLogTxid", "getEditsFromTxid"], "there is no inotify; compare snapshots instead"),
+];
+
 macro_rules! methods {
-    ($($name:literal => $handler:ident,)+) => {
-        /// Returns the name and the handler of a method.
-        pub(super) fn find(method: &str) -> Option<(&'static str, Handler)> {
+    ($function:ident: $($name:literal => $handler:ident,)+) => {
+        fn $function(method: &str) -> Option<(&'static str, Handler)> {
             match method {
                 $($name => Some(($name, |call, parameter| {
                     Box::pin(async move {
@@ -27,6 +91,12 @@ macro_rules! methods {
 }
 
 methods! {
+    groups_method:
+    "getGroupsForUser" => groups,
+}
+
+methods! {
+    client_method:
     "abandonBlock" => abandon_block,
     "addBlock" => add_block,
     "allowSnapshot" => allow_snapshots,
@@ -47,7 +117,7 @@ methods! {
     "getBatchedListing" => batched_listing,
     "getBlockLocations" => block_locations,
     "getContentSummary" => content_summary,
-    "getDataEncryptionKey" => empty_response,
+    "getDataEncryptionKey" => data_key,
     "getDatanodeReport" => datanode_report,
     "getDelegationToken" => get_token,
     "getEZForPath" => empty_response,
@@ -67,16 +137,21 @@ methods! {
     "getPreferredBlockSize" => preferred_block_size,
     "getQuotaUsage" => quota_usage,
     "getServerDefaults" => server_defaults,
+    "getSlowDatanodeReport" => empty_response,
     "getSnapshotDiffReport" => snapshot_difference,
+    "getSnapshotDiffReportListing" => snapshot_difference_listing,
     "getSnapshotListing" => snapshots,
     "getSnapshottableDirListing" => snapshot_directories,
     "getStoragePolicies" => storage_policies,
     "getStoragePolicy" => storage_policy,
     "getXAttrs" => get_xattrs,
     "isFileClosed" => is_file_closed,
+    "listCacheDirectives" => empty_page,
+    "listCachePools" => empty_page,
     "listCorruptFileBlocks" => corrupt_files,
-    "listEncryptionZones" => encryption_zones,
+    "listEncryptionZones" => empty_page,
     "listOpenFiles" => open_files,
+    "listReencryptionStatus" => empty_page,
     "listXAttrs" => list_xattrs,
     "mkdirs" => mkdirs,
     "modifyAclEntries" => modify_acl_entries,

@@ -2,17 +2,17 @@
 
 use client::{AppendOptions, CreateOptions, FileWriter};
 use futures::stream;
-use http::header::{CONTENT_LENGTH, LOCATION};
-use http::{HeaderValue, Request, Response, StatusCode};
-use http_body_util::{BodyExt as _, StreamBody};
-use hyper::body::{Frame, Incoming};
+use http::header::CONTENT_LENGTH;
+use http::{Request, Response, StatusCode};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::query::WebHdfsQuery;
-use super::{Body, PLAIN, PREFIX, respond, respond_json};
+use super::{Body, PLAIN, respond, respond_with_stream};
 use crate::data::read::digest;
-use crate::operations::{CREATE, Call, OVERWRITE, creation_error, place};
-use crate::protocol::checksum::{self, BLOCK_CHUNK};
+use crate::operations::{CREATE, Call, OVERWRITE, append_error, checksum_format, creation_error, place};
+use crate::protocol::checksum;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{BlockChecksumType, CreateRequest, Permission};
 
@@ -33,10 +33,9 @@ pub(super) async fn open(call: &Call, query: &WebHdfsQuery) -> Result<Response<B
     let chunks = stream::try_unfold((file, call.state.metrics.read_bytes.clone()), |(mut file, counter)| async move {
         let chunk = file.next_chunk().await?;
         counter.inc_by(chunk.as_ref().map_or(0, |chunk| chunk.len() as u64));
-        Ok(chunk.map(|chunk| (Frame::data(chunk), (file, counter))))
+        Ok(chunk.map(|chunk| (chunk, (file, counter))))
     });
-    let mut response =
-        respond(StatusCode::OK, "application/octet-stream", "").map(|_| StreamBody::new(chunks).boxed_unsync());
+    let mut response = respond_with_stream("application/octet-stream", chunks);
     response.headers_mut().insert(CONTENT_LENGTH, length.into());
     Ok(response)
 }
@@ -45,29 +44,29 @@ pub(super) async fn checksum(call: &Call, query: &WebHdfsQuery) -> Result<Value>
     let mut file = call.open(&query.path).await?;
     let length = file.attributes().length.get();
     let block_size = file.attributes().block_size.get().max(1);
+    let format = checksum_format::load(call.client(), file.attributes().inode).await?;
     let mut blocks = Vec::new();
     for start in (0..length).step_by(block_size as usize) {
-        blocks.extend(digest(&mut file, start..length.min(start + block_size), BlockChecksumType::Md5OfCrcs).await?);
+        blocks.extend(
+            digest(&mut file, start..length.min(start + block_size), BlockChecksumType::Md5OfCrcs, format).await?,
+        );
     }
     // Hadoop leaves out the sizes that it does not need.
-    let (chunk, crc) = if length == 0 { (0, "CRC32") } else { (BLOCK_CHUNK as u32, "CRC32C") };
+    let (chunk, crc) = if length == 0 { (0, "CRC32") } else { (format.chunk, format.algorithm()) };
     let chunks = if length > block_size { block_size.div_ceil(chunk.into()) } else { 0 };
     let bytes = [&chunk.to_be_bytes()[..], &chunks.to_be_bytes(), &checksum::of_file(blocks)].concat();
     let algorithm = format!("MD5-of-{chunks}MD5-of-{chunk}{crc}");
     Ok(json!({"FileChecksum": {"algorithm": algorithm, "bytes": hex::encode(&bytes), "length": bytes.len()}}))
 }
 
-/// Creates a file or appends to one. Clients send the content only after a redirect.
+/// Creates a file or appends to one.
 pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<Incoming>) -> Result<Response<Body>> {
-    if !query.flag("data")? {
-        return redirect(query, &request);
-    }
     let is_new = query.operation == "CREATE";
     let mut file = match is_new {
         true => create(call, query).await?,
         false => {
             call.check_no_writer_handle(&query.path).await?;
-            call.client().append(place(&query.path)?, AppendOptions::default()).await?
+            call.client().append(place(&query.path)?, AppendOptions::default()).await.map_err(append_error)?
         }
     };
     let mut body = request.into_body();
@@ -79,21 +78,6 @@ pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<I
     }
     file.close().await.map_err(creation_error)?;
     Ok(respond(if is_new { StatusCode::CREATED } else { StatusCode::OK }, PLAIN, ""))
-}
-
-fn redirect(query: &WebHdfsQuery, request: &Request<Incoming>) -> Result<Response<Body>> {
-    let no_host = || ExceptionClass::IllegalArgument.with("the request has no valid Host header");
-    let host = http_listener::authority(request).ok_or_else(no_host)?;
-    // Hadoop's client sends letters beyond ASCII unencoded, but reads the header as Latin-1.
-    let path: Vec<_> = query.path.split('/').map(urlencoding::encode).collect();
-    let location =
-        format!("http://{host}{PREFIX}{}?data=true&{}", path.join("/"), request.uri().query().unwrap_or_default());
-    if query.flag("noredirect")? {
-        return Ok(respond_json(StatusCode::OK, &json!({"Location": location})));
-    }
-    let mut response = respond(StatusCode::TEMPORARY_REDIRECT, PLAIN, "");
-    response.headers_mut().insert(LOCATION, HeaderValue::from_str(&location).map_err(|_| no_host())?);
-    Ok(response)
 }
 
 /// Creates a file atomically, so that an interrupted upload leaves nothing behind.

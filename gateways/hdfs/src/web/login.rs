@@ -25,14 +25,15 @@ enum WebCredentials<'a, K> {
 pub(super) async fn authenticate(
     identity: &Authenticator,
     endpoints: Endpoints,
+    peer: HttpPeer,
     request: &Request<Incoming>,
     query: &WebHdfsQuery,
 ) -> Result<(Login, Option<HeaderValue>)> {
-    let login = match select_credentials(endpoints, request, query, identity.kerberos.as_ref())? {
+    let login = match select_credentials(endpoints, peer, request, query, identity.kerberos.as_ref())? {
         WebCredentials::DelegationToken => identity.log_in_with_token(&query.token("delegation")?).await?,
         WebCredentials::Ticket(kerberos, ticket) => {
-            let (login, reply) =
-                tokio::task::block_in_place(|| kerberos.accept(&ticket).map(|(login, reply, _)| (login, reply)))?;
+            let (principal, reply, _) = tokio::task::block_in_place(|| kerberos.accept(&ticket))?;
+            let login = identity.log_in_principal(&principal)?;
             return Ok((login, HeaderValue::from_str(&format!("Negotiate {}", STANDARD.encode(reply))).ok()));
         }
         WebCredentials::Name(name, owner) => identity.names().simple(&Endpoints { owner, ..endpoints }, name).await?,
@@ -45,6 +46,7 @@ pub(super) async fn authenticate(
 
 fn select_credentials<'a, B, K>(
     endpoints: Endpoints,
+    peer: HttpPeer,
     request: &Request<B>,
     query: &'a WebHdfsQuery,
     kerberos: Option<K>,
@@ -61,8 +63,7 @@ fn select_credentials<'a, B, K>(
         .get(AUTHORIZATION)
         .and_then(|value| STANDARD.decode(value.as_bytes().strip_prefix(b"Negotiate ")?).ok());
     // A proxy's socket is not that of its clients, and a site can make its own name resolve to this machine.
-    let is_direct = !http_listener::is_forwarded(headers)
-        && HttpPeer { address: endpoints.client, tls: None }.is_addressed_to_server(request);
+    let is_direct = !http_listener::is_forwarded(headers) && peer.is_addressed_to_server(request);
     match (kerberos, ticket, query.get("user.name"), endpoints.owner.filter(|_| is_direct)) {
         (Some(kerberos), Some(ticket), ..) => Ok(WebCredentials::Ticket(kerberos, ticket)),
         (.., Some(name), owner) => Ok(WebCredentials::Name(name, owner)),
@@ -94,7 +95,7 @@ mod tests {
         let mut request = Request::get("/").header(DIRECT.0, DIRECT.1).body(()).expect("valid");
         request.headers_mut().insert(name, HeaderValue::from_static(value));
         let query = WebHdfsQuery::parse("/", &format!("op=OPEN&{parameters}")).expect("valid");
-        let selected = select_credentials(endpoints, &request, &query, kerberos);
+        let selected = select_credentials(endpoints, HttpPeer { address, tls: None }, &request, &query, kerberos);
         assert_eq!(selected.as_ref().map_err(|error| error.class), expected.ok_or(ExceptionClass::AccessControl));
     }
 

@@ -2,25 +2,24 @@
 
 use serde_json::{Value, json};
 
+use super::listing::{self, missing};
 use super::query::WebHdfsQuery;
 use super::results;
-use crate::operations::Call;
+use crate::operations::{Call, NO_ERASURE_CODING};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{
     AclRequest, BoolResponse, ConcatRequest, DeleteRequest, DifferenceRequest, Empty, Listing, ListingRequest,
-    LocationsRequest, MkdirsRequest, PathAndName, PathAndNumber, Permission, RenameRequest, RenameSnapshotRequest,
-    SetOwnerRequest, SetPermissionRequest, SetQuotaRequest, SetTimesRequest, SymlinkRequest, TextMessage, TokenMessage,
-    Xattr, XattrRequest,
+    LocatedBlocks, LocationsRequest, MkdirsRequest, PathAndName, PathAndNumber, PathRequest, Permission, RenameRequest,
+    RenameSnapshotRequest, SetOwnerRequest, SetPermissionRequest, SetQuotaRequest, SetTimesRequest, SymlinkRequest,
+    TextMessage, TokenMessage, Xattr, XattrRequest,
 };
 
-/// `LISTSTATUS` returns a directory in one reply.
-const MAX_LISTING: usize = 100_000;
 const DIRECTORY_MODE: Permission = Permission { mode: 0o755 };
 
-/// Runs an operation, and returns its result if it has one.
-pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Result<Option<Value>> {
+/// Runs an operation, and returns its result if it has one. `is_secure` is set for a request over TLS.
+pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery, is_secure: bool) -> Result<Option<Value>> {
     if method == "GET" {
-        return get(call, query).await.map(|result| Some(result).filter(|result| !result.is_null()));
+        return get(call, query, is_secure).await.map(|result| Some(result).filter(|result| !result.is_null()));
     }
     let path = query.path.clone();
     let empty = |Empty {}| None;
@@ -107,31 +106,39 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Resu
         ("PUT", "SATISFYSTORAGEPOLICY") => empty(call.satisfy_storage_policy(query.path_request()).await?),
         ("PUT", "RENEWDELEGATIONTOKEN") => Some(json!({"long": call.renew_token(token()?).await?.number})),
         ("PUT", "CANCELDELEGATIONTOKEN") => empty(call.cancel_token(token()?).await?),
+        ("PUT", "SETQUOTABYSTORAGETYPE") => {
+            empty(call.set_quota(SetQuotaRequest { path, storage_type: Some(0), ..SetQuotaRequest::default() }).await?)
+        }
+        ("PUT", "ENABLEECPOLICY" | "DISABLEECPOLICY" | "SETECPOLICY") | ("POST", "UNSETECPOLICY") => {
+            return Err(
+                ExceptionClass::Unsupported.with(format!("{} is not supported: {NO_ERASURE_CODING}", query.operation))
+            );
+        }
         _ => return Err(unknown(method, query)),
     })
 }
 
+/// Clients fall back to older operations on this class and wording.
 fn unknown(method: &str, query: &WebHdfsQuery) -> Exception {
-    ExceptionClass::IllegalArgument
+    ExceptionClass::InvalidParameter
         .with(format!("Invalid value for webhdfs parameter \"op\": {method} {} is not supported", query.operation))
 }
 
-async fn get(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
+async fn get(call: &Call, query: &WebHdfsQuery, is_secure: bool) -> Result<Value> {
     let path = query.path.clone();
     let request = query.path_request();
     let home = format!("/user/{}", call.login.name);
     Ok(match query.operation.as_str() {
         "GETFILESTATUS" => {
-            json!({"FileStatus": results::status(&call.file_info(request).await?.status.ok_or_else(|| missing(query))?)})
+            json!({"FileStatus": results::status(&call.file_info(request).await?.status.ok_or_else(|| missing(&path))?)})
         }
         "GETFILELINKSTATUS" => {
-            json!({"FileStatus": results::status(&call.link_info(request).await?.status.ok_or_else(|| missing(query))?)})
+            json!({"FileStatus": results::status(&call.link_info(request).await?.status.ok_or_else(|| missing(&path))?)})
         }
         "GETLINKTARGET" => json!({"Path": call.link_target(request).await?.text}),
-        "LISTSTATUS" => results::statuses(&list_all(call, query).await?.entries),
         "LISTSTATUS_BATCH" => {
             let Listing { entries, remaining } =
-                list(call, query, query.text("startafter").unwrap_or_default().into_bytes()).await?;
+                listing::page(call, &path, query.text("startafter").unwrap_or_default().into_bytes()).await?;
             json!({"DirectoryListing": {"partialListing": results::statuses(&entries), "remainingEntries": remaining}})
         }
         "GETCONTENTSUMMARY" => {
@@ -140,6 +147,11 @@ async fn get(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
         "GETQUOTAUSAGE" => json!({"QuotaUsage": results::summary(&call.content_summary(request).await?.summary)}),
         "GETHOMEDIRECTORY" => json!({"Path": home}),
         "GETTRASHROOT" => json!({"Path": format!("{home}/.Trash")}),
+        "GETTRASHROOTS" => json!({"Paths": trash_roots(call, query.flag("allusers")?).await?}),
+        "GETSERVERDEFAULTS" => results::server_defaults(&call.server_defaults(Empty {}).await?.defaults),
+        "GETECPOLICY" => call.empty_response_for_path(request).await.map(|_| Value::Null)?,
+        "GETECPOLICIES" => json!({"ErasureCodingPolicies": {"ErasureCodingPolicyInfo": []}}),
+        "GETECCODECS" => json!({"ErasureCodingCodecs": {}}),
         "GETSTATUS" => {
             let found = call.statistics(Empty {}).await?;
             json!({"FsStatus": {"capacity": found.capacity, "used": found.used, "remaining": found.remaining}})
@@ -149,16 +161,10 @@ async fn get(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
             .await
             .map(|_| Value::Null)?,
         "GETFILEBLOCKLOCATIONS" => {
-            let offset = query.value("offset")?.unwrap_or(0);
-            let length = query.value("length")?.unwrap_or(u64::MAX);
-            let blocks = call
-                .block_locations(LocationsRequest { path, offset, length })
-                .await?
-                .locations
-                .unwrap_or_default()
-                .blocks;
+            let blocks = locate(call, query).await?.blocks;
             json!({"BlockLocations": {"BlockLocation": blocks.iter().map(results::block_location).collect::<Value>()}})
         }
+        "GET_BLOCK_LOCATIONS" => results::located_blocks(&locate(call, query).await?),
         "GETACLSTATUS" => results::acl(&call.acl_status(request).await?.status),
         "GETXATTRS" => {
             let xattrs = call.get_xattrs(XattrRequest { path, xattrs: query.xattrs()?, flags: None }).await?.xattrs;
@@ -171,8 +177,10 @@ async fn get(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
             json!({"XAttrNames": names.to_string()})
         }
         "GETSNAPSHOTDIFF" => {
-            let [from, to] = ["oldsnapshotname", "snapshotname"].map(|name| query.text(name).unwrap_or_default());
-            results::difference(&call.snapshot_difference(DifferenceRequest { path, from, to }).await?.difference)
+            results::difference(&call.snapshot_difference(difference_request(query)).await?.difference)
+        }
+        "GETSNAPSHOTDIFFLISTING" => {
+            results::difference_listing(&call.snapshot_difference_listing(difference_request(query)).await?.listing)
         }
         "GETSNAPSHOTTABLEDIRECTORYLIST" => {
             let directories = call.snapshot_directories(Empty {}).await?.list.unwrap_or_default().directories.into_iter().map(|found| {
@@ -196,31 +204,43 @@ async fn get(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
         }
         "GETDELEGATIONTOKEN" => {
             let renewer = TextMessage { text: query.text("renewer").unwrap_or_else(|| call.login.name.clone()) };
-            json!({"Token": call.get_token(renewer).await?.token.as_ref().map(results::token)})
+            let token = call.get_token(renewer).await?.token;
+            json!({"Token": token.map(|token| json!({"urlString": results::token_text(&token, is_secure)}))})
         }
         _ => return Err(unknown("GET", query)),
     })
 }
 
-fn missing(query: &WebHdfsQuery) -> Exception {
-    ExceptionClass::FileNotFound.with(format!("File does not exist: {}", query.path))
+fn difference_request(query: &WebHdfsQuery) -> DifferenceRequest {
+    let [from, to] = ["oldsnapshotname", "snapshotname"].map(|name| query.text(name).unwrap_or_default());
+    DifferenceRequest { path: query.path.clone(), from, to }
 }
 
-async fn list(call: &Call, query: &WebHdfsQuery, after: Vec<u8>) -> Result<Listing> {
-    let page = call.listing(ListingRequest { path: query.path.clone(), after, with_locations: false }).await?;
-    page.listing.ok_or_else(|| missing(query))
+async fn locate(call: &Call, query: &WebHdfsQuery) -> Result<LocatedBlocks> {
+    let offset = query.value("offset")?.unwrap_or(0);
+    let length = query.value("length")?.unwrap_or(u64::MAX);
+    let located = call.block_locations(LocationsRequest { path: query.path.clone(), offset, length }).await?;
+    Ok(located.locations.unwrap_or_default())
 }
 
-async fn list_all(call: &Call, query: &WebHdfsQuery) -> Result<Listing> {
-    let mut all = list(call, query, Vec::new()).await?;
-    while let Some(last) = all.entries.last().filter(|_| all.remaining > 0) {
-        if all.entries.len() >= MAX_LISTING {
-            return Err(ExceptionClass::Io
-                .with(format!("{} has more than {MAX_LISTING} entries; use LISTSTATUS_BATCH", query.path)));
-        }
-        let Listing { entries, remaining } = list(call, query, last.name.clone()).await?;
-        all.entries.extend(entries);
-        all.remaining = remaining;
+/// Returns the trash directories that exist and that the caller can reach: its own, or those of all users.
+async fn trash_roots(call: &Call, of_all_users: bool) -> Result<Vec<Value>> {
+    let mut homes = if of_all_users { Vec::new() } else { vec![call.login.name.clone().into_bytes()] };
+    let mut has_more = of_all_users;
+    while has_more {
+        let after = homes.last().cloned().unwrap_or_default();
+        let page = call.listing(ListingRequest { path: "/user".to_owned(), after, with_locations: false }).await?;
+        let Listing { entries, remaining } = page.listing.unwrap_or_default();
+        has_more = remaining > 0;
+        homes.extend(entries.into_iter().map(|entry| entry.name));
     }
-    Ok(all)
+    let mut roots = Vec::new();
+    for home in homes {
+        let path = format!("/user/{}/.Trash", String::from_utf8_lossy(&home));
+        match call.file_info(PathRequest { path: path.clone() }).await {
+            Err(error) if error.class == ExceptionClass::AccessControl => {}
+            found => roots.extend(found?.status.map(|status| results::trash_root(&path, &status))),
+        }
+    }
+    Ok(roots)
 }

@@ -19,17 +19,26 @@ pub(super) struct WebHdfsQuery {
 }
 
 fn invalid(name: &str, value: &str) -> Exception {
-    ExceptionClass::IllegalArgument.with(format!("Invalid value for webhdfs parameter \"{name}\": {value:?}"))
+    ExceptionClass::InvalidParameter.with(format!("Invalid value for webhdfs parameter \"{name}\": {value:?}"))
+}
+
+fn parameters(query: &str) -> Vec<(String, String)> {
+    form_urlencoded::parse(query.as_bytes()).map(|(name, value)| (name.to_lowercase(), value.into_owned())).collect()
 }
 
 impl WebHdfsQuery {
     pub(super) fn parse(path: &str, query: &str) -> Result<Self> {
         let path = urlencoding::decode(path).map_err(|_| ExceptionClass::InvalidPath.with("the path is not UTF-8"))?;
-        let parameters =
-            form_urlencoded::parse(query.as_bytes()).map(|(name, value)| (name.to_lowercase(), value.into_owned()));
         let path = if path.is_empty() { "/".to_owned() } else { path.into_owned() };
-        let query = Self { path, operation: String::new(), parameters: parameters.collect() };
+        let query = Self { path, operation: String::new(), parameters: parameters(query) };
         Ok(Self { operation: query.required("op")?.to_uppercase(), ..query })
+    }
+
+    /// Parses the parameters of `hdfs fsck`, which has its path in `path` and its user in `ugi`.
+    pub(super) fn of_fsck(query: &str) -> Self {
+        let mut query = Self { path: String::new(), operation: String::new(), parameters: parameters(query) };
+        query.parameters.extend(query.text("ugi").map(|name| ("user.name".to_owned(), name)));
+        Self { path: query.text("path").unwrap_or_else(|| "/".to_owned()), ..query }
     }
 
     pub(super) fn path_request(&self) -> PathRequest {
@@ -138,7 +147,7 @@ mod tests {
         assert_eq!((&*parsed.path, &*parsed.operation, parsed.get("doas")), ("/a+b c", "OPEN", Some("A b")));
         assert_eq!(query("x", "").path, "/");
         assert_eq!(WebHdfsQuery::parse("/%ff", "op=open").expect_err("not UTF-8").class, ExceptionClass::InvalidPath);
-        assert_eq!(WebHdfsQuery::parse("/", "op=").expect_err("no operation").class, ExceptionClass::IllegalArgument);
+        assert_eq!(WebHdfsQuery::parse("/", "op=").expect_err("no operation").class, ExceptionClass::InvalidParameter);
     }
 
     #[test]

@@ -8,8 +8,8 @@ use crate::operations::storage_policies::{STORAGE_ARCHIVE, STORAGE_SSD};
 use crate::operations::{ACL_FLAG, SNAPSHOT_FLAG};
 use crate::protocol::exception::Result;
 use crate::protocol::messages::{
-    AclEntry, AclStatus, ContentSummary, Difference, FileStatus, FileType, LocatedBlock, SnapshotStatus, StoragePolicy,
-    Token, Xattr,
+    AclEntry, AclStatus, ContentSummary, Difference, DifferenceListing, DifferenceListingEntry, FileStatus, FileType,
+    LocatedBlock, LocatedBlocks, Node, ServerDefaults, SnapshotStatus, StoragePolicy, Token, Xattr,
 };
 use crate::protocol::writable;
 
@@ -143,10 +143,97 @@ pub(super) fn storage_policy(policy: &StoragePolicy) -> Value {
     })
 }
 
-pub(super) fn token(token: &Token) -> Value {
+/// Returns a token as the value of the parameter `delegation`. Clients select its renewer by the kind.
+pub(super) fn token_text(token: &Token, is_secure: bool) -> String {
+    let kind = if is_secure { "SWEBHDFS delegation" } else { "WEBHDFS delegation" };
     let mut bytes = Vec::new();
-    [&token.identifier[..], &token.password, b"WEBHDFS delegation", b""]
+    [&token.identifier[..], &token.password, kind.as_bytes(), b""]
         .iter()
         .for_each(|part| writable::put_bytes(&mut bytes, part));
-    json!({"urlString": URL_SAFE_NO_PAD.encode(bytes)})
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+pub(super) fn server_defaults(defaults: &ServerDefaults) -> Value {
+    json!({"FsServerDefaults": {
+        "blockSize": defaults.block_size,
+        "bytesPerChecksum": defaults.checksum_chunk,
+        "checksumType": defaults.checksum,
+        "defaultStoragePolicyId": 0,
+        "encryptDataTransfer": defaults.encrypts_data(),
+        "fileBufferSize": defaults.buffer_size,
+        "keyProviderUri": "",
+        "replication": defaults.replication,
+        "trashInterval": defaults.trash_minutes(),
+        "writePacketSize": defaults.packet_size,
+    }})
+}
+
+pub(super) fn trash_root(path: &str, status: &FileStatus) -> Value {
+    json!({
+        "access_time": status.accessed as i64,
+        "block_replication": 0,
+        "blocksize": 0,
+        "group": status.group,
+        "isdir": status.kind() == FileType::Directory,
+        "length": status.length,
+        "modification_time": status.modified as i64,
+        "owner": status.owner,
+        "path": path,
+        "permission": format!("{:o}", status.permission.mode & 0o1777),
+    })
+}
+
+/// Returns the locations in the form that clients before Hadoop 3.4 request. WebHDFS needs no block tokens.
+pub(super) fn located_blocks(located: &LocatedBlocks) -> Value {
+    let node = |node: &Node| {
+        let address = &node.address;
+        json!({
+            "hostName": address.host,
+            "infoPort": address.http_port,
+            "ipAddr": address.ip,
+            "ipcPort": address.rpc_port,
+            "networkLocation": node.rack(),
+            "storageID": address.uuid,
+            "xferPort": address.data_port,
+        })
+    };
+    let block = |located: &LocatedBlock| {
+        let block = &located.block;
+        json!({
+            "block": {"blockId": block.id, "blockPoolId": block.pool, "generationStamp": block.generation, "numBytes": block.length()},
+            "blockToken": {"urlString": "AAAAAA"},
+            "cachedLocations": [],
+            "isCorrupt": false,
+            "locations": located.nodes.iter().map(node).collect::<Value>(),
+            "startOffset": located.offset,
+            "storageTypes": vec!["DISK"; located.nodes.len()],
+        })
+    };
+    json!({"LocatedBlocks": {
+        "fileLength": located.file_length,
+        "isLastBlockComplete": located.is_last_complete,
+        "isUnderConstruction": located.is_open,
+        "lastLocatedBlock": located.last.as_ref().map(block),
+        "locatedBlocks": located.blocks.iter().map(block).collect::<Value>(),
+    }})
+}
+
+pub(super) fn difference_listing(listing: &DifferenceListing) -> Value {
+    let entry = |entry: &DifferenceListingEntry| {
+        json!({
+            "dirId": entry.directory,
+            "fileId": entry.file,
+            "isReference": entry.is_reference,
+            "sourcePath": text(&entry.path),
+            "targetPath": entry.target.as_deref().map(text),
+        })
+    };
+    json!({"SnapshotDiffReportListing": {
+        "createList": listing.created.iter().map(entry).collect::<Value>(),
+        "deleteList": listing.deleted.iter().map(entry).collect::<Value>(),
+        "isFromEarlier": listing.is_from_earlier,
+        "lastIndex": listing.cursor.index,
+        "lastPath": text(&listing.cursor.path),
+        "modifyList": listing.modified.iter().map(entry).collect::<Value>(),
+    }})
 }
