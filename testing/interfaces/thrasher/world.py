@@ -93,6 +93,9 @@ class World(Cluster):
             self.processes[name] = subprocess.Popen([program or self.ashlar, *arguments], env=os.environ | SETTINGS, stdout=log, stderr=subprocess.STDOUT)
 
     def start(self) -> None:
+        # The reference file system has the permissions of POSIX.
+        gateway = self.root / "node-hdfs.toml"
+        gateway.write_text(gateway.read_text().replace("hadoop_permissions = true\n", ""))
         if not self.hdfs_in_namenode:
             super().start()
             return

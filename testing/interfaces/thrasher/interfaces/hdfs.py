@@ -2,7 +2,6 @@
 
 import errno
 import os
-import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import cache
@@ -14,8 +13,9 @@ from ..users import User
 from ..world import World
 from .base import Dialect, Interface, Listing, Reader, Visibility, Writer
 
-# Hadoop's paths are UTF-8, and have no colons.
-HADOOP_NAME = re.compile(r"[^:\udc80-\udcff]*")
+# The gateway's escapes for a colon, and for the bytes that Python holds as surrogates.
+ESCAPES = {ord(":"): 0xF03A} | {0xDC00 + byte: 0x10FE00 + byte for byte in range(0x80, 0x100)}
+UNESCAPES = {escaped: stored for stored, escaped in ESCAPES.items()}
 ERRORS = {"AccessControlException": errno.EACCES, "QuotaExceeded": errno.EDQUOT, "internal error": errno.EIO, "violated the protocol": errno.EIO}
 
 
@@ -38,7 +38,7 @@ def connect(address: str, user: User) -> hdfs_native.Client:
 
 
 class Hdfs(Interface):
-    dialect = Dialect(names=HADOOP_NAME, writes_atomically=False, fixed_umask=0o022, file_mode=0o644, directory_mode=0o755, preserves_links=False)
+    dialect = Dialect(writes_atomically=False, fixed_umask=0o022, file_mode=0o644, directory_mode=0o755, preserves_links=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
         super().__init__(world, root, user)
@@ -49,6 +49,9 @@ class Hdfs(Interface):
         # The client reads the variable whenever it connects.
         os.environ["HADOOP_USER_NAME"] = self.user.name
         return connect(self._address, self.user)
+
+    def absolute(self, path: str) -> str:
+        return super().absolute(path).translate(ESCAPES)
 
     def read(self, path: str) -> bytes:
         return self.open_reader(path).read(-1)
@@ -82,7 +85,7 @@ class Hdfs(Interface):
 
     @translated_errors()
     def listing(self, path: str) -> Listing:
-        return {name_of(status.path): None if status.isdir else status.length for status in self._client.list_status(self.absolute(path))}
+        return {name_of(status.path).translate(UNESCAPES): None if status.isdir else status.length for status in self._client.list_status(self.absolute(path))}
 
     @translated_errors()
     def usage(self, path: str) -> int:
