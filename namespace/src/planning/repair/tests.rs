@@ -321,14 +321,14 @@ proptest! {
 
 #[test]
 fn unusual_replication_is_satisfied_by_all_hosts() {
-    let cluster = |last| facts(&[(1, Liveness::Alive), (2, last)]);
+    let cluster = |last| facts(&[(1, Alive), (2, last)]);
     for (wanted, replicas, last, expected) in [
-        (10, &[1, 2][..], Liveness::Alive, true),
-        (3, &[1, 2], Liveness::Alive, false),
-        (10, &[1], Liveness::Alive, false),
-        (10, &[1], Liveness::Dead, false),
-        (10, &[1, 2], Liveness::Dead, false),
-        (10, &[1, 2, 3], Liveness::Alive, false),
+        (10, &[1, 2][..], Alive, true),
+        (3, &[1, 2], Alive, false),
+        (10, &[1], Alive, false),
+        (10, &[1], Dead, false),
+        (10, &[1, 2], Dead, false),
+        (10, &[1, 2, 3], Alive, false),
     ] {
         let row = BlockRow { wanted, ..row(replicas, &[], &[]) };
         assert_eq!(is_on_every_host(&row, &cluster(last)), expected, "{wanted}, {replicas:?}, {last:?}");
