@@ -13,11 +13,11 @@ export ASHLAR=$CARGO_TARGET_DIR/tested/ashlar
 # search VARIABLE=VALUE BINARY FILTER: runs the tests of an integration test binary with a setting that extends them.
 search() { env "$1" cargo test "${workspace[@]}" --test "$2" -- --nocapture "$3"; }
 
-# Each seed makes another cluster.
+# Each seed makes another cluster, and a run continues with the next seeds.
 search_operations() {
     local run
     for run in 0 1 2 3 4 5; do
-        ASHLAR_THRASHER_SEED=$((first_seed + run)) search "ASHLAR_THRASHER_SECONDS=$((seconds / 6))" operator_thrasher "" || return
+        ASHLAR_THRASHER_SEED=$((first_seed + 100 * run)) search "ASHLAR_THRASHER_SECONDS=$((seconds / 6))" operator_thrasher "" || return
     done
 }
 
@@ -28,7 +28,7 @@ test_release() {
             -E 'binary(=upgrade) | test(/^(delegations|journal)::/) | test(/^reasons::released_/)'
 }
 
-step "tools" scripts/tools.sh nextest cluster mount hdfs_programs packaging thrasher
+step "tools" scripts/tools.sh nextest cluster mount hdfs_programs hdfs_warehouse packaging thrasher
 step "build" scripts/binary.sh
 step "last release" scripts/released.sh "$(<integration-tests/released/NEWEST)"
 [ "$step_status" -eq 0 ] || finish_steps
@@ -58,7 +58,7 @@ for mode in close fsync; do
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
     step "PostgreSQL, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode scripts/isolate.sh testing/mount/postgres-faults.py --seconds $((seconds / 6))
 done
-for suite in reference comparison corrupt_files mapreduce spark hbase; do
+for suite in reference comparison migration corrupt_files old_clients mapreduce spark hbase flink hive; do
     step "hdfs, $suite" scripts/isolate.sh testing/hdfs/run.sh $suite
 done
 for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.sh "hdfs/run.sh contract"; do

@@ -67,18 +67,18 @@ from_debian() {
         for package in *.deb; do dpkg -x "$package" .; done && rm -r ./*.deb lists cache)
 }
 
-# from_maven DIRECTORY GROUP:ARTIFACT:VERSION[:CLASSIFIER]...: collects the jars, with those that they need at run time, in DIRECTORY/jars.
+# from_maven DIRECTORY GROUP:ARTIFACT:VERSION[:CLASSIFIER[:TYPE]]...: collects the jars, with those that they need at run time, in DIRECTORY/jars.
 from_maven() {
-    local coordinates group artifact version classifier
+    local coordinates group artifact version classifier type
     rm -rf "${tools:?}/$1"
     mkdir -p "$tools/$1"
     {
         echo '<project><modelVersion>4.0.0</modelVersion>'
         echo "<groupId>ashlar</groupId><artifactId>$1</artifactId><version>0</version><dependencies>"
         for coordinates in "${@:2}"; do
-            IFS=: read -r group artifact version classifier <<<"$coordinates"
+            IFS=: read -r group artifact version classifier type <<<"$coordinates"
             echo "<dependency><groupId>$group</groupId><artifactId>$artifact</artifactId><version>$version</version>"
-            echo "${classifier:+<classifier>$classifier</classifier>}</dependency>"
+            echo "${classifier:+<classifier>$classifier</classifier>}${type:+<type>$type</type>}</dependency>"
         done
         echo '</dependencies></project>'
     } >"$tools/$1/pom.xml"
@@ -243,6 +243,17 @@ install_hdfs_programs() {
     install_cookbook_spark
     once from_maven spark-tables io.delta:delta-spark_4.1_2.13:4.1.0 org.apache.iceberg:iceberg-spark-runtime-4.1_2.13:1.12.0
     once from_maven hbase org.apache.hbase:hbase-server:2.6.4-hadoop3 org.slf4j:slf4j-reload4j:1.7.36
+}
+
+# Older clients of HDFS, and the engines of a warehouse. Flink runs with the jars of `install_hdfs`.
+install_hdfs_warehouse() {
+    install_hdfs
+    once from_maven hadoop-2.10 org.apache.hadoop:hadoop-client:2.10.2
+    once from_maven hadoop-3.3 org.apache.hadoop:hadoop-client:3.3.6
+    once from_maven flink org.apache.flink:flink-{clients,connector-datagen,connector-files,hadoop-fs,streaming-java}:2.3.0
+    # Only the archive has the schema of the metastore.
+    once from_maven hive org.apache.hive:hive-{exec,metastore}:4.0.1 org.apache.hive:hive-standalone-metastore-server:4.0.1{,:bin:tar.gz} \
+        org.apache.tez:tez-{dag,mapreduce,runtime-internals}:0.10.4 org.apache.hadoop:hadoop-{client,client-api,client-runtime,hdfs}:3.3.6
 }
 
 # The version must be that of the Hadoop client, and PySpark bundles one.

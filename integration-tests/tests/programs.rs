@@ -72,6 +72,21 @@ fn hdfs_behaves_like_hdfs() -> Result<()> {
 }
 
 #[test]
+fn hdfs_covers_the_methods_and_commands_of_hadoop() -> Result<()> {
+    run("hdfs/run.sh contract ProtocolTests", &[])
+}
+
+#[test]
+fn hdfs_serves_a_migrated_warehouse() -> Result<()> {
+    run("hdfs/run.sh warehouse", &[])
+}
+
+#[test]
+fn hdfs_protects_its_connections() -> Result<()> {
+    run("hdfs/run.sh protection", &[])
+}
+
+#[test]
 fn hdfs_serves_common_clients() -> Result<()> {
     run("hdfs/run.sh clients", &[])
 }

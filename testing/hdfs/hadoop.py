@@ -17,6 +17,7 @@ from stores import wait_until
 TOOLS = Path.home() / ".cache/ashlar/tools"
 JARS = f"{TOOLS}/hadoop/jars/*"
 NAMESERVICE = "hdfs://ashlar"
+SUPERUSER = 'superusers = ["hdfs"]'
 # See scripts/cluster.sh.
 IS_CODED = bool(os.environ.get("ASHLAR_TEST_CODED"))
 LOGGING = """log4j.rootLogger=ERROR,console
@@ -37,7 +38,7 @@ class Hadoop:
         directory.mkdir()
         rows = "".join(f"<property><name>{name}</name><value>{escape(value)}</value></property>\n" for name, value in properties.items())
         # Each program loads its own defaults after core-site.xml.
-        for program in ("core", "hdfs", "hbase"):
+        for program in ("core", "hdfs", "hbase", "hive", "tez"):
             (directory / f"{program}-site.xml").write_text(f"<configuration>\n{rows}</configuration>\n")
         (directory / "log4j.properties").write_text(LOGGING)
 
@@ -89,8 +90,10 @@ def is_listening(port: int) -> bool:
 
 
 @contextmanager
-def real_hdfs(directory: Path, datanodes: int = 1, journalnodes: int = 0, sync_on_close: bool = False) -> Iterator[tuple[dict[str, str], dict[int, str]]]:
-    """Runs a NameNode, DataNodes and JournalNodes, and yields the properties of a client and the role of each process id."""
+def real_hdfs(
+    directory: Path, datanodes: int = 1, journalnodes: int = 0, sync_on_close: bool = False, settings: dict[str, str] | None = None,
+) -> Iterator[tuple[dict[str, str], dict[int, str]]]:
+    """Runs a NameNode, DataNodes and JournalNodes with further `settings`, and yields the properties of a client and the role of each process id."""
     address, web = f"127.0.0.1:{reserve_ports()}", f"127.0.0.1:{reserve_ports()}"
     client = {"fs.defaultFS": f"hdfs://{address}", "dfs.replication": str(datanodes), "test.webhdfs": f"webhdfs://{web}"}
     ports = {f"dfs.datanode.{name}": "127.0.0.1:0" for name in ("address", "http.address", "ipc.address")}
@@ -101,7 +104,7 @@ def real_hdfs(directory: Path, datanodes: int = 1, journalnodes: int = 0, sync_o
         # Without a local copy, the log is synced as many times as that of three namenodes.
         servers["dfs.namenode.edits.dir"] = "qjournal://" + ";".join(f"127.0.0.1:{port}" for port in journal_ports) + "/edits"
         servers |= {"dfs.journalnode.http-address": "127.0.0.1:0", "dfs.journalnode.enable.sync": "false"}
-    hadoop = Hadoop(directory, client | ports | servers)
+    hadoop = Hadoop(directory, client | ports | servers | (settings or {}))
     for server in ("hdfs", "datanode", "journal", "static"):
         (directory / "webapps" / server).mkdir(parents=True)
     package = "org.apache.hadoop.hdfs.server"

@@ -2,10 +2,9 @@
 
 import os
 import re
-import secrets
-import shlex
 import subprocess
 import sys
+from collections.abc import Callable
 from pathlib import Path
 
 import claims
@@ -13,11 +12,16 @@ import kdc
 from benchmark import benchmark
 from block_tokens import TokenClaims
 from clients import Claims
-from hadoop import TOOLS, Hadoop, HdfsCluster, real_hdfs
+from comparison import comparison, migration
+from engines import flink, hive, mapreduce, old_clients
+from hadoop import SUPERUSER, TOOLS, Hadoop, HdfsCluster, real_hdfs
 from in_namenodes import NamenodeClaims
 from ports import reserve_ports
+from privacy_benchmark import privacy_benchmark
+from protection import protection
 from short_files import ShortFileClaims
 from stores import wait_until
+from warehouse import TRASH_SECONDS, WarehouseClaims
 from wire import WireClaims, WireClient
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -45,6 +49,13 @@ def clients(ashlar: str, scratch: Path) -> None:
         os.environ |= {"ASHLAR_NAMENODE__LEASE_SOFT_LIMIT": "15s", "ASHLAR_NAMENODE__LEASE_HARD_LIMIT": "15s"}
         cluster.start()
         claims.run(ShortFileClaims(cluster).all() + WireClaims(cluster).all() + TokenClaims(cluster, scratch).all() + Claims(cluster, scratch).all())
+
+
+def warehouse(ashlar: str, scratch: Path) -> None:
+    with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=2, settings=SUPERUSER, datanodes=2) as cluster:
+        os.environ["ASHLAR_HDFS__TRASH_INTERVAL"] = f"{TRASH_SECONDS}s"
+        cluster.start()
+        claims.run(WarehouseClaims(cluster, scratch).all())
 
 
 def faults(ashlar: str, scratch: Path) -> None:
@@ -109,10 +120,6 @@ def spark(ashlar: str, scratch: Path) -> None:
         cluster.serve_controls([f"{TOOLS}/cookbook-spark/bin/python", f"{REPOSITORY}/testing/hdfs/spark_job.py"], environment)
 
 
-def mapreduce(ashlar: str, scratch: Path) -> None:
-    contract(ashlar, scratch, "MapReduceTests")
-
-
 def hbase(ashlar: str, scratch: Path) -> None:
     """Kills a region server whose rows are only in its write-ahead log."""
     with HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=1) as cluster:
@@ -141,29 +148,9 @@ def hbase(ashlar: str, scratch: Path) -> None:
             server.kill()
 
 
-def comparison(ashlar: str, scratch: Path, calls: str = "3000", seed: str = str(secrets.randbelow(1 << 31))) -> None:
-    """Random calls against HDFS and Ashlar, and then the migration of docs/hdfs.md."""
-    with real_hdfs(scratch / "hdfs") as (old, _), HdfsCluster(ashlar, scratch / "cluster", nodes=1, gateways=1) as cluster:
-        cluster.start()
-        source, target = old["fs.defaultFS"], f"hdfs://{cluster.address}"
-        hadoop = Hadoop(scratch / "hadoop", cluster.properties() | {"hadoop.tmp.dir": f"{scratch}/jobs"})
-        hadoop.compile("RandomCalls")
-        migrate(hadoop, cluster, source, target)
-        hadoop.run("RandomCalls", source, target, seed, calls)
-
-
-def migrate(hadoop: Hadoop, cluster: HdfsCluster, source: str, target: str) -> None:
-    """Runs the commands of the manual, with the addresses of this test."""
-    shell, distcp = "org.apache.hadoop.fs.FsShell", "org.apache.hadoop.tools.DistCp"
-    hadoop.run(shell, "-put", f"{REPOSITORY}/docs/operations", f"{source}/data")
-    section = (REPOSITORY / "docs/hdfs.md").read_text().split("## Migrate from HDFS")[1]
-    commands = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)[0].replace("hdfs://old-namenode:8020", source).replace("hdfs://gateway:9820", target)
-    functions = f'hadoop() {{ shift; {shlex.join(hadoop.command(distcp))} "$@"; }}; hdfs() {{ shift; {shlex.join(hadoop.command(shell))} "$@"; }}'
-    subprocess.run(["bash", "-euo", "pipefail", "-c", f"{functions}\n{commands}"], check=True, cwd=hadoop.directory)
-    cluster.run("fs", "get", "-r", "/data", hadoop.directory / "copy")
-    subprocess.run(["diff", "-r", REPOSITORY / "docs/operations", hadoop.directory / "copy"], check=True)
-
-
 if __name__ == "__main__":
-    SUITES = {suite.__name__: suite for suite in (benchmark, clients, comparison, contract, corrupt_files, faults, hbase, in_namenodes, kerberos, mapreduce, reference, spark)}
-    SUITES[sys.argv[3]](sys.argv[1], Path(sys.argv[2]), *sys.argv[4:])
+    SUITES: list[Callable[..., None]] = [
+        benchmark, clients, comparison, contract, corrupt_files, faults, flink, hbase, hive, in_namenodes, kerberos, mapreduce, migration, old_clients,
+        privacy_benchmark, protection, reference, spark, warehouse,
+    ]
+    {suite.__name__: suite for suite in SUITES}[sys.argv[3]](sys.argv[1], Path(sys.argv[2]), *sys.argv[4:])

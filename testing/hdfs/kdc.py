@@ -12,13 +12,24 @@ from stores import wait_until
 
 REALM = "ASHLAR.TEST"
 PROGRAMS = TOOLS / "hdfs-debian/usr"
+LIBRARIES = PROGRAMS / "lib" / f"{os.uname().machine}-linux-gnu"
+
+
+def log_in(directory: Path, keytab: str, principal: str) -> Path:
+    """Returns a cache with a ticket of a principal of the realm in `directory`."""
+    cache = directory / f"tickets-{principal.replace('/', '-')}"
+    if not cache.exists():
+        environment = os.environ | {"KRB5_CONFIG": f"{directory}/krb5.conf", "LD_LIBRARY_PATH": str(LIBRARIES)}
+        subprocess.run([PROGRAMS / "bin/kinit", "-c", cache, "-kt", directory / keytab, principal], env=environment, check=True)
+    return cache
 
 
 @contextmanager
 def realm(directory: Path, keytabs: dict[str, list[str]]) -> Iterator[Path]:
     """Runs a KDC, writes the keys of the principals into each named keytab, and yields the krb5.conf."""
     directory.mkdir()
-    libraries, port, config = next((PROGRAMS / "lib").glob("*-linux-gnu")), reserve_ports(), directory / "krb5.conf"
+    port = reserve_ports()
+    config = directory / "krb5.conf"
     config.write_text(f"""[libdefaults]
 default_realm = {REALM}
 dns_lookup_kdc = false
@@ -34,9 +45,9 @@ database_name = {directory}/principals
 key_stash_file = {directory}/stash
 }}
 [dbmodules]
-db_module_dir = {libraries}/krb5/plugins/kdb
+db_module_dir = {LIBRARIES}/krb5/plugins/kdb
 """)
-    environment = os.environ | {"KRB5_CONFIG": str(config), "KRB5_KDC_PROFILE": str(config), "LD_LIBRARY_PATH": str(libraries)}
+    environment = os.environ | {"KRB5_CONFIG": str(config), "KRB5_KDC_PROFILE": str(config), "LD_LIBRARY_PATH": str(LIBRARIES)}
 
     def run(program: str, *arguments: str) -> bool:
         return subprocess.run([PROGRAMS / program, *arguments], env=environment, check=program != "bin/kinit", stdout=subprocess.DEVNULL).returncode == 0

@@ -1,8 +1,6 @@
 import static org.junit.Assert.*;
 
-import java.io.ByteArrayOutputStream;
 import java.io.IOException;
-import java.io.PrintStream;
 import java.net.URI;
 import java.nio.file.Files;
 import java.util.*;
@@ -15,7 +13,6 @@ import org.apache.hadoop.hdfs.protocol.*;
 import org.apache.hadoop.hdfs.web.WebHdfsFileSystem;
 import org.apache.hadoop.ipc.Client;
 import org.apache.hadoop.security.UserGroupInformation;
-import org.apache.hadoop.util.ToolRunner;
 import org.junit.Test;
 
 /** Behavior of HDFS that the contract tests leave out. These tests also pass against HDFS itself. */
@@ -26,18 +23,6 @@ public class BehaviorTests extends Fixture {
 
     private WebHdfsFileSystem web() throws IOException {
         return (WebHdfsFileSystem) FileSystem.get(URI.create(fs.getConf().get("test.webhdfs")), fs.getConf());
-    }
-
-    private static String shell(String... arguments) throws Exception {
-        PrintStream original = System.out;
-        ByteArrayOutputStream output = new ByteArrayOutputStream();
-        System.setOut(new PrintStream(output));
-        try {
-            assertEquals(String.join(" ", arguments), 0, ToolRunner.run(new FsShell(new Configuration()), arguments));
-        } finally {
-            System.setOut(original);
-        }
-        return output.toString();
     }
 
     @Test public void everyFlushIsVisibleToNewReaders() throws Exception {
@@ -229,7 +214,7 @@ public class BehaviorTests extends Fixture {
         fs.createSnapshot(dir, "two");
         assertArrayEquals(random(100_000), read(fs, new Path(one, "file")));
         assertEquals(List.of("+\t./old/added", "-\t./old/gone", "M\t.", "M\t./file", "M\t./old", "R\t./old -> ./new"),
-            fs.getSnapshotDiffReport(dir, "one", "two").getDiffList().stream().map(Object::toString).sorted().toList());
+            lines(fs.getSnapshotDiffReport(dir, "one", "two")));
         assertEquals(2, fs.getSnapshotListing(dir).length);
         assertEquals(one, web().getSnapshotListing(dir)[0].getFullPath());
         assertEquals(dir, fs.getSnapshottableDirListing()[0].getFullPath());
@@ -241,6 +226,93 @@ public class BehaviorTests extends Fixture {
         fs.deleteSnapshot(dir, "first");
         fs.deleteSnapshot(dir, "two");
         fs.disallowSnapshot(dir);
+    }
+
+    private static List<String> lines(SnapshotDiffReport report) {
+        return report.getDiffList().stream().map(Object::toString).sorted().toList();
+    }
+
+    @Test public void subdirectoryOfASnapshotIsCompared() throws Exception {
+        Path table = new Path(dir, "table");
+        for (String path : List.of("table/kept", "table/leaving", "table/old", "arriving", "other")) write(new Path(dir, path), new byte[1]);
+        fs.allowSnapshot(dir);
+        fs.createSnapshot(dir, "one");
+        fs.rename(new Path(table, "old"), new Path(table, "new"));
+        fs.rename(new Path(table, "leaving"), new Path(dir, "left"));
+        fs.rename(new Path(dir, "arriving"), new Path(table, "arrived"));
+        fs.delete(new Path(dir, "other"), false);
+        fs.createSnapshot(dir, "two");
+        List<String> expected = List.of("+\t./arrived", "-\t./leaving", "M\t.", "R\t./old -> ./new");
+        assertEquals(expected, lines(fs.getSnapshotDiffReport(table, "one", "two")));
+        assertEquals(expected, lines(fs.getSnapshotDiffReport(table, "one", "")));
+        assertEquals(expected, lines(web().getSnapshotDiffReport(table, "one", "two")));
+        assertEquals(List.of("+\t./leaving", "-\t./arrived", "M\t.", "R\t./new -> ./old"), lines(fs.getSnapshotDiffReport(table, "two", "one")));
+        assertEquals(1, fs.snapshotDiffReportListingRemoteIterator(table, "one", "two").next().getModifyList().size());
+        assertFails("SnapshotException", () -> fs.getSnapshotDiffReport(table, "one", "missing"));
+        fs.deleteSnapshot(dir, "one");
+        fs.deleteSnapshot(dir, "two");
+        fs.disallowSnapshot(dir);
+    }
+
+    @Test public void pathCanBeginAtAnInode() throws Exception {
+        Path byInode = new Path("/.reserved/.inodes/" + ((HdfsFileStatus) fs.getFileStatus(dir)).getFileId());
+        write(new Path(byInode, "a/file"), random(100));
+        assertTrue(fs.mkdirs(new Path(byInode, "b")) && fs.rename(new Path(byInode, "a/file"), new Path(byInode, "b")));
+        assertTrue(fs.delete(new Path(byInode, "a"), false));
+        assertArrayEquals(random(100), read(fs, new Path(dir, "b/file")));
+        assertEquals(1, fs.listStatus(byInode).length);
+    }
+
+    @Test public void newEntriesInheritTheGroupAndParentsTheirModes() throws Exception {
+        fs.setOwner(dir, null, "staff");
+        fs.setPermission(dir, new FsPermission("1737"));
+        Configuration conf = new Configuration();
+        conf.set("fs.permissions.umask-mode", "077");
+        for (String uri : List.of(fs.getUri().toString(), conf.get("test.webhdfs"))) {
+            FileSystem user = UserGroupInformation.createRemoteUser("nobody").doAs(
+                (java.security.PrivilegedExceptionAction<FileSystem>) () -> FileSystem.newInstance(URI.create(uri), conf));
+            user.mkdirs(new Path(dir, "a/b"));
+            user.create(new Path(dir, "c/file")).close();
+            List<String> found = new ArrayList<>();
+            for (String path : List.of("a", "a/b", "c", "c/file")) {
+                FileStatus status = fs.getFileStatus(new Path(dir, path));
+                found.add(status.getGroup() + " " + status.getPermission());
+            }
+            assertEquals(uri, List.of("staff rwx------", "staff rwx------", "staff rwx-wxrwx", "staff rw-------"), found);
+            assertTrue(fs.delete(new Path(dir, "a"), true) && fs.delete(new Path(dir, "c"), true));
+        }
+    }
+
+    @Test public void writePermissionIsNeededToOverwriteButNotToMove() throws Exception {
+        write(file, new byte[1]);
+        fs.mkdirs(new Path(dir, "moved"));
+        fs.setPermission(dir, new FsPermission("777"));
+        DistributedFileSystem user = unprivileged();
+        assertFails("AccessControlException", () -> user.create(file, true));
+        assertTrue(user.mkdirs(new Path(dir, "own")) && user.rename(new Path(dir, "moved"), new Path(dir, "own")));
+    }
+
+    @Test public void writePermissionSufficesToSetTimes() throws Exception {
+        write(file, new byte[1]);
+        assertFails("AccessControlException", () -> unprivileged().setTimes(file, 5000, -1));
+        fs.setPermission(file, new FsPermission("666"));
+        unprivileged().setTimes(file, 5000, -1);
+        assertEquals(5000, fs.getFileStatus(file).getModificationTime());
+    }
+
+    @Test public void checksumHasTheFormatOfTheWriter() throws Exception {
+        Configuration conf = new Configuration();
+        conf.set("dfs.checksum.type", "CRC32");
+        conf.setInt("dfs.bytes-per-checksum", 1024);
+        conf.set("dfs.checksum.combine.mode", "COMPOSITE_CRC");
+        FileSystem writer = FileSystem.newInstance(conf);
+        try (FSDataOutputStream out = writer.create(file, new FsPermission("444"), false, 4096, (short) 1, MIB, null)) { out.write(random(MIB + 700)); }
+        java.util.zip.CRC32 crc = new java.util.zip.CRC32();
+        crc.update(random(MIB + 700));
+        assertEquals(String.format("COMPOSITE-CRC32:0x%08x", crc.getValue()), writer.getFileChecksum(file).toString());
+        assertEquals("MD5-of-1024MD5-of-1024CRC32", fs.getFileChecksum(file).getAlgorithmName());
+        assertEquals(fs.getFileChecksum(file), web().getFileChecksum(file));
+        assertEquals(Map.of(), fs.getXAttrs(file));
     }
 
     @Test public void longDirectoriesAreListedInPages() throws Exception {

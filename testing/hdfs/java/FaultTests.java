@@ -1,28 +1,14 @@
 import static org.junit.Assert.*;
 
-import java.io.BufferedReader;
 import java.io.IOException;
-import java.io.InputStreamReader;
 import java.util.Arrays;
 import org.apache.hadoop.fs.*;
 import org.apache.hadoop.hdfs.client.HdfsDataInputStream;
-import org.apache.hadoop.hdfs.DFSOutputStream;
 import org.junit.After;
 import org.junit.Test;
 
 /** Streams and calls through several gateways, while the script that runs this class kills processes. */
 public class FaultTests extends Fixture {
-    private static final BufferedReader REPLIES = new BufferedReader(new InputStreamReader(System.in));
-
-    private static void control(String command) throws IOException {
-        System.out.println("\nCONTROL " + command);
-        assertEquals("done", REPLIES.readLine());
-    }
-
-    private static int portOf(FSDataOutputStream out) {
-        return ((DFSOutputStream) out.getWrappedStream()).getPipeline()[0].getXferPort();
-    }
-
     @After public void restart() throws IOException {
         control("restart");
     }

@@ -1,14 +1,21 @@
 import static org.junit.Assert.*;
 
+import java.io.BufferedReader;
+import java.io.ByteArrayOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
 import java.security.PrivilegedExceptionAction;
 import java.util.Random;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.fs.*;
+import org.apache.hadoop.hdfs.DFSOutputStream;
 import org.apache.hadoop.hdfs.DistributedFileSystem;
 import org.apache.hadoop.ipc.RemoteException;
 import org.apache.hadoop.security.UserGroupInformation;
+import org.apache.hadoop.util.Tool;
+import org.apache.hadoop.util.ToolRunner;
 import org.junit.Before;
 import org.junit.Rule;
 import org.junit.function.ThrowingRunnable;
@@ -18,6 +25,7 @@ import org.junit.rules.Timeout;
 /** Gives each test a client of its own and an empty working directory. */
 public abstract class Fixture {
     static final int MIB = 1 << 20;
+    private static final BufferedReader REPLIES = new BufferedReader(new InputStreamReader(System.in));
 
     @Rule public final TestName name = new TestName();
     @Rule public final Timeout timeout = Timeout.seconds(240);
@@ -26,10 +34,14 @@ public abstract class Fixture {
     Path file;
 
     @Before public void connect() throws IOException {
-        fs = client();
+        fs = newClient();
         dir = new Path("/" + name.getMethodName());
         file = new Path(dir, "file");
         assertTrue(fs.mkdirs(dir));
+    }
+
+    DistributedFileSystem newClient() throws IOException {
+        return client();
     }
 
     static DistributedFileSystem client() throws IOException {
@@ -68,6 +80,34 @@ public abstract class Fixture {
     static void assertFails(String exception, ThrowingRunnable action) {
         Exception error = assertThrows(Exception.class, action);
         assertEquals(error.toString(), exception, classOf(error));
+    }
+
+    /** Runs a program of Hadoop, checks its exit status, and returns its output. */
+    static String output(int status, java.util.concurrent.Callable<Tool> program, String... arguments) throws Exception {
+        PrintStream original = System.out;
+        ByteArrayOutputStream output = new ByteArrayOutputStream();
+        System.setOut(new PrintStream(output));
+        try {
+            int actual = ToolRunner.run(program.call(), arguments);
+            assertEquals(String.join(" ", arguments) + "\n" + output, status, actual);
+        } finally {
+            System.setOut(original);
+        }
+        return output.toString();
+    }
+
+    static String shell(String... arguments) throws Exception {
+        return output(0, () -> new FsShell(new Configuration()), arguments);
+    }
+
+    /** Sends a command to the script that runs this class, and waits until it is done. */
+    static void control(String command) throws IOException {
+        System.out.println("\nCONTROL " + command);
+        assertEquals("done", REPLIES.readLine());
+    }
+
+    static int portOf(FSDataOutputStream out) {
+        return ((DFSOutputStream) out.getWrappedStream()).getPipeline()[0].getXferPort();
     }
 
     /** Polls as HBase does. The timeout of the test is the deadline. */

@@ -16,18 +16,8 @@ import org.junit.Test;
 
 /** Kerberos, delegation tokens and proxy users. The user yarn may act for every ordinary user. */
 public class KerberosTests extends Fixture {
-    private static UserGroupInformation logIn(String name) throws IOException {
-        return UserGroupInformation.loginUserFromKeytabAndReturnUGI(name, new Configuration().get("test.keytab"));
-    }
-
-    private static UserGroupInformation withToken(Token<?> token) {
-        UserGroupInformation user = UserGroupInformation.createRemoteUser("task");
-        user.addToken(token);
-        return user;
-    }
-
     @BeforeClass public static void logInAsSuperuser() throws IOException {
-        UserGroupInformation.loginUserFromKeytab("hdfs", new Configuration().get("test.keytab"));
+        Users.logInAsSuperuser();
     }
 
     @Before public void share() throws IOException {
@@ -45,35 +35,35 @@ public class KerberosTests extends Fixture {
     }
 
     @Test public void principalBecomesItsUser() throws Exception {
-        assertActsAs("ann", logIn("ann"));
+        assertActsAs("ann", Users.logIn("ann"));
     }
 
     @Test public void tokenWorksUntilItIsCancelled() throws Exception {
-        Token<?> token = client(logIn("ann")).getDelegationToken("yarn");
+        Token<?> token = client(Users.logIn("ann")).getDelegationToken("yarn");
         assertEquals("ann", ((DelegationTokenIdentifier) token.decodeIdentifier()).getOwner().toString());
-        assertActsAs("ann", withToken(token));
-        assertThrows(IOException.class, () -> client(withToken(token)).getDelegationToken("yarn"));
+        assertActsAs("ann", Users.withToken(token));
+        assertThrows(IOException.class, () -> client(Users.withToken(token)).getDelegationToken("yarn"));
         Configuration conf = new Configuration();
         assertFails("AccessControlException", () -> token.renew(conf));
-        assertTrue(logIn("yarn").doAs((PrivilegedExceptionAction<Long>) () -> token.renew(conf)) > System.currentTimeMillis());
-        logIn("yarn").doAs((PrivilegedExceptionAction<Void>) () -> { token.cancel(conf); return null; });
-        assertFails("SecretManager$InvalidToken", () -> client(withToken(token)).exists(dir));
+        assertTrue(Users.logIn("yarn").doAs((PrivilegedExceptionAction<Long>) () -> token.renew(conf)) > System.currentTimeMillis());
+        Users.logIn("yarn").doAs((PrivilegedExceptionAction<Void>) () -> { token.cancel(conf); return null; });
+        assertFails("SecretManager$InvalidToken", () -> client(Users.withToken(token)).exists(dir));
     }
 
     @Test public void forgedTokenIsRefused() throws Exception {
-        Token<?> token = client(logIn("ann")).getDelegationToken("yarn");
+        Token<?> token = client(Users.logIn("ann")).getDelegationToken("yarn");
         token.getPassword()[0] ^= 1;
-        assertFails("SecretManager$InvalidToken", () -> client(withToken(token)).exists(dir));
+        assertFails("SecretManager$InvalidToken", () -> client(Users.withToken(token)).exists(dir));
     }
 
     @Test public void onlyProxyUsersActForOthers() throws Exception {
-        assertActsAs("ann", UserGroupInformation.createProxyUser("ann", logIn("yarn")));
-        assertFails("AuthorizationException", () -> client(UserGroupInformation.createProxyUser("hdfs", logIn("yarn"))).exists(dir));
-        assertFails("AuthorizationException", () -> client(UserGroupInformation.createProxyUser("yarn", logIn("ann"))).exists(dir));
+        assertActsAs("ann", UserGroupInformation.createProxyUser("ann", Users.logIn("yarn")));
+        assertFails("AuthorizationException", () -> client(UserGroupInformation.createProxyUser("hdfs", Users.logIn("yarn"))).exists(dir));
+        assertFails("AuthorizationException", () -> client(UserGroupInformation.createProxyUser("yarn", Users.logIn("ann"))).exists(dir));
     }
 
     @Test public void webHdfsAcceptsTicketsAndTokens() throws Exception {
-        logIn("ann").doAs((PrivilegedExceptionAction<Void>) () -> {
+        Users.logIn("ann").doAs((PrivilegedExceptionAction<Void>) () -> {
             try (FileSystem web = FileSystem.newInstance(URI.create(fs.getConf().get("test.webhdfs")), fs.getConf())) {
                 try (FSDataOutputStream out = web.create(file)) { out.write(1); }
                 assertEquals("ann", web.getFileStatus(file).getOwner());
@@ -82,7 +72,7 @@ public class KerberosTests extends Fixture {
         });
     }
 
-    @Test public void privacyIsRefused() throws Exception {
+    @Test public void privacyIsRefusedUnlessItIsOffered() throws Exception {
         Configuration conf = new Configuration();
         conf.set("dfs.data.transfer.protection", "privacy");
         conf.setInt("dfs.client.block.write.retries", 0);
