@@ -259,13 +259,13 @@ groups:
           summary: "HDFS gateway {{ $labels.instance }} does not answer, or cannot use a peer."
           runbook: "`ashlar admin doctor` names the peer. Clients continue at the other gateways."
       - alert: AshlarCertificateExpiring
-        expr: (ashlar_http_certificate_expiry_timestamp_seconds > 0) - time() < 86400 or (ashlar_s3_certificate_expiry_timestamp_seconds > 0) - time() < 86400
+        expr: (ashlar_http_certificate_expiry_timestamp_seconds > 0) - time() < 86400 or (ashlar_s3_certificate_expiry_timestamp_seconds > 0) - time() < 86400 or (ashlar_hdfs_certificate_expiry_timestamp_seconds > 0) - time() < 86400
         labels: { severity: page }
         annotations:
           summary: "The certificate of {{ $labels.instance }} expires within a day."
           runbook: Replace the files of the certificate and its key. The server needs no restart.
       - alert: AshlarCertificateUnusable
-        expr: ashlar_http_certificate_problem == 1 or ashlar_s3_certificate_problem == 1
+        expr: ashlar_http_certificate_problem == 1 or ashlar_s3_certificate_problem == 1 or ashlar_hdfs_certificate_problem == 1
         for: 15m
         labels: { severity: ticket }
         annotations:
