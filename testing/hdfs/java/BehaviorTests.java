@@ -292,6 +292,14 @@ public class BehaviorTests extends Fixture {
         assertTrue(user.mkdirs(new Path(dir, "own")) && user.rename(new Path(dir, "moved"), new Path(dir, "own")));
     }
 
+    @Test public void attributesOfAStickyDirectoryNeedItsOwner() throws Exception {
+        fs.setPermission(dir, new FsPermission("777"));
+        unprivileged().setXAttr(dir, "user.a", new byte[1]);
+        fs.setPermission(dir, new FsPermission("1777"));
+        assertFails("AccessControlException", () -> unprivileged().setXAttr(dir, "user.b", new byte[1]));
+        assertFails("AccessControlException", () -> unprivileged().removeXAttr(dir, "user.a"));
+    }
+
     @Test public void writePermissionSufficesToSetTimes() throws Exception {
         write(file, new byte[1]);
         assertFails("AccessControlException", () -> unprivileged().setTimes(file, 5000, -1));

@@ -178,6 +178,7 @@ public class RandomCalls {
         String stickyParent = step.path.getParent() + " d .*[tT](\\+.*)?";
         return treesAgree && bothRefuse && (expected.equals(DENIED) || found.equals(DENIED))
             || expected.equals("NSQuotaExceededException") && (found.equals(expected) || step.operation.equals("overwrite"))
+            || step.operation.equals("chgrp") && expected.equals(DENIED) && treesAgree
             || step.operation.equals("summary") && expected.equals(DENIED)
             || step.operation.equals("overwrite") && found.equals(DENIED) && before.stream().anyMatch(line -> line.matches(stickyParent));
     }

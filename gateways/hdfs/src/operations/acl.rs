@@ -21,7 +21,7 @@ const OWNER: EntryKey = (AclKind::User, None);
 const GROUP: EntryKey = (AclKind::Group, None);
 const MASK: EntryKey = (AclKind::Mask, None);
 const OTHER: EntryKey = (AclKind::Other, None);
-const STICKY: u32 = 0o1000;
+pub(super) const STICKY: u32 = 0o1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum AclEdit {

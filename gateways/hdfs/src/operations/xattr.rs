@@ -3,6 +3,7 @@
 use client::{Code, XattrMode};
 use futures::future::try_join_all;
 
+use super::acl::STICKY;
 use super::{Call, checksum_format, place};
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
 use crate::protocol::messages::{Empty, PathRequest, Xattr, XattrNamespace, XattrRequest, XattrResponse};
@@ -43,7 +44,22 @@ fn xattr_error(error: client::Error) -> Exception {
 }
 
 impl Call {
+    /// As in HDFS and Linux, write permission does not suffice to change the attributes of a sticky directory.
+    async fn check_sticky(&self, path: &str) -> Result<()> {
+        if self.is_superuser {
+            return Ok(());
+        }
+        let found = self.client().stat(place(path)?).await?;
+        if found.is_directory() && found.mode & STICKY != 0 && found.uid != self.client().acting_user().uid {
+            let message =
+                format!("Permission denied: only the owner may change the attributes of the sticky directory {path}");
+            return Err(ExceptionClass::AccessControl.with(message));
+        }
+        Ok(())
+    }
+
     pub(crate) async fn set_xattr(&self, request: XattrRequest) -> Result<Empty> {
+        self.check_sticky(&request.path).await?;
         let mode = match request.flags() {
             MAY_CREATE => XattrMode::Create,
             MAY_REPLACE => XattrMode::Replace,
@@ -56,6 +72,7 @@ impl Call {
     }
 
     pub(crate) async fn remove_xattr(&self, request: XattrRequest) -> Result<Empty> {
+        self.check_sticky(&request.path).await?;
         let removed =
             self.client().remove_xattr(place(&request.path)?, first_xattr(&request)?.full_name()?.as_bytes()).await;
         removed.map(|()| Empty {}).map_err(xattr_error)
