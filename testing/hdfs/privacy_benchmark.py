@@ -1,4 +1,6 @@
-"""Measures put and get of Hadoop's client with and without `privacy`, in turns, at one gateway with three replicas."""
+"""Measures put and get of Hadoop's client with and without `privacy`, at one gateway, and against HDFS with encrypted data.
+
+The three take turns, and each stores three replicas."""
 
 import os
 from collections import defaultdict
@@ -6,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import kdc
-from hadoop import SUPERUSER, Hadoop, HdfsCluster
+from hadoop import SUPERUSER, Hadoop, HdfsCluster, real_hdfs
 from results import report
 
 PRINCIPAL = f"nn/localhost@{kdc.REALM}"
@@ -14,6 +16,9 @@ LEVELS = ["authentication", "privacy"]
 SETTINGS = f"""{SUPERUSER}
 protection = {LEVELS}
 kerberos = {{ keytab = "../kdc/gateway.keytab", principal = "{PRINCIPAL}" }}"""
+CIPHER = {"dfs.encrypt.data.transfer.cipher.suites": "AES/CTR/NoPadding"}
+# This encrypts data in the same way as `privacy`, and needs no Kerberos.
+HDFS_SETTINGS = CIPHER | {"dfs.encrypt.data.transfer": "true", "dfs.block.access.token.enable": "true"}
 MIB = 256
 THREADS = 8
 # The first rounds warm up the JVMs.
@@ -30,14 +35,15 @@ def privacy_benchmark(ashlar: str, scratch: Path) -> None:
         cluster = stack.enter_context(HdfsCluster(ashlar, scratch / "cluster", 1, 1, SETTINGS, datanodes=3))
         cluster.start()
         common = {"hadoop.security.authentication": "kerberos", "dfs.namenode.kerberos.principal": PRINCIPAL, "dfs.replication": "3"}
-        common["dfs.encrypt.data.transfer.cipher.suites"] = "AES/CTR/NoPadding"
         clients = {}
         for level in LEVELS:
-            properties = cluster.properties() | common | {"hadoop.rpc.protection": level, "dfs.data.transfer.protection": level}
+            properties = cluster.properties() | common | CIPHER | {"hadoop.rpc.protection": level, "dfs.data.transfer.protection": level}
             clients[level] = stack.enter_context(Hadoop(scratch / level, properties).workloads())
+        properties, _ = stack.enter_context(real_hdfs(scratch / "hdfs", datanodes=3, sync_on_close=True, settings=HDFS_SETTINGS))
+        clients["HDFS"] = stack.enter_context(Hadoop(scratch / "hdfs-client", properties | CIPHER).workloads())
         rates: dict[str, list[float]] = defaultdict(list)
         gateway_times: dict[str, list[float]] = defaultdict(list)
-        for _ in range(WARM_UP_ROUNDS + ROUNDS):
+        for _round in range(WARM_UP_ROUNDS + ROUNDS):
             for level, run in clients.items():
                 for workload in ("put", "get"):
                     before = cluster.cpu_seconds("gateway")
@@ -46,4 +52,5 @@ def privacy_benchmark(ashlar: str, scratch: Path) -> None:
                 run("remove", 0, f"/{level}", 1)
         for metric, values in rates.items():
             report(metric, "MiB/s", values[WARM_UP_ROUNDS:])
-            report(f"{metric}, CPU time of the gateway", "us/MiB", gateway_times[metric][WARM_UP_ROUNDS:])
+            if not metric.endswith("HDFS"):
+                report(f"{metric}, CPU time of the gateway", "us/MiB", gateway_times[metric][WARM_UP_ROUNDS:])

@@ -95,7 +95,7 @@ class WarehouseClaims(WireClient):
         (checkpoint,) = set(self.web.list(trash)) - {"keep"}
         assert self.cluster.run("fs", "cat", f"{trash}/{checkpoint}/foreign/file") == "of root"
         self.cluster.run("fs", "rm", "-r", f"{trash}/{checkpoint}")
-        wait_until("doctor is content", lambda: "cannot empty the trash" not in self.doctor())
+        wait_until("the finding has ended", lambda: "cannot empty the trash" not in self.doctor())
 
     def claim_quiet_stream_outlasts_the_idle_timeout(self) -> None:
         self.cluster.kill("hd2")
