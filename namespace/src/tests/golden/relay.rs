@@ -44,7 +44,7 @@ fn conventions_and_recorded_values_keep_their_bytes() {
     let call = CallId { client: [1; 16], number: 2 };
     let record = RecordCall { call, until: Timestamp::from_nanos(9), value: Some(5) };
     let found = [codec::encode(&relay), codec::encode(&record), codec::encode(&Reply::RecordedValue { value: 5 })];
-    let expected = ["84f6f6f681f5", "83825001010101010101010101010101010101020905", "821901428105"];
+    let expected = ["0184f6f6f681f5", "0183825001010101010101010101010101010101020905", "01821901428105"];
     assert_eq!(found.map(|bytes| hex(&bytes)), expected);
     assert_eq!([relay.since().get(), Command::from(record).since().get()], [4, 4]);
 }
