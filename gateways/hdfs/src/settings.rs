@@ -1,5 +1,7 @@
 //! The configuration of a gateway.
 
+mod proxy_rules;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
@@ -7,11 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use http_listener::{HttpLimits, Networks, TlsSettings};
-use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
-use serde::de::{self, MapAccess, SeqAccess, Visitor};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use crate::principals::PrincipalMap;
+pub use proxy_rules::ProxyRule;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The longest time for which the cluster keeps the cancellation of a token.
@@ -36,7 +37,7 @@ pub struct HdfsSettings {
     /// Names that stand for the gateway's own user.
     pub superusers: Vec<String>,
     /// The users for whom each proxy user may act.
-    #[serde(deserialize_with = "proxy_rules")]
+    #[serde(with = "proxy_rules")]
     pub proxy_users: BTreeMap<String, ProxyRule>,
     /// The networks from which names are accepted without proof.
     pub simple: Vec<SimpleRule>,
@@ -96,56 +97,6 @@ impl fmt::Display for Protection {
             Self::Integrity => "integrity",
             Self::Privacy => "privacy",
         })
-    }
-}
-
-/// The users for whom a proxy user may act. Only its own name in `users` matches a superuser.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct ProxyRule {
-    /// Names, or `*` for all.
-    pub users: Vec<String>,
-    /// Groups whose members are also allowed, or `*` for all.
-    pub groups: Vec<String>,
-    /// The networks from which the proxy user must connect. `None` allows all.
-    pub from: Option<Networks>,
-}
-
-/// Reads rules that are tables, or lists of users.
-fn proxy_rules<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, ProxyRule>, D::Error> {
-    let rules = BTreeMap::<String, ProxyRuleOrUsers>::deserialize(deserializer)?;
-    Ok(rules.into_iter().map(|(name, rule)| (name, rule.0)).collect())
-}
-
-struct ProxyRuleOrUsers(ProxyRule);
-
-impl<'de> Deserialize<'de> for ProxyRuleOrUsers {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(ProxyRuleVisitor).map(Self)
-    }
-}
-
-struct ProxyRuleVisitor;
-
-impl<'de> Visitor<'de> for ProxyRuleVisitor {
-    type Value = ProxyRule;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a list of users, or a table with users, groups and from")
-    }
-
-    /// Reads a list from an environment variable or from `--set`.
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<ProxyRule, E> {
-        let users = text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        Ok(ProxyRule { users, ..ProxyRule::default() })
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, users: A) -> Result<ProxyRule, A::Error> {
-        Ok(ProxyRule { users: Vec::deserialize(SeqAccessDeserializer::new(users))?, ..ProxyRule::default() })
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, table: A) -> Result<ProxyRule, A::Error> {
-        ProxyRule::deserialize(MapAccessDeserializer::new(table))
     }
 }
 
@@ -327,8 +278,10 @@ mod tests {
     fn proxy_rule_is_a_list_or_a_table() {
         let parse = |rule| serde_json::from_value::<HdfsSettings>(json!({"proxy_users": {"yarn": rule}}));
         for rule in [json!(["a", "b"]), json!("a, b"), json!({"users": ["a", "b"]})] {
-            assert_eq!(parse(rule).expect("well-formed").proxy_users["yarn"].users, ["a", "b"]);
+            assert_eq!(json!(parse(rule).expect("well-formed"))["proxy_users"]["yarn"], json!(["a", "b"]));
         }
+        let table = json!({"users": [], "groups": ["g"], "from": ["192.0.2.0/24"]});
+        assert_eq!(json!(parse(table.clone()).expect("well-formed"))["proxy_users"]["yarn"], table);
         assert!(parse(json!({"hosts": ["a"]})).is_err_and(|error| error.to_string().contains("hosts")));
     }
 

@@ -59,7 +59,7 @@ async fn handle_request(
             respond(StatusCode::FORBIDDEN, PLAIN, "Metrics are available only from this host and from metrics_from.\n")
         }
         PROBE_PATH => respond_json(StatusCode::OK, &json!(state.peers.own)),
-        // With Kerberos, Hadoop's client asks for a cookie first. Without one, it sends a ticket with the request itself.
+        // With Kerberos, Hadoop's client requests a cookie first. Without one, it sends a ticket with the request itself.
         FSCK_PATH if request.method() == Method::OPTIONS => respond(StatusCode::OK, PLAIN, ""),
         path if path == FSCK_PATH
             || path.strip_prefix(PREFIX).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) =>
