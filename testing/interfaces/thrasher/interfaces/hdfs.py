@@ -37,7 +37,14 @@ def connect(address: str, user: User) -> hdfs_native.Client:
     return hdfs_native.Client(f"hdfs://{address}")
 
 
-class Hdfs(Interface):
+class HadoopInterface(Interface):
+    """An interface of the HDFS gateway, whose paths are escaped."""
+
+    def absolute(self, path: str) -> str:
+        return super().absolute(path).translate(ESCAPES)
+
+
+class Hdfs(HadoopInterface):
     dialect = Dialect(writes_atomically=False, fixed_umask=0o022, file_mode=0o644, directory_mode=0o755, preserves_links=False)
 
     def __init__(self, world: World, root: str, user: User) -> None:
@@ -49,9 +56,6 @@ class Hdfs(Interface):
         # The client reads the variable whenever it connects.
         os.environ["HADOOP_USER_NAME"] = self.user.name
         return connect(self._address, self.user)
-
-    def absolute(self, path: str) -> str:
-        return super().absolute(path).translate(ESCAPES)
 
     def read(self, path: str) -> bytes:
         return self.open_reader(path).read(-1)

@@ -9,8 +9,8 @@ from urllib.parse import quote, urlencode, urlsplit
 
 from ..users import User
 from ..world import World
-from .base import Interface, Listing, Reader, acl_entry
-from .hdfs import Hdfs, hadoop_error
+from .base import Listing, Reader, acl_entry
+from .hdfs import UNESCAPES, HadoopInterface, Hdfs, hadoop_error
 
 
 def read_body(response: HTTPResponse, size: int = -1) -> bytes:
@@ -20,7 +20,7 @@ def read_body(response: HTTPResponse, size: int = -1) -> bytes:
         raise OSError(errno.ECONNRESET, repr(error)) from error
 
 
-class WebHdfs(Interface):
+class WebHdfs(HadoopInterface):
     dialect = replace(Hdfs.dialect, writes_atomically=True, creates_parents=("write", "mkdir"), extends_files=False, reads_before_appending=True)
 
     def __init__(self, world: World, root: str, user: User) -> None:
@@ -72,7 +72,7 @@ class WebHdfs(Interface):
 
     def listing(self, path: str) -> Listing:
         entries = self._call("GET", path, "LISTSTATUS")["FileStatuses"]["FileStatus"]
-        return {entry["pathSuffix"]: entry["length"] if entry["type"] == "FILE" else None for entry in entries}
+        return {entry["pathSuffix"].translate(UNESCAPES): entry["length"] if entry["type"] == "FILE" else None for entry in entries}
 
     def usage(self, path: str) -> int:
         return int(self._call("GET", path, "GETCONTENTSUMMARY")["ContentSummary"]["length"])
