@@ -18,7 +18,7 @@ const METRIC_SOURCES: [(&str, &[&str]); 5] = [
     ("ashlar_datanode", &["datanode/src", "libs/telemetry/src"]),
     ("ashlar_http", &["libs/http-listener/src"]),
     ("ashlar_s3", &["gateways/s3/src", "libs/http-listener/src"]),
-    ("ashlar_hdfs", &["gateways/hdfs/src"]),
+    ("ashlar_hdfs", &["gateways/hdfs/src", "libs/http-listener/src"]),
 ];
 
 fn repository_path(path: &str) -> PathBuf {
