@@ -15,6 +15,7 @@ fn main() -> std::io::Result<()> {
         "backup",
         "classes",
         "describe",
+        "encryption",
         "space",
         "identities",
         "health",
@@ -40,6 +41,6 @@ fn main() -> std::io::Result<()> {
         .boxed(".ashlar.v1.Attributes.policy")
         .boxed(".ashlar.v1.Attributes.quota")
         // These hold secrets, so `src/secret.rs` implements a redacting `Debug`.
-        .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey", ".ashlar.v1.SignInRequest"])
+        .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey", ".ashlar.v1.SignInRequest", ".ashlar.v1.BlockKey"])
         .compile_protos(&files, &[root.to_path_buf()])
 }

@@ -18,7 +18,7 @@ pub use classes::{class_name, medium};
 pub use convert::{WireError, block_id, cluster_id, location_key, location_storage, storage_id};
 pub use errors::error;
 pub use local::{LocalNamenode, MessageStream};
-pub use secret::{token, token_key};
+pub use secret::{block_key, token, token_key};
 
 /// The generated messages and services, which are exempt from lints.
 #[allow(missing_debug_implementations, unreachable_pub, unused_qualifications, clippy::all, missing_docs)]

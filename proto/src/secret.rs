@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use encryption::DataKey;
 use types::token;
 
 use crate::{WireError, v1};
@@ -22,6 +23,25 @@ impl fmt::Debug for v1::SignInRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SignInRequest").field("login", &self.login).finish_non_exhaustive()
     }
+}
+
+impl fmt::Debug for v1::BlockKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("BlockKey(..)")
+    }
+}
+
+impl From<DataKey> for v1::BlockKey {
+    fn from(key: DataKey) -> Self {
+        Self { aes_256_ctr: key.as_bytes().to_vec() }
+    }
+}
+
+/// Converts the key of a block, which is `None` for plaintext. Fails if it is malformed or for an unknown cipher.
+pub fn block_key(wire: Option<&v1::BlockKey>) -> Result<Option<DataKey>, WireError> {
+    let Some(wire) = wire else { return Ok(None) };
+    let invalid = WireError { field: "BlockKey.aes_256_ctr", problem: "does not have 32 bytes" };
+    Ok(Some(DataKey::from_bytes(wire.aes_256_ctr.as_slice().try_into().map_err(|_| invalid)?)))
 }
 
 impl From<&token::Token> for v1::Token {

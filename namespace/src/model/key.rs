@@ -74,6 +74,7 @@
 //! | `&` storage | the id of the datanode that has the volume |
 
 mod decode;
+mod encryption;
 mod journals;
 mod relay;
 mod replica_index;
@@ -90,6 +91,7 @@ use crate::model::identity::PublicKey;
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 pub(crate) use decode::*;
+pub(crate) use self::encryption::*;
 pub(crate) use journals::*;
 pub(crate) use relay::*;
 pub(crate) use replica_index::*;

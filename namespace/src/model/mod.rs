@@ -28,6 +28,7 @@ pub(crate) mod key;
 pub(crate) mod limits;
 pub mod margin;
 pub mod memory;
+pub mod named_key;
 pub(crate) mod node;
 pub(crate) mod outcome;
 pub mod overlay;

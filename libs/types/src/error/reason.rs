@@ -88,4 +88,18 @@ reasons! {
     AdminNotFound = 16, Io as ENOENT, "the subject of the request does not exist";
     /// The state of the cluster does not allow an administrative request.
     AdminConflict = 17, Io as EBUSY, "the state of the cluster does not allow the request";
+    /// The namenode has not unwrapped the encryption key, because its master key is missing, wrong or unreachable.
+    KeyUnavailable = 18, Io as ENOKEY, "the encryption key is unavailable";
+    /// An operator has disabled the encryption key, and can enable it again.
+    KeyDisabled = 19, NotPermitted as ENOKEY, "the encryption key is disabled";
+    /// The encryption key is destroyed, and its content is permanently unreadable.
+    KeyDestroyed = 20, NotPermitted as ENOKEY, "the encryption key is destroyed";
+    /// The cluster has no encryption key of this name.
+    UnknownKey = 21, InvalidArgument, "unknown encryption key";
+    /// The user may not choose this encryption key.
+    KeyDenied = 22, NotPermitted, "the user may not choose the encryption key";
+    /// The operation would move or share content between encryption keys. The content must be copied instead.
+    KeyMismatch = 23, NotSupported as EXDEV, "the encryption keys differ";
+    /// The object is encrypted with a customer key, which only an S3 request can supply.
+    CustomerKeyRequired = 24, NotPermitted as ENOKEY, "the object needs its customer key";
 }
