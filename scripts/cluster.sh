@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Sourced by scripts that try a cluster with other programs. ASHLAR names the binary. Sets $ashlar, $tools (see tools.sh)
 # and $dir, a temporary directory. What is started ends with the script, the last one first. With ASHLAR_TEST_CODED=1, the cluster has four
-# datanodes and codes every block at once with 2+2, and a script that gets no stripe fails.
+# datanodes and codes every block at once with 2+2, and a script that gets no stripe fails. With ASHLAR_TEST_ENCRYPTED=1, its root directory has the
+# encryption key `test`.
 
 ashlar=${ASHLAR:?the path of the ashlar binary}
 tools=$HOME/.cache/ashlar/tools
@@ -43,18 +44,27 @@ until_line() {
 
 [ -z "${ASHLAR_TEST_CODED:-}" ] || export ASHLAR_NAMENODE__CODING_INTERVAL=50ms ASHLAR_NAMENODE__STRIPE_DEAD_AGE=1s
 
+# use_master_key: gives the cluster of start_cluster a master key. That alone encrypts nothing.
+use_master_key() { (umask 077 && od -An -vtx1 -N32 /dev/urandom | tr -d ' \n' >"$dir/master.key"); }
+
 # start_cluster [ARGUMENTS OF quickstart]: --datanodes is the last one.
 start_cluster() {
     if [ -n "${ASHLAR_TEST_CODED:-}" ]; then
         [ "${*: -2:1}" != --datanodes ] || set -- "${@:1:$#-2}"
         set -- "$@" --datanodes 4
     fi
+    [ -z "${ASHLAR_TEST_ENCRYPTED:-}" ] || use_master_key
+    [ ! -e "$dir/master.key" ] || set -- "$@" --master-key-file "$dir/master.key"
     # Two ports for each of up to eight nodes.
     testing/bench/ports.py 16 "$ashlar" quickstart --dir "$dir/cluster" "$@" >"$dir/out" 2>&1 &
     started+=($!)
     until_line 'ashlar is ready' "$dir/out" $!
     export ASHLAR_CONFIG=$dir/cluster/client.toml
     [ -z "${ASHLAR_TEST_CODED:-}" ] || "$ashlar" admin class set STANDARD any:2+2 >/dev/null
+    if [ -n "${ASHLAR_TEST_ENCRYPTED:-}" ]; then
+        "$ashlar" admin encryption create test --allow-everyone >/dev/null
+        "$ashlar" admin policy set key test --path / >/dev/null
+    fi
 }
 
 # start_s3_cluster: as start_cluster, with a gateway. Sets the environment of S3 clients.

@@ -16,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use test_ports::ReservedPort;
 
+use crate::keys::create_master_key;
 use crate::loop_disk::LoopDisk;
 use crate::network::VirtualNetwork;
 use crate::wait::until;
@@ -66,6 +67,8 @@ pub struct ClusterOptions {
     pub program: Option<PathBuf>,
     /// Whether commands and clients act as uid 0 even if an ordinary user runs the test, as the owner of a cluster may.
     pub superuser: bool,
+    /// Whether the namenodes have a master key, in [`TestCluster::master_key_file`].
+    pub master_key: bool,
 }
 
 impl Default for ClusterOptions {
@@ -82,6 +85,7 @@ impl Default for ClusterOptions {
             disks: Vec::new(),
             program: None,
             superuser: false,
+            master_key: false,
         }
     }
 }
@@ -166,9 +170,15 @@ impl TestCluster {
         let init: Vec<&str> = init.iter().map(String::as_str).collect();
         let output = cluster.command_of(cluster.program("")).args(&init).output()?;
         ensure!(output.status.success(), "init failed: {}", String::from_utf8_lossy(&output.stderr));
+        let mut sections = cluster.options.namenode_sections.clone();
+        if cluster.options.master_key {
+            let file = cluster.master_key_file();
+            create_master_key(&file)?;
+            sections = format!("{sections}\n[namenode.encryption]\nmaster_key_file = {:?}\n", path_str(&file));
+        }
         for node in 1..=namenodes {
             let mut config = File::options().append(true).open(cluster.config(&format!("nn{node}")))?;
-            config.write_all(cluster.options.namenode_sections.as_bytes())?;
+            config.write_all(sections.as_bytes())?;
         }
         for (name, mib) in cluster.options.disks.clone() {
             cluster.disks.insert(name.to_owned(), LoopDisk::create_at(&cluster.root().join(name), mib)?);
@@ -194,6 +204,11 @@ impl TestCluster {
     /// Returns the directory with the cluster's configuration and data.
     pub fn root(&self) -> PathBuf {
         self.directory.path().join("cluster")
+    }
+
+    /// Returns the path of the master key, which exists with [`ClusterOptions::master_key`].
+    pub fn master_key_file(&self) -> PathBuf {
+        self.directory.path().join("master.key")
     }
 
     /// Returns the names of all nodes: `nn1`, `nn2`, ..., then `dn1`, `dn2`, ...

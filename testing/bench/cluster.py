@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import secrets
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
@@ -51,6 +52,24 @@ class Cluster(ExitStack):
         if done.returncode != 0:
             raise RuntimeError(f"{done.args} ended with status {done.returncode}:\n{done.stderr}")
         return done.stdout
+
+    def use_master_key(self) -> Path:
+        """Gives the namenodes a master key from their next start, unless they have one. Returns its file."""
+        file = self.root / "master.key"
+        if not file.exists():
+            file.touch(mode=0o600)
+            file.write_text(secrets.token_hex(32))
+            for config in self.root.glob("node-nn*.toml"):
+                config.write_text(f'{config.read_text()}\n[namenode.encryption]\nmaster_key_file = "{file}"\n')
+        return file
+
+    def create_encryption_key(self, name: str) -> None:
+        """Creates a named key that every user may choose."""
+        self.run("admin", "encryption", "create", name, "--allow-everyone")
+
+    def create_encrypted_directory(self, path: str, key: str) -> None:
+        self.run("fs", "mkdir", "-p", path)
+        self.run("admin", "policy", "set", "key", key, "--path", path)
 
     def status(self) -> dict[str, Any]:
         """Returns the output of `admin status`, whose exit code is not 0 for a degraded cluster."""

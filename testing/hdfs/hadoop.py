@@ -20,6 +20,7 @@ NAMESERVICE = "hdfs://ashlar"
 SUPERUSER = 'superusers = ["hdfs"]'
 # See scripts/cluster.sh.
 IS_CODED = bool(os.environ.get("ASHLAR_TEST_CODED"))
+IS_ENCRYPTED = bool(os.environ.get("ASHLAR_TEST_ENCRYPTED"))
 LOGGING = """log4j.rootLogger=ERROR,console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.target=System.err
@@ -134,6 +135,9 @@ class HdfsCluster(Cluster):
     ) -> None:
         super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else datanodes)
         self.nodes = nodes
+        self.needs_root_key = IS_ENCRYPTED
+        if IS_ENCRYPTED:
+            self.use_master_key()
         separate = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
         embedded = {f"nn{number + 1}": reserve_ports() for number in range(nodes) if in_namenodes}
         self.ports = separate | embedded
@@ -166,6 +170,10 @@ class HdfsCluster(Cluster):
         super().start()
         if IS_CODED:
             self.run("admin", "class", "set", "STANDARD", "any:2+2")
+        if self.needs_root_key:
+            self.create_encryption_key("test")
+            self.create_encrypted_directory("/", "test")
+            self.needs_root_key = False
 
     def metrics(self, name: str) -> str:
         self.check()
