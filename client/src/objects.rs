@@ -8,6 +8,8 @@ mod access_keys;
 mod attribute;
 mod buckets;
 mod condition;
+mod copy;
+mod encryption;
 #[doc(hidden)]
 pub mod fuzzing;
 mod listing;
@@ -23,7 +25,9 @@ mod writer;
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::{Code, InodeId, object_key as key};
+#[cfg(doc)]
+use types::Code;
+use types::{InodeId, Reason, object_key as key};
 
 use crate::client::Client;
 use crate::metadata::Scope;
@@ -36,6 +40,7 @@ pub use crate::files::writer::StoredPart;
 pub use access_keys::AccessKey;
 pub use buckets::{Bucket, BucketSetting};
 pub use condition::Condition;
+pub use encryption::{CUSTOMER_KEY_MARK, customer_key_attributes};
 pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
@@ -115,24 +120,6 @@ pub struct Found {
     pub is_inline: bool,
     /// The bytes stored as [`Completion::part_list`], if requested; empty if the object was not uploaded in parts.
     pub part_list: Vec<u8>,
-}
-
-impl Found {
-    /// Returns the source and the options for a copy that has the etag, the properties and the tags of this object.
-    fn into_copy(self, bucket: &str, key: &[u8]) -> (Source, PutOptions) {
-        let source = Source {
-            bucket: bucket.to_owned(),
-            key: key.to_vec(),
-            inode: self.attributes.inode,
-            etag: self.etag.clone(),
-        };
-        let attributes = if self.tags.is_empty() { Vec::new() } else { vec![(TAGS.to_vec(), self.tags)] };
-        // The etag and the checksum do not describe a content that another interface has written.
-        let mut properties = Properties::decode(&self.properties);
-        properties.checksum = properties.checksum.filter(|_| self.as_given);
-        let etag = self.as_given.then_some(self.etag);
-        (source, PutOptions { etag, properties: properties.encode(), attributes, condition: None })
-    }
 }
 
 /// The source of a copy, identified by the version that the caller has seen.
@@ -229,57 +216,6 @@ impl Objects {
         ObjectWriter::create(self.0.clone(), bucket, key, size_hint).await
     }
 
-    /// Atomically stores a copy of an object that shares the blocks of the source.
-    ///
-    /// The metadata of the source is not copied, except for its part list.
-    ///
-    /// # Errors
-    ///
-    /// Returns [`Code::SourceChanged`] if the source no longer matches `from`, and otherwise the same errors as
-    /// [`Self::put`].
-    pub async fn copy(&self, from: &Source, bucket: &str, key: &[u8], options: PutOptions) -> Result<Stored, Error> {
-        self.copy_version(from, (bucket, key), options, ObjectLock::default()).await.map(|stored| stored.value)
-    }
-
-    /// Copies an object like [`Self::copy`], with a lock, and returns the new version. The source may be a noncurrent version.
-    pub async fn copy_version(
-        &self,
-        from: &Source,
-        (bucket, key): (&str, &[u8]),
-        options: PutOptions,
-        lock: ObjectLock,
-    ) -> Result<Versioned<Stored>, Error> {
-        let ownership = Some(wire::ownership(&self.0.0.config.user, writer::FILE_MODE, None, None));
-        let layout = Some(v1::Layout { storage_class: self.0.wire_class(), ..v1::Layout::default() });
-        let copy = v1::CopyOf { source: Some(from.wire()), ownership, layout };
-        let publish = writer::publish(bucket, key, Some(v1::publish::Content::Copied(copy)), options);
-        let stored =
-            writer::send_store(&self.0, Op::Publish(v1::Publish { lock: versions::wire_lock(lock), ..publish }), lock)
-                .await;
-        stored.map_err(|fault| Error::new("copy to", display_name(bucket, key), fault))
-    }
-
-    /// Atomically stores a copy of an object together with its etag, properties and tags.
-    ///
-    /// The etag and the checksum are not copied if another interface has changed the content of the source.
-    pub async fn duplicate(
-        &self,
-        (from_bucket, from): (&str, &[u8]),
-        (bucket, key): (&str, &[u8]),
-        condition: Option<Condition>,
-    ) -> Result<Stored, Error> {
-        let mut attempts = 0;
-        loop {
-            let found = self.head(from_bucket, from).await?;
-            let (source, options) = found.into_copy(from_bucket, from);
-            let options = PutOptions { condition: condition.clone(), ..options };
-            match self.copy(&source, bucket, key, options).await {
-                Err(error) if error.code() == Code::SourceChanged && attempts < MAX_ATTEMPTS => attempts += 1,
-                stored => return stored,
-            }
-        }
-    }
-
     fn client(&self) -> &Client {
         &self.0
     }
@@ -323,16 +259,20 @@ impl Objects {
     ///
     /// Returns the same errors as [`Self::open`].
     pub async fn head(&self, bucket: &str, key: &[u8]) -> Result<Found, Error> {
-        self.look_up(bucket, key, false).await
+        self.look_up(bucket, key, false).await.map(|found| found.value)
     }
 
     /// Returns the metadata of an object like [`Self::head`], including [`Found::part_list`].
     pub async fn head_with_parts(&self, bucket: &str, key: &[u8]) -> Result<Found, Error> {
-        self.look_up(bucket, key, true).await
+        self.look_up(bucket, key, true).await.map(|found| found.value)
     }
 
-    async fn look_up(&self, bucket: &str, key: &[u8], with_parts: bool) -> Result<Found, Error> {
-        let found = reader::fetch_object(&self.0, bucket, key, (0, with_parts)).await.map(|(found, _)| found);
+    async fn look_up(&self, bucket: &str, key: &[u8], with_parts: bool) -> Result<Versioned<Found>, Error> {
+        let object = reader::send_open(&self.0, reader::request(&self.0, bucket, key, (0, with_parts))).await;
+        let found = object.and_then(|object| {
+            let details = Versioned::describing(object.attributes.as_ref(), None);
+            Ok(details.with_value(reader::decode_object(object)?.0))
+        });
         found.map_err(|fault| Error::new("look up", display_name(bucket, key), fault))
     }
 
@@ -349,6 +289,9 @@ impl Objects {
 
     /// Atomically moves an object and its metadata to another key of its bucket, replacing any object there.
     ///
+    /// A move into a directory with another encryption key is not atomic. It is a [copy](Self::duplicate) followed by a
+    /// deletion, so a failure may leave both objects.
+    ///
     /// # Errors
     ///
     /// - [`Code::NoSuchBucket`] if the bucket does not exist.
@@ -362,7 +305,7 @@ impl Objects {
         to: &[u8],
         conditions: RenameConditions,
     ) -> Result<(), Error> {
-        let RenameConditions { from: from_condition, to: to_condition } = conditions;
+        let RenameConditions { from: from_condition, to: to_condition } = conditions.clone();
         let op = v1::RenameKey {
             bucket: bucket.to_owned(),
             from: key::to_path(from),
@@ -371,7 +314,12 @@ impl Objects {
             to_condition: to_condition.map(Condition::into_wire),
         };
         let result = self.0.0.metadata.call(Op::RenameKey(op), Scope::Update).await;
-        result.map(|_| ()).map_err(|fault| Error::new("rename", display_name(bucket, from), fault))
+        match result.map(drop).map_err(|fault| Error::new("rename", display_name(bucket, from), fault)) {
+            Err(error) if error.reason() == Some(Reason::KeyMismatch) => {
+                self.move_by_copy(bucket, from, to, &conditions).await
+            }
+            renamed => renamed,
+        }
     }
 }
 

@@ -213,7 +213,7 @@ impl ObjectStore for AshlarStore {
         listing::directory(self, prefix).await
     }
 
-    /// Copies an object by sharing its blocks, without copying data.
+    /// Copies an object by sharing its blocks. The data is copied only between encryption keys.
     async fn copy_opts(&self, from: &Path, to: &Path, options: CopyOptions) -> Result<()> {
         let condition = match options.mode {
             CopyMode::Overwrite => None,
@@ -229,6 +229,8 @@ impl ObjectStore for AshlarStore {
     }
 
     /// Renames an object atomically: it is never at both locations or at neither.
+    ///
+    /// Into a directory with another encryption key it is copied and then deleted, so it is at both for a time.
     async fn rename_opts(&self, from: &Path, to: &Path, options: RenameOptions) -> Result<()> {
         let to_condition = match options.target_mode {
             RenameTargetMode::Overwrite => None,

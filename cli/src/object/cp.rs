@@ -20,7 +20,7 @@ pub(super) struct ObjectCpArgs {
     if_absent: bool,
 }
 
-/// Copies an object by sharing its blocks, without transferring data.
+/// Copies an object by sharing its blocks, unless the copy gets another encryption key.
 pub(super) async fn run(client: &Client, args: ObjectCpArgs) -> Result<(), CliError> {
     let ObjectCpArgs { from, to, if_absent } = args;
     let key = target_key(&from.key, &to.prefix);

@@ -82,7 +82,7 @@ pub(super) async fn run(client: &Client, args: ObjectGetArgs) -> Result<(), CliE
     let mut reader = match version_id {
         Some(id) => versions::content(
             &from,
-            client.objects().open_version(&from.bucket, from.key.as_bytes(), Some(id), false).await?,
+            &mut client.objects().open_version(&from.bucket, from.key.as_bytes(), Some(id), false).await?,
         )?,
         None => client.objects().open(&from.bucket, from.key.as_bytes()).await?,
     };

@@ -29,11 +29,18 @@ pub(super) struct ObjectPutArgs {
     /// Storage class [default: that of the directory or the cluster]
     #[arg(long, value_name = "NAME")]
     class: Option<String>,
+    /// Encryption key [default: that of the directory]
+    #[arg(long, value_name = "NAME")]
+    encryption_key: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, args: ObjectPutArgs) -> Result<(), CliError> {
-    let ObjectPutArgs { from, to, if_absent, if_match, class } = args;
+    let ObjectPutArgs { from, to, if_absent, if_match, class, encryption_key } = args;
     let client = &session::with_class(client, class.as_deref()).await?;
+    let client = match encryption_key {
+        Some(name) => &client.with_encryption_key(&name).await?,
+        None => client,
+    };
     let condition = match if_match {
         Some(etag) => Some(Condition::Matches(vec![etag.trim_matches('"').to_owned()])),
         None => if_absent.then_some(Condition::Absent),

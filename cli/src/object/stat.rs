@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use client::Client;
-use client::objects::{Found, ObjectVersion, Properties};
+use client::objects::{Found, Properties, Versioned};
 use serde::Serialize;
 use types::VersionId;
 
@@ -41,6 +41,10 @@ struct ObjectJson<'a> {
     metadata: BTreeMap<String, String>,
     /// The tags, encoded as a query string.
     tags: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encryption_key: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_customer_key: bool,
     /// The version, if the bucket has versioning.
     #[serde(flatten)]
     version: Option<VersionFields>,
@@ -52,8 +56,8 @@ pub(super) async fn run(client: &Client, args: ObjectStatArgs) -> Result<(), Cli
     let mut array = JsonArray::default();
     for name in &args.objects {
         match look_up(client, name, args.version_id).await {
-            Ok((object, version)) if args.json => array.push(&mut out, &as_json(name, &object, version))?,
-            Ok((object, version)) => table(name, &object, version).print(&mut out)?,
+            Ok(object) if args.json => array.push(&mut out, &as_json(name, &object))?,
+            Ok(object) => table(name, &object).print(&mut out)?,
             Err(failure) => failures.add(failure)?,
         }
     }
@@ -64,21 +68,19 @@ pub(super) async fn run(client: &Client, args: ObjectStatArgs) -> Result<(), Cli
     failures.result()
 }
 
-async fn look_up(
-    client: &Client,
-    name: &ObjectName,
-    id: Option<VersionId>,
-) -> Result<(Found, Option<ObjectVersion>), CliError> {
-    let object = client.objects().head_version(&name.bucket, name.key.as_bytes(), id, false).await?;
+async fn look_up(client: &Client, name: &ObjectName, id: Option<VersionId>) -> Result<Versioned<Found>, CliError> {
+    let mut object = client.objects().head_version(&name.bucket, name.key.as_bytes(), id, false).await?;
     if object.value.is_none() && id.is_none() {
+        object.version = None;
         // Repeat as an unversioned lookup, to return the error that scripts expect.
-        return Ok((client.objects().head(&name.bucket, name.key.as_bytes()).await?, None));
+        return Ok(object.with_value(client.objects().head(&name.bucket, name.key.as_bytes()).await?));
     }
-    let version = object.version;
-    Ok((versions::content(name, object)?, version))
+    let found = versions::content(name, &mut object)?;
+    Ok(object.with_value(found))
 }
 
-fn as_json<'a>(name: &'a ObjectName, object: &'a Found, version: Option<ObjectVersion>) -> ObjectJson<'a> {
+fn as_json<'a>(name: &'a ObjectName, details: &'a Versioned<Found>) -> ObjectJson<'a> {
+    let Versioned { value: object, version, .. } = details;
     let properties = Properties::decode(&object.properties);
     ObjectJson {
         bucket: &name.bucket,
@@ -92,11 +94,14 @@ fn as_json<'a>(name: &'a ObjectName, object: &'a Found, version: Option<ObjectVe
         content_type: properties.content_type,
         metadata: properties.metadata,
         tags: String::from_utf8_lossy(&object.tags).into_owned(),
+        encryption_key: details.encryption_key.as_deref(),
+        has_customer_key: details.has_customer_key,
         version: version.map(VersionFields::from),
     }
 }
 
-fn table(name: &ObjectName, object: &Found, version: Option<ObjectVersion>) -> Table {
+fn table(name: &ObjectName, details: &Versioned<Found>) -> Table {
+    let Versioned { value: object, version, .. } = details;
     let mut table = Table::new(&[Align::Left, Align::Left]);
     let length = object.attributes.length.get();
     table.row(["object".to_owned(), format!("{}/{}", name.bucket, name.key)]);
@@ -105,6 +110,12 @@ fn table(name: &ObjectName, object: &Found, version: Option<ObjectVersion>) -> T
     table.row(["modified".to_owned(), local_exact(object.attributes.mtime)]);
     table.row(["owner".to_owned(), format!("{}:{}", object.attributes.uid, object.attributes.gid)]);
     table.row(["inode".to_owned(), object.attributes.inode.get().to_string()]);
+    if let Some(key) = &details.encryption_key {
+        table.row(["encryption key".to_owned(), key.clone()]);
+    }
+    if details.has_customer_key {
+        table.row(["customer key".to_owned(), "required".to_owned()]);
+    }
     if let Some(version) = version {
         table.row(["version".to_owned(), version.id.label()]);
     }

@@ -14,9 +14,10 @@ pub(super) fn parse_id(text: &str) -> Result<VersionId, &'static str> {
 }
 
 /// Returns the content of a version. Fails for a delete marker.
-pub(super) fn content<T>(name: &ObjectName, found: Versioned<Option<T>>) -> Result<T, CliError> {
+pub(super) fn content<T>(name: &ObjectName, found: &mut Versioned<Option<T>>) -> Result<T, CliError> {
     found
         .value
+        .take()
         .ok_or_else(|| CliError::Failed(format!("{}/{}: that version is a delete marker", name.bucket, name.key)))
 }
 

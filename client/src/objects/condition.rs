@@ -19,6 +19,15 @@ pub enum Condition {
 }
 
 impl Condition {
+    /// Returns whether the condition holds for an existing object with this etag.
+    pub(super) fn accepts(&self, etag: &str) -> bool {
+        match self {
+            Self::Absent => false,
+            Self::Exists => true,
+            Self::Matches(etags) => etags.iter().any(|expected| expected == etag),
+        }
+    }
+
     pub(super) fn into_wire(self) -> v1::Condition {
         use v1::condition::Kind;
         let kind = match self {

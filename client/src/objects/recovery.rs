@@ -1,8 +1,8 @@
 //! Finds and restores earlier versions of objects.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use types::versioning::{ObjectLock, Versioning};
-use types::{Code, InodeId, Path, VersionId};
+use types::versioning::Versioning;
+use types::{Code, InodeId, Path, Reason, VersionId};
 
 use super::{ListKeys, MAX_KEYS, Objects, Stored, VersionItem, VersionPage, Versioned, display_name, key};
 use crate::boxed;
@@ -36,6 +36,11 @@ impl Objects {
                 Ok(found) => version.lock = found.version.map(|found| found.lock).unwrap_or_default(),
                 // The version has been deleted since, or its content is private.
                 Err(error) if matches!(error.code(), Code::NotFound | Code::Denied) => {}
+                Err(error)
+                    if matches!(
+                        error.reason(),
+                        Some(Reason::KeyDisabled | Reason::KeyDestroyed | Reason::KeyUnavailable)
+                    ) => {}
                 Err(error) => return Err(error),
             }
         }
@@ -46,6 +51,7 @@ impl Objects {
     ///
     /// The copy shares its blocks, and all other versions remain. Without an id it takes the newest version that is not current, which
     /// undoes a deletion or an overwrite; that requires the owner of the bucket.
+    /// The copy gets the encryption key of a new object, or else keeps that of the version.
     ///
     /// # Errors
     ///
@@ -65,11 +71,16 @@ impl Objects {
                 .await?
                 .ok_or_else(|| refusal(Code::NotFound, "it has no earlier version"))?,
         };
-        let found = self.head_version(bucket, key, Some(id), false).await?.value;
-        let found = found
+        let mut original = self.head_version(bucket, key, Some(id), false).await?;
+        let found = original
+            .value
+            .take()
             .ok_or_else(|| refusal(Code::InvalidArgument, "that version is a delete marker, which has no content"))?;
-        let (source, options) = found.into_copy(bucket, key);
-        Ok((id, self.copy_version(&source, (bucket, key), options, ObjectLock::default()).await?))
+        let writer = match &original.encryption_key {
+            Some(name) if self.new_object_key(bucket, key).await?.is_none() => self.with_encryption_key(name).await?,
+            Some(_) | None => self.clone(),
+        };
+        Ok((id, writer.duplicate_found(original.with_value(found), (bucket, key), (bucket, key), None).await?))
     }
 
     async fn previous_version(&self, bucket: &str, key: &[u8]) -> Result<Option<VersionId>, Error> {

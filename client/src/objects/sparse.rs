@@ -24,7 +24,7 @@ pub struct SparseObjectWriter {
 impl Objects {
     /// Starts writing a sparse object, which stays invisible until it is finished.
     pub async fn sparse_writer(&self, bucket: &str, key: &[u8]) -> Result<SparseObjectWriter, Error> {
-        let object = ObjectName { bucket: bucket.to_owned(), key: key::to_path(key) };
+        let object = ObjectName { bucket: bucket.to_owned(), key: key::to_path(key), upload: 0 };
         let options = CreateOptions { mode: FILE_MODE, ..CreateOptions::default() };
         match UnnamedFile::create(&self.0, IntendedPath::Object(object), &options).await {
             Ok(file) => Ok(SparseObjectWriter { bucket: bucket.to_owned(), key: key.to_vec(), file }),

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::{InodeId, Timestamp};
+use types::{InodeId, Reason, Timestamp};
 
 use super::writer::{self, FILE_MODE};
 use super::{Condition, ObjectLock, Objects, Source, Stored, Versioned, display_name, key, versions};
@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::files::writer::{FileWriter, StoredPart};
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault};
+use crate::model::named_key::key_name;
 use crate::model::options::CreateOptions;
 use crate::model::{error, wire};
 
@@ -211,7 +212,14 @@ impl Objects {
     /// `properties` are opaque bytes, at most 64 KiB, that are returned with the upload.
     pub async fn create_upload(&self, bucket: &str, key: &[u8], properties: Vec<u8>) -> Result<UploadName, Error> {
         let storage_class = self.client().wire_class();
-        let op = v1::CreateUpload { bucket: bucket.to_owned(), key: key::to_path(key), properties, storage_class };
+        let encryption_key = self.client().wire_key();
+        let op = v1::CreateUpload {
+            bucket: bucket.to_owned(),
+            key: key::to_path(key),
+            properties,
+            storage_class,
+            encryption_key,
+        };
         let id = match self.client().0.metadata.call(Op::CreateUpload(op), Scope::Update).await {
             Ok((v1::reply::Result::Upload(upload), _)) => Ok(UploadId(upload.id)),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
@@ -225,12 +233,15 @@ impl Objects {
     pub async fn part_writer(&self, upload: &UploadName, number: u16) -> Result<PartWriter, Error> {
         // A part is always stored in blocks, because inline content cannot be concatenated with other parts.
         let options = CreateOptions { mode: FILE_MODE, size_hint: Some(u64::MAX), ..CreateOptions::default() };
-        let object = v1::ObjectName { bucket: upload.bucket.clone(), key: key::to_path(&upload.key) };
+        let object =
+            v1::ObjectName { bucket: upload.bucket.clone(), key: key::to_path(&upload.key), upload: upload.id.0 };
         let file = FileWriter::unnamed(self.client().clone(), object, upload.display_name(), options).await?;
         Ok(PartWriter { upload: upload.clone(), number, file })
     }
 
     /// Adds a part that shares a byte range of an existing object without copying it.
+    ///
+    /// If the upload has another encryption key than the source, the content passes through this client.
     ///
     /// # Errors
     ///
@@ -248,13 +259,33 @@ impl Objects {
     ) -> Result<StoredPart, Error> {
         let range = v1::put_part::Range { source: Some(source.wire()), offset, length, replication: 0 };
         let content = Some(v1::put_part::Content::Shared(range));
-        let put = v1::PutPart { upload: upload.wire(), number: number.into(), content, etag, properties };
+        let put = v1::PutPart {
+            upload: upload.wire(),
+            number: number.into(),
+            content,
+            etag: etag.clone(),
+            properties: properties.clone(),
+        };
         let stored = match self.client().0.metadata.call(Op::PutPart(put), Scope::Update).await {
             Ok((v1::reply::Result::Part(part), _)) => Ok(StoredPart::from_wire(&part)),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        stored.map_err(|fault| Error::new("copy a part of", upload.display_name(), fault))
+        match stored.map_err(|fault| Error::new("copy a part of", upload.display_name(), fault)) {
+            Err(error) if error.reason() == Some(Reason::KeyMismatch) => {}
+            stored => return stored,
+        }
+        let mut reader = self.open_source(source).await?;
+        reader.seek(offset, offset.saturating_add(length));
+        let mut writer = self.part_writer(upload, number).await?;
+        while let Some(chunk) = reader.next_chunk().await? {
+            writer.write(chunk).await?;
+        }
+        if writer.position() != length {
+            let fault = Fault::refused(types::Code::InvalidArgument, "the range exceeds the source");
+            return Err(Error::new("copy a part of", upload.display_name(), fault));
+        }
+        writer.finish(etag, properties).await
     }
 
     /// Assembles the listed parts into the object at the upload's key and discards all other parts.
@@ -308,11 +339,22 @@ impl Objects {
     ///
     /// `max` is capped at [`super::MAX_KEYS`].
     pub async fn parts(&self, upload: &UploadName, after: u16, max: u32) -> Result<PartPage, Error> {
+        self.parts_with_key(upload, after, max).await.map(|(page, _)| page)
+    }
+
+    /// Returns a page like [`Self::parts`], and the name of the upload's encryption key, if it has one.
+    pub async fn parts_with_key(
+        &self,
+        upload: &UploadName,
+        after: u16,
+        max: u32,
+    ) -> Result<(PartPage, Option<String>), Error> {
         let query = v1::PartQuery { upload: upload.wire(), after: after.into(), max };
         let found = find(self.client(), v1::find_uploads::Kind::Parts(query)).await.and_then(|found| {
             let upload = found.upload.ok_or_else(|| error::protocol_fault("the reply lacks the requested upload"))?;
             let parts = found.parts.into_iter().map(part).collect::<Result<_, _>>()?;
-            Ok(PartPage { upload: self::upload(upload), parts, more: found.more })
+            let encryption_key = key_name(&upload.encryption_key);
+            Ok((PartPage { upload: self::upload(upload), parts, more: found.more }, encryption_key))
         });
         found.map_err(|fault| Error::new("list the parts of", upload.display_name(), fault))
     }

@@ -11,6 +11,7 @@ use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects,
 use crate::boxed;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, protocol_fault};
+use crate::model::named_key::key_name;
 use crate::model::storage_class::class_name;
 
 /// One version of an object, or a delete marker.
@@ -41,6 +42,30 @@ pub struct Versioned<T> {
     pub version: Option<ObjectVersion>,
     /// The storage class of an object that was opened or looked up, if it names one. Writes do not report it.
     pub storage_class: Option<String>,
+    /// The name of the object's encryption key, if it has one.
+    pub encryption_key: Option<String>,
+    /// Whether the S3 gateway has encrypted the content with a customer key. Writes do not report it.
+    pub has_customer_key: bool,
+}
+
+impl Versioned<()> {
+    pub(super) fn describing(attributes: Option<&v1::Attributes>, version: Option<ObjectVersion>) -> Self {
+        Self {
+            value: (),
+            version,
+            storage_class: attributes.and_then(|attributes| class_name(&attributes.storage_class)),
+            encryption_key: attributes.and_then(|attributes| key_name(&attributes.encryption_key)),
+            has_customer_key: attributes.is_some_and(|attributes| attributes.has_customer_key),
+        }
+    }
+}
+
+impl<T> Versioned<T> {
+    /// Replaces the value, and keeps the description of the object.
+    pub fn with_value<U>(self, value: U) -> Versioned<U> {
+        let Self { value: _, version, storage_class, encryption_key, has_customer_key } = self;
+        Versioned { value, version, storage_class, encryption_key, has_customer_key }
+    }
 }
 
 /// A bucket with its versioning and lifecycle rules.
@@ -127,11 +152,10 @@ impl Objects {
         with_parts: bool,
     ) -> Result<Versioned<Option<ObjectReader>>, Error> {
         let opened = async {
-            let Versioned { value, version, storage_class } =
-                self.fetch_version(bucket, key, version, (u64::MAX, with_parts)).await?;
-            let value =
-                value.map(|found| ObjectReader::new(self.0.clone(), display_name(bucket, key), found)).transpose()?;
-            Ok(Versioned { value, version, storage_class })
+            let mut fetched = self.fetch_version(bucket, key, version, (u64::MAX, with_parts)).await?;
+            let reader =
+                fetched.value.take().map(|found| ObjectReader::new(self.0.clone(), display_name(bucket, key), found));
+            Ok(fetched.with_value(reader.transpose()?))
         };
         opened.await.map_err(|fault| Error::new("open", display_name(bucket, key), fault))
     }
@@ -145,10 +169,9 @@ impl Objects {
         with_parts: bool,
     ) -> Result<Versioned<Option<Found>>, Error> {
         let found = self.fetch_version(bucket, key, version, (0, with_parts)).await;
-        let found = found.map(|Versioned { value, version, storage_class }| Versioned {
-            value: value.map(|(found, _)| found),
-            version,
-            storage_class,
+        let found = found.map(|mut fetched| {
+            let found = fetched.value.take().map(|(found, _)| found);
+            fetched.with_value(found)
         });
         found.map_err(|fault| Error::new("look up", display_name(bucket, key), fault))
     }
@@ -172,12 +195,8 @@ impl Objects {
             return Err(Fault::refused(Code::NotFound, "no such version"));
         }
         let is_marker = version.is_some_and(|version| version.is_delete_marker);
-        let storage_class = object.attributes.as_ref().and_then(|attributes| class_name(&attributes.storage_class));
-        Ok(Versioned {
-            value: (!is_marker).then(|| reader::decode_object(object)).transpose()?,
-            version,
-            storage_class,
-        })
+        let details = Versioned::describing(object.attributes.as_ref(), version);
+        Ok(details.with_value((!is_marker).then(|| reader::decode_object(object)).transpose()?))
     }
 
     /// Deletes an object like [`Self::delete`], and returns the delete marker that a bucket with versioning gets instead.
@@ -350,6 +369,7 @@ fn read_version(wire: v1::ObjectVersion) -> Result<ObjectVersion, Fault> {
 /// Returns the result of a write. Fails if a lock was requested and an older namenode has ignored it.
 pub(super) fn write_result(
     value: Stored,
+    encryption_key: Option<String>,
     version: Option<v1::ObjectVersion>,
     lock: ObjectLock,
 ) -> Result<Versioned<Stored>, Fault> {
@@ -357,7 +377,13 @@ pub(super) fn write_result(
         let message = "the object was stored without its lock, which this cluster does not support".to_owned();
         return Err(Fault::refused(Code::NotSupported, message));
     }
-    Ok(Versioned { value, version: version.map(read_version).transpose()?, storage_class: None })
+    Ok(Versioned {
+        value,
+        version: version.map(read_version).transpose()?,
+        storage_class: None,
+        encryption_key,
+        has_customer_key: false,
+    })
 }
 
 pub(super) fn wire_lock(lock: ObjectLock) -> Option<v1::ObjectLock> {

@@ -10,6 +10,7 @@ use crate::client::Client;
 use crate::files::writer::{ClosedFile, FileWriter};
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, protocol_fault};
+use crate::model::named_key::key_name;
 use crate::model::options::CreateOptions;
 use crate::model::wire;
 
@@ -32,7 +33,7 @@ impl ObjectWriter {
         size_hint: Option<u64>,
     ) -> Result<Self, Error> {
         let options = CreateOptions { mode: FILE_MODE, size_hint, ..CreateOptions::default() };
-        let object = v1::ObjectName { bucket: bucket.to_owned(), key: key::to_path(key) };
+        let object = v1::ObjectName { bucket: bucket.to_owned(), key: key::to_path(key), upload: 0 };
         let file = FileWriter::unnamed(client, object, display_name(bucket, key), options).await?;
         Ok(Self { bucket: bucket.to_owned(), key: key.to_vec(), file })
     }
@@ -69,8 +70,8 @@ impl ObjectWriter {
         let Self { bucket, key, file } = self;
         let publish = v1::Publish { lock: versions::wire_lock(lock), ..publish(&bucket, &key, None, options) };
         let stored = match file.close_as(publish).await {
-            Ok(ClosedFile::Object { attributes, etag, version }) => {
-                versions::write_result(Stored { attributes, etag }, version, lock)
+            Ok(ClosedFile::Object { attributes, etag, version, encryption_key }) => {
+                versions::write_result(Stored { attributes, etag }, encryption_key, version, lock)
             }
             Ok(ClosedFile::File(_) | ClosedFile::Part(_)) => {
                 Err(protocol_fault("the reply to storing an object describes a file or a part"))
@@ -108,7 +109,8 @@ pub(super) async fn send_store(client: &Client, op: Op, lock: ObjectLock) -> Res
 pub(super) fn object(reply: v1::reply::Result, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
     let v1::reply::Result::Object(object) = reply else { return Err(Metadata::unexpected(&reply)) };
     let v1::Object { attributes, etag, version, .. } = *object;
+    let encryption_key = attributes.as_ref().and_then(|attributes| key_name(&attributes.encryption_key));
     let attributes =
         wire::attributes(attributes.ok_or_else(|| protocol_fault("the stored object has no attributes"))?)?;
-    versions::write_result(Stored { attributes, etag }, version, lock)
+    versions::write_result(Stored { attributes, etag }, encryption_key, version, lock)
 }
