@@ -35,7 +35,9 @@ pub(crate) fn filter(flag: Option<&str>, file: Option<&str>, default: &str) -> R
         (None, None, Some(text)) => (text, "log.level of the configuration"),
         (None, None, None) => (default, "the default"),
     };
-    EnvFilter::try_new(text).map_err(|error| {
+    // The S3 library logs whole requests, with their customer keys and tokens.
+    let silence = "s3s=off".parse().expect("the directive is valid");
+    EnvFilter::try_new(text).map(|filter| filter.add_directive(silence)).map_err(|error| {
         CliError::Usage(format!("{source}: {text:?} is not a log filter: {error}; write a level such as info or debug"))
     })
 }
