@@ -298,7 +298,7 @@ def parts_and_uploads_that_make_no_sense_are_refused():
     refused(404, "NoSuchUpload", put_part, "parts/other", upload, 1, b"1")
     refused(400, "BadDigest", put_part, "parts/odd", upload, 1, b"1", ContentMD5=base64.b64encode(b"\0" * 16).decode())
     refused(404, "NoSuchBucket", s3.create_multipart_upload, Bucket="no-such-bucket-here", Key="k")
-    refused(501, "NotImplemented", s3.create_multipart_upload, Bucket=BUCKET, Key="k", ServerSideEncryption="AES256")
+    refused(501, "NotImplemented", s3.create_multipart_upload, Bucket=BUCKET, Key="k", ServerSideEncryption="aws:kms:dsse")
     refused(400, "InvalidStorageClass", s3.create_multipart_upload, Bucket=BUCKET, Key="k", StorageClass="GLACIER")
     s3.abort_multipart_upload(Bucket=BUCKET, Key="parts/odd", UploadId=upload)
     s3.abort_multipart_upload(Bucket=BUCKET, Key="parts/odd", UploadId=upload)
@@ -852,7 +852,7 @@ def documents_have_limits() -> None:
 
 
 def what_is_not_there_says_so():
-    refused(501, "NotImplemented", s3.put_object, Bucket=BUCKET, Key="k", Body=b"1", ServerSideEncryption="AES256")
+    refused(501, "NotImplemented", s3.put_object, Bucket=BUCKET, Key="k", Body=b"1", ServerSideEncryption="aws:kms:dsse")
     refused(501, "NotImplemented", s3.put_bucket_website, Bucket=BUCKET, WebsiteConfiguration={"IndexDocument": {"Suffix": "index.html"}})
     refused(501, "NotImplemented", s3.put_object, Bucket=BUCKET, Key="k", Body=b"1", IfNoneMatch='"an-etag"')
 

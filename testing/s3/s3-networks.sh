@@ -25,6 +25,7 @@ key=(--user "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY")
 signed=("${key[@]}" --aws-sigv4 aws:amz:us-east-1:s3 --header 'x-amz-content-sha256: UNSIGNED-PAYLOAD')
 answers 10.77.0.2 / ListAllMyBucketsResult "${signed[@]}"
 answers 10.77.0.3 / 'not listed in plain_from' "${signed[@]}"
+answers 10.77.0.2 / 'over a secure connection' "${signed[@]}" --header 'x-amz-server-side-encryption-customer-key: a'
 answers 10.77.0.3 /-/health ok
 answers 10.77.0.2 /-/metrics AccessDenied
 answers 10.77.0.2 /-/metrics SignatureDoesNotMatch --user "$AWS_ACCESS_KEY_ID:another"

@@ -107,6 +107,11 @@ OPERATIONS = {
     "list_parts": on_object("ListMultipartUploadParts", UploadId=UPLOAD),
     "put_bucket_acl": on_bucket("PutBucketAcl", ACL="private"),
     "put_bucket_cors": on_bucket("PutBucketCORS", CORSConfiguration={"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]}),
+    # The parameters conflict, so that the outcome does not depend on a master key.
+    "put_bucket_encryption": on_bucket(
+        "PutEncryptionConfiguration",
+        ServerSideEncryptionConfiguration={"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256", "KMSMasterKeyID": "k"}}]},
+    ),
     "put_bucket_lifecycle_configuration": on_bucket("PutLifecycleConfiguration", LifecycleConfiguration=EXPIRY),
     "put_bucket_ownership_controls": on_bucket("PutBucketOwnershipControls", OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]}),
     "put_bucket_policy": on_bucket("PutBucketPolicy", Policy=BUCKET_POLICY),

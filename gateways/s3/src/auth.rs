@@ -3,7 +3,9 @@
 pub(crate) mod access;
 pub(crate) mod acl;
 pub(crate) mod authorizer;
+pub(crate) mod bucket_encryption;
 pub(crate) mod buckets;
+mod encryption_facts;
 pub(crate) mod identity;
 pub(crate) mod policy;
 pub(crate) mod presign;

@@ -18,8 +18,13 @@ use crate::auth::{signature, signature_v2};
 use crate::http::lenient;
 use crate::operations::put;
 use crate::protocol::cors::CorsRules;
-use crate::protocol::parts::{PartList, StoredMetadata as _};
+use crate::protocol::parts::{PartList, PartMetadata, UploadMetadata};
 use crate::protocol::presented_token::PresentedToken;
+use crate::protocol::sse::customer_key::CustomerKey;
+use crate::protocol::sse::managed::ManagedEncryption;
+use crate::protocol::sse::record::{CustomerKeyRecord, SegmentDecryptor};
+use crate::protocol::sse::request::RequestedEncryption;
+use crate::protocol::stored::StoredMetadata as _;
 use crate::protocol::sts::request::{StsAction, StsParameters};
 use crate::protocol::{document, form as forms, tagging};
 
@@ -37,6 +42,32 @@ pub fn cors(input: &[u8]) -> bool {
     if let Ok(bytes) = rules.encode() {
         assert_eq!(CorsRules::decode(&bytes), Some(rules));
     }
+    true
+}
+
+/// Fuzzes the encryption headers, one a line: the method, the key id, the context, and the three of a customer key.
+pub fn encryption_headers(input: &[u8]) -> bool {
+    let Some(mut lines) = as_utf8(input).map(str::lines) else { return false };
+    let [method, id, context, algorithm, key, md5] = [(); 6].map(|()| lines.next().filter(|line| !line.is_empty()));
+    CustomerKey::parse(algorithm, key, md5)
+        .and_then(|key| RequestedEncryption::parse(method, id, context, None, key))
+        .is_ok()
+}
+
+/// Fuzzes the stored encryption parameters of objects, uploads and parts. Only the record of a customer key is accepted.
+pub fn encryption_record(input: &[u8]) -> bool {
+    let key = CustomerKey::from_bytes([7; 32]);
+    ManagedEncryption::after_properties(input);
+    UploadMetadata::from_bytes(input).ok();
+    PartMetadata::from_bytes(input).unwrap_or_default().plaintext_checksum(Some(&key));
+    let Some(record) = CustomerKeyRecord::from_bytes(input) else { return false };
+    record.checksum(&key);
+    let length = record.length().expect("a decoded record has a length");
+    let decryptor = SegmentDecryptor::new(&key, &record);
+    for offset in [0, length / 2, length.saturating_sub(1), length] {
+        assert_eq!(decryptor.decrypt(offset, Bytes::from_static(&[0; 40])).len() as u64, (length - offset).min(40));
+    }
+    assert_eq!(CustomerKeyRecord::from_bytes(&record.to_bytes()), Some(record));
     true
 }
 

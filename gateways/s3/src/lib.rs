@@ -10,6 +10,7 @@
 //! 4. A body that does not match its declared checksum, digest or length is not stored.
 //! 5. An unsupported feature fails with `NotImplemented` and is never silently ignored.
 //! 6. A temporary access key works only with its session token, and only for actions that its session policy allows.
+//! 7. A customer key is never stored or logged. Under SSE-KMS and SSE-C, no digest of the content is stored in plaintext.
 //!
 //! The layers, from the bottom: `protocol`, `auth`, `operations` and `http`, `service`, `gateway`.
 

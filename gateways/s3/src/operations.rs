@@ -3,10 +3,16 @@
 pub(crate) mod acl;
 pub(crate) mod attributes;
 pub(crate) mod bucket;
+pub(crate) mod bucket_encryption;
 pub(crate) mod complete;
+mod content_reader;
+mod content_writer;
 pub(crate) mod copy;
+pub(crate) mod copy_part;
+mod copy_source;
 pub(crate) mod defaults;
 pub(crate) mod delete;
+mod encryption;
 pub(crate) mod get;
 pub(crate) mod lifecycle;
 pub(crate) mod list;

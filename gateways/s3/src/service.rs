@@ -29,15 +29,15 @@ use s3s::dto::{
     ListBucketsOutput, ListMultipartUploadsInput, ListMultipartUploadsOutput, ListObjectVersionsInput,
     ListObjectVersionsOutput, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output,
     ListPartsInput, ListPartsOutput, Payer, PutBucketAclInput, PutBucketAclOutput, PutBucketCorsInput,
-    PutBucketCorsOutput, PutBucketLifecycleConfigurationInput, PutBucketLifecycleConfigurationOutput,
-    PutBucketOwnershipControlsInput, PutBucketOwnershipControlsOutput, PutBucketPolicyInput, PutBucketPolicyOutput,
-    PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput, PutBucketTaggingInput, PutBucketTaggingOutput,
-    PutBucketVersioningInput, PutBucketVersioningOutput, PutObjectAclInput, PutObjectAclOutput, PutObjectInput,
-    PutObjectLegalHoldInput, PutObjectLegalHoldOutput, PutObjectLockConfigurationInput,
-    PutObjectLockConfigurationOutput, PutObjectOutput, PutObjectRetentionInput, PutObjectRetentionOutput,
-    PutObjectTaggingInput, PutObjectTaggingOutput, PutPublicAccessBlockInput, PutPublicAccessBlockOutput,
-    RenameObjectInput, RenameObjectOutput, UploadPartCopyInput, UploadPartCopyOutput, UploadPartInput,
-    UploadPartOutput,
+    PutBucketCorsOutput, PutBucketEncryptionInput, PutBucketEncryptionOutput, PutBucketLifecycleConfigurationInput,
+    PutBucketLifecycleConfigurationOutput, PutBucketOwnershipControlsInput, PutBucketOwnershipControlsOutput,
+    PutBucketPolicyInput, PutBucketPolicyOutput, PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
+    PutBucketTaggingInput, PutBucketTaggingOutput, PutBucketVersioningInput, PutBucketVersioningOutput,
+    PutObjectAclInput, PutObjectAclOutput, PutObjectInput, PutObjectLegalHoldInput, PutObjectLegalHoldOutput,
+    PutObjectLockConfigurationInput, PutObjectLockConfigurationOutput, PutObjectOutput, PutObjectRetentionInput,
+    PutObjectRetentionOutput, PutObjectTaggingInput, PutObjectTaggingOutput, PutPublicAccessBlockInput,
+    PutPublicAccessBlockOutput, RenameObjectInput, RenameObjectOutput, UploadPartCopyInput, UploadPartCopyOutput,
+    UploadPartInput, UploadPartOutput,
 };
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use types::Path;
@@ -48,8 +48,8 @@ use crate::auth::buckets::Buckets;
 use crate::operations::lookup::requested_object;
 use crate::operations::unsupported::acl_headers;
 use crate::operations::{
-    acl, attributes, bucket, complete, copy, defaults, delete, get, lifecycle, list, list_versions, lock, ownership,
-    put, rename, settings, tags, upload, uploads, versioning,
+    acl, attributes, bucket, bucket_encryption, complete, copy, copy_part, defaults, delete, get, lifecycle, list,
+    list_versions, lock, ownership, put, rename, settings, tags, upload, uploads, versioning,
 };
 use crate::protocol::{event_hold, xml};
 
@@ -257,7 +257,9 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<UploadPartCopyInput>,
     ) -> S3Result<S3Response<UploadPartCopyOutput>> {
-        copy::part(&caller_of(&request)?, copy::reader(&request.extensions)?, request.input).await.map(S3Response::new)
+        copy_part::copy(&caller_of(&request)?, copy::reader(&request.extensions)?, request.input)
+            .await
+            .map(S3Response::new)
     }
 
     async fn complete_multipart_upload(
@@ -265,9 +267,15 @@ impl S3 for OperationContext {
         request: S3Request<CompleteMultipartUploadInput>,
     ) -> S3Result<S3Response<CompleteMultipartUploadOutput>> {
         let output = complete::complete(&caller_of(&request)?, request.input).await?;
-        let version_id = output.version_id.clone();
-        let expiration = output.expiration.clone();
-        xml::build_response(&output, CompleteMultipartUploadOutput { version_id, expiration, ..Default::default() })
+        let header_output = CompleteMultipartUploadOutput {
+            version_id: output.version_id.clone(),
+            expiration: output.expiration.clone(),
+            server_side_encryption: output.server_side_encryption.clone(),
+            ssekms_key_id: output.ssekms_key_id.clone(),
+            bucket_key_enabled: output.bucket_key_enabled,
+            ..Default::default()
+        };
+        xml::build_response(&output, header_output)
     }
 
     async fn abort_multipart_upload(
@@ -418,7 +426,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketEncryptionInput>,
     ) -> S3Result<S3Response<DeleteBucketEncryptionOutput>> {
-        defaults::check_owner(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
+        bucket_encryption::delete(&caller_of(&request)?, &request.input.bucket).await?;
         Ok(S3Response::new(DeleteBucketEncryptionOutput {}))
     }
 
@@ -508,8 +516,15 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketEncryptionInput>,
     ) -> S3Result<S3Response<GetBucketEncryptionOutput>> {
-        let code = S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError;
-        Err(defaults::not_configured(&caller_of(&request)?, &request.input.bucket, code).await)
+        bucket_encryption::get(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
+    }
+
+    async fn put_bucket_encryption(
+        &self,
+        request: S3Request<PutBucketEncryptionInput>,
+    ) -> S3Result<S3Response<PutBucketEncryptionOutput>> {
+        bucket_encryption::put(&caller_of(&request)?, &request.input).await?;
+        Ok(S3Response::new(PutBucketEncryptionOutput {}))
     }
 
     async fn get_object_lock_configuration(

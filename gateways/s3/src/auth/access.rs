@@ -160,6 +160,12 @@ impl AccessRequest {
         self.identity.as_ref()?.session.as_deref()
     }
 
+    /// Returns whether a policy for this request tests the headers of SSE-S3 or SSE-KMS.
+    pub(super) fn needs_encryption(&self, bucket: &CachedBucket) -> bool {
+        matches!(&bucket.policy, BucketPolicy::Known { policy, .. } if policy.needs_encryption())
+            || self.session().is_some_and(StsSession::needs_encryption)
+    }
+
     pub(super) fn permit(
         &self,
         actions: &[String],
@@ -189,6 +195,9 @@ impl AccessRequest {
         let needs_tags = matches!(&bucket.policy, BucketPolicy::Known { policy, .. } if policy.needs_tags())
             || access.session().is_some_and(StsSession::needs_tags);
         let is_read = actions.iter().all(|action| OBJECT_READ_ACTIONS.contains(&action.as_str()));
+        // As in S3, existing tags are ignored for actions that replace or delete the object.
+        let write_actions = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
+        let needs_tags = needs_tags && !actions.iter().any(|action| write_actions.contains(&action.as_str()));
         let object = match key {
             Some(key) if needs_tags || (is_read && !is_owner && bucket.acls_enabled()) => {
                 access.find_object(name, key).await?
@@ -196,9 +205,6 @@ impl AccessRequest {
             Some(_) | None => None,
         };
         let tags = object.as_ref().map(|object| tagging::pairs(&String::from_utf8_lossy(&object.tags)));
-        // As in S3, existing tags are ignored for actions that replace or delete the object.
-        let write_actions = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
-        let tags = tags.filter(|_| !actions.iter().any(|action| write_actions.contains(&action.as_str())));
         let facts = RequestFacts { tags: tags.unwrap_or_default(), ..access.facts.clone() };
         let object = object.map(|object| object.attributes.inode);
         let permit = access.permit(actions, &resource, &facts)?;

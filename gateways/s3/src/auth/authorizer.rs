@@ -12,6 +12,7 @@ use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
 use crate::auth::access::{AccessRequest, PendingAccess, S3Caller, SourceReader};
 use crate::auth::buckets::{BucketPolicy, Buckets, CachedBucket};
+use crate::auth::encryption_facts;
 use crate::auth::identity::Identities;
 use crate::auth::policy::{ActionModifiers, actions};
 use crate::auth::request_facts::{facts, modifiers};
@@ -20,6 +21,7 @@ use crate::protocol::failure::{invalid, not_implemented};
 use crate::protocol::form::FormFields;
 use crate::protocol::presented_token::PresentedToken;
 use crate::protocol::request_details::RequestDetails;
+use crate::protocol::sse::request::{SSE_HEADER, encryption_of, is_secret};
 use crate::protocol::{event_hold, key, tagging, xml};
 
 const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
@@ -35,6 +37,9 @@ pub(crate) struct S3Authorizer {
 impl S3Access for S3Authorizer {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         self.authorize(context).await?;
+        if context.headers().keys().any(|name| is_secret(name.as_str())) {
+            encryption_facts::require_secure_transport(context.extensions_mut())?;
+        }
         event_hold::refuse(context.headers().keys().any(|name| event_hold::is_field(name.as_str())))
     }
 
@@ -86,6 +91,14 @@ impl S3Access for S3Authorizer {
                 "the key contains characters that cannot be represented in the XML response; request status 204",
             ));
         }
+        // Such headers would satisfy a policy without encrypting the object.
+        if request.headers.keys().any(|name| name.as_str().starts_with(SSE_HEADER)) {
+            return Err(invalid("a form must request encryption in its fields, not in headers"));
+        }
+        let encryption = encryption_of!(request.input)?;
+        if encryption.customer_key.is_some() {
+            encryption_facts::require_secure_transport(&request.extensions)?;
+        }
         let retention = request.input.object_lock_mode.is_some();
         let legal_hold = request.input.object_lock_legal_hold_status.is_some();
         let modifiers = ActionModifiers {
@@ -98,6 +111,7 @@ impl S3Access for S3Authorizer {
         let tags = tagging::new_tags(tagging.as_deref())?;
         let access = pending_access_of(request)?.with_facts(|facts| {
             facts.new_tags = tags;
+            encryption_facts::add_form(facts, &encryption);
             facts.headers.retain(|(name, _)| name != "x-amz-acl");
             facts.headers.extend(acl.as_ref().map(|acl| ("x-amz-acl".to_owned(), acl.as_str().to_owned())));
             match &mut facts.signature {
@@ -215,7 +229,7 @@ impl S3Authorizer {
     async fn authorize(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         let details = context.extensions_mut().get::<RequestDetails>().cloned().unwrap_or_default();
         details.record(context.s3_op().name(), context.s3_path());
-        let access = Arc::new(self.authenticate(context, &details).await?);
+        let mut access = Arc::new(self.authenticate(context, &details).await?);
         let operation = context.s3_op().name();
         let actions = actions(operation, modifiers(context, &access.facts));
         let (name, key) = match (operation, context.s3_path().get_bucket_name()) {
@@ -230,6 +244,13 @@ impl S3Authorizer {
         details.lock().owner = Some(bucket.owner.uid);
         if let Some(expected_owner) = context.headers().get(EXPECTED_OWNER) {
             check_owner(&bucket, &String::from_utf8_lossy(expected_owner.as_bytes()))?;
+        }
+        if matches!(operation, "UploadPart" | "UploadPartCopy" | "CompleteMultipartUpload")
+            && access.needs_encryption(&bucket)
+        {
+            let facts = &mut Arc::make_mut(&mut access).facts;
+            let superuser = self.buckets.superuser().objects();
+            Box::pin(encryption_facts::add_upload(facts, &superuser, name, key.unwrap_or_default())).await?;
         }
         let is_anonymous_without_policy = access.identity.is_none() && matches!(bucket.policy, BucketPolicy::Absent);
         match operation {

@@ -13,6 +13,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
 use crate::auth::acl::{CannedAcl, OwnershipMode};
+use crate::auth::bucket_encryption::BucketEncryption;
 use crate::auth::policy::{Policy, PolicyRecord};
 use crate::auth::public_access::PublicAccessBlock;
 use crate::protocol::cors::CorsRules;
@@ -41,6 +42,7 @@ pub(crate) struct CachedBucket {
     /// Whether versioning was ever configured.
     pub(crate) is_versioned: bool,
     pub(crate) lifecycle: Vec<LifecycleRule>,
+    pub(crate) encryption: Option<BucketEncryption>,
 }
 
 #[derive(Debug)]
@@ -142,6 +144,7 @@ impl Buckets {
         } else {
             tokio::try_join!(OwnershipMode::load(&superuser, inode), CannedAcl::load(&superuser, inode))?
         };
+        let encryption = Box::pin(BucketEncryption::load(&self.0.client, inode)).await?;
         let owner = User { uid: info.attributes.uid, gid: info.attributes.gid, groups: Vec::new() };
         let mut bucket = CachedBucket {
             inode,
@@ -154,6 +157,7 @@ impl Buckets {
             canned_acl,
             is_versioned: versioning.is_some(),
             lifecycle,
+            encryption,
         };
         for (setting, value) in info.settings {
             bucket.apply_setting(name, setting, &value);

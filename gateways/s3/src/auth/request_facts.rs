@@ -5,8 +5,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use http_listener::HttpPeer;
 use s3s::access::S3AccessContext;
 
+use crate::auth::encryption_facts;
 use crate::auth::policy::{ActionModifiers, RequestFacts};
 use crate::protocol::presented_token::SECURITY_TOKEN;
+use crate::protocol::sse::request::is_secret;
 use crate::protocol::tagging;
 
 pub(super) const VERSION_ID: &str = "versionId";
@@ -29,7 +31,8 @@ pub(super) fn modifiers(context: &S3AccessContext<'_>, facts: &RequestFacts) -> 
 
 pub(super) fn facts(context: &S3AccessContext<'_>, peer: HttpPeer) -> RequestFacts {
     let query = context.uri().query().unwrap_or_default().as_bytes();
-    let query = form_urlencoded::parse(query).filter(|(name, _)| !name.eq_ignore_ascii_case(SECURITY_TOKEN));
+    let query = form_urlencoded::parse(query)
+        .filter(|(name, _)| !name.eq_ignore_ascii_case(SECURITY_TOKEN) && !is_secret(name));
     let query = query.map(|(name, value)| (name.into_owned(), value.into_owned())).collect();
     let is_condition_header = |name: &str| {
         name.starts_with("x-amz-") && name != SECURITY_TOKEN
@@ -40,7 +43,8 @@ pub(super) fn facts(context: &S3AccessContext<'_>, peer: HttpPeer) -> RequestFac
         let values = context.headers().get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         (name.as_str().to_owned(), values.collect::<Vec<_>>().join(","))
     };
-    let headers: Vec<_> = names.map(header).collect();
+    let mut headers: Vec<_> = names.map(header).collect();
+    encryption_facts::normalize(&mut headers);
     let tags = headers.iter().find(|(name, _)| name == "x-amz-tagging");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     RequestFacts {

@@ -37,6 +37,10 @@ impl StsSession {
     pub(crate) fn needs_tags(&self) -> bool {
         self.policy.as_ref().is_some_and(Policy::needs_tags)
     }
+
+    pub(crate) fn needs_encryption(&self) -> bool {
+        self.policy.as_ref().is_some_and(Policy::needs_encryption)
+    }
 }
 
 /// The proof that no session policy forbids a request. An operation cannot get a principal without one.

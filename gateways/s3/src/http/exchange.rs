@@ -16,11 +16,11 @@ use crate::http::access_log::{AccessLog, AccessLogEntry};
 use crate::http::metrics::S3Metrics;
 use crate::http::sts::UNKNOWN_ACTION;
 use crate::protocol::presented_token::SECURITY_TOKEN;
-use crate::protocol::query;
 use crate::protocol::request_details::RequestDetails;
 use crate::protocol::sts::request::WEB_IDENTITY_TOKEN;
+use crate::protocol::{query, sse};
 
-/// The query parameters that are never logged.
+/// The query parameters that are never logged, besides customer keys.
 const SECRET_PARAMETERS: [&str; 4] = ["X-Amz-Signature", "Signature", SECURITY_TOKEN, WEB_IDENTITY_TOKEN];
 
 /// The metrics and the access log in which requests are recorded.
@@ -235,7 +235,9 @@ fn strip_credentials_of_referer(referer: String) -> String {
 }
 
 fn without_secret_parameters(path: &str, query: &str) -> String {
-    let is_secret = |name: &str| SECRET_PARAMETERS.iter().any(|secret| name.eq_ignore_ascii_case(secret));
+    let is_secret = |name: &str| {
+        SECRET_PARAMETERS.iter().any(|secret| name.eq_ignore_ascii_case(secret)) || sse::request::is_secret(name)
+    };
     let parameters = query.split('&').filter(|&pair| !query::names(Some(pair)).any(|name| is_secret(&name)));
     format!("{path}?{}", parameters.collect::<Vec<_>>().join("&"))
 }
@@ -263,6 +265,7 @@ fn operation_name(method: &Method, operation: &str, has_key: bool) -> String {
         "ListObjectVersions" => "BUCKETVERSIONS",
         "DeleteObjects" => "MULTI_OBJECT_DELETE",
         "GetBucketPolicy" | "PutBucketPolicy" | "DeleteBucketPolicy" => "BUCKETPOLICY",
+        "GetBucketEncryption" | "PutBucketEncryption" | "DeleteBucketEncryption" => "ENCRYPTION",
         "GetBucketPolicyStatus" => "POLICY_STATUS",
         "GetPublicAccessBlock" | "PutPublicAccessBlock" | "DeletePublicAccessBlock" => "PUBLIC_ACCESS_BLOCK",
         "GetBucketCors" | "PutBucketCors" | "DeleteBucketCors" => "CORS",

@@ -8,22 +8,23 @@ use s3s::dto::{
 };
 
 use super::complete::checksum_type;
+use super::content_reader::ReadableObject;
 use super::lookup::requested_object;
 use super::storage_class::ClassNames;
 use crate::auth::access::S3Caller;
 use crate::protocol::dto::timestamp;
-use crate::protocol::failure::{invalid, not_implemented};
-use crate::protocol::parts::{PartList, StoredMetadata as _};
+use crate::protocol::failure::invalid;
+use crate::protocol::parts::PartList;
 use crate::protocol::properties::{Properties, set_checksum};
+use crate::protocol::sse::customer_key::customer_key_of;
+use crate::protocol::stored::StoredMetadata as _;
 use crate::protocol::version;
 
 /// The maximum number of parts in one response.
 const MAX_PARTS: usize = 1000;
 
 pub(crate) async fn get(caller: &S3Caller, input: &GetObjectAttributesInput) -> S3Result<GetObjectAttributesOutput> {
-    if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
-        return Err(not_implemented("server-side encryption"));
-    }
+    let customer_key = customer_key_of!(input)?;
     let name = requested_object!(input)?;
     // Attribute names may be comma-separated, or spread over several headers.
     let headers = input.object_attributes.iter().map(ObjectAttributes::as_str);
@@ -32,7 +33,8 @@ pub(crate) async fn get(caller: &S3Caller, input: &GetObjectAttributesInput) -> 
     if requested_names.is_empty() || requested_names.iter().any(|name| !supported_names.contains(name)) {
         return Err(invalid("Invalid attribute name specified."));
     }
-    let (object, version, class) = name.head_with_class(caller, true).await?;
+    let ReadableObject { found: object, version, class, .. } =
+        ReadableObject::head(caller, name, customer_key.as_ref(), true).await?;
     let classes = ClassNames::load(caller).await?;
     let is_requested = |name: &str| requested_names.contains(&name);
     let mut output = GetObjectAttributesOutput {

@@ -1,21 +1,23 @@
 //! The `CompleteMultipartUpload` operation, which assembles an object from its parts.
 
-use client::objects::{Completion, ObjectLock, Part, Stored, UploadName, Versioned};
+use client::objects::{Completion, ObjectLock, Part, Stored, UploadName, Versioned, customer_key_attributes};
 use md5::{Digest as _, Md5};
 use s3s::dto::{ChecksumType, CompleteMultipartUploadInput, CompleteMultipartUploadOutput, CompletedPart, ETag};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
-use super::upload;
-use super::{lifecycle, put};
+use super::content_reader::ReadableObject;
+use super::lookup::RequestedObject;
+use super::{lifecycle, put, upload};
 use crate::auth::access::S3Caller;
 use crate::auth::acl::CannedAcl;
-use crate::protocol::digest::raw;
-use crate::protocol::failure::{self, not_implemented};
-use crate::protocol::parts::{
-    ChecksumKind, PartList, PartMetadata, StoredMetadata as _, UploadMetadata, multipart_checksum,
-};
+use crate::protocol::failure;
+use crate::protocol::parts::{ChecksumKind, PartList, PartMetadata, UploadMetadata, multipart_checksum};
 use crate::protocol::properties::{Algorithm, Checksum, Properties, declared_checksums, set_checksum};
+use crate::protocol::sse::customer_key::{self, CustomerKey, KeyVerifier, customer_key_of, random_salt};
+use crate::protocol::sse::object::{ObjectEncryption, set_managed_encryption};
+use crate::protocol::sse::record::{CustomerKeyRecord, CustomerSegment};
+use crate::protocol::stored::StoredMetadata as _;
 use crate::protocol::{condition, version};
 
 /// The minimum size in bytes of every part except the last.
@@ -34,6 +36,7 @@ struct RequestedPart {
 /// An uploaded part that matches the request.
 struct SelectedPart {
     part: Part,
+    segment: Option<CustomerSegment>,
     checksum: Option<Checksum>,
 }
 
@@ -41,36 +44,48 @@ pub(crate) async fn complete(
     caller: &S3Caller,
     input: CompleteMultipartUploadInput,
 ) -> S3Result<CompleteMultipartUploadOutput> {
-    if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
-        return Err(not_implemented("server-side encryption"));
-    }
+    let customer_key = customer_key_of!(input)?;
     let upload = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let requested_parts = parse_parts(input.multipart_upload.as_ref().and_then(|upload| upload.parts.as_deref()))?;
     let etag = multipart_etag(&requested_parts)?;
-    let (metadata_bytes, uploaded_parts) = match load_upload(caller, &upload).await {
+    let (metadata_bytes, named_key, uploaded_parts) = match load_upload(caller, &upload).await {
         Ok(state) => state,
         // This may be a retry of a completed upload, which the namenode recognizes by the etag.
         Err(error) if error.code() == Code::NoSuchUpload => {
-            return repeat_completion(caller, &input, &upload, etag).await;
+            return repeat_completion(caller, &input, &upload, etag, customer_key.as_ref()).await;
         }
         Err(error) => return Err(failure::to_s3(error)),
     };
     let metadata = UploadMetadata::from_bytes(&metadata_bytes)?;
-    let selected = select_parts(&requested_parts, uploaded_parts)?;
+    // As in S3, only checksums need the customer key.
+    if customer_key.is_some() || metadata.algorithm.is_some() || declares_checksums(&input, &requested_parts) {
+        customer_key::verify(customer_key.as_ref(), metadata.verifier.as_ref())?;
+    }
+    let encryption = upload::upload_encryption(caller, &input.bucket, &metadata, named_key, customer_key).await?;
+    let customer_key = encryption.customer_key.as_ref();
+    let selected = select_parts(&requested_parts, uploaded_parts, customer_key)?;
     let lengths: Vec<u64> = selected.iter().map(|selected| selected.part.length).collect();
     check_lengths(&lengths, input.mpu_object_size)?;
     let checksum = combine_checksums(&metadata, &selected);
     verify_declared_checksum(&input, checksum.as_ref())?;
-    let part_list = build_part_list(&selected, lengths).to_bytes();
+    let mut attributes = put::tags(metadata.tags.as_deref())?;
+    let part_list = match metadata.verifier {
+        Some(verifier) => {
+            let record = build_record(verifier, &selected, customer_key.zip(checksum.as_ref()))?;
+            attributes.extend(customer_key_attributes(&record.to_bytes()));
+            PartList { lengths, ..PartList::default() }
+        }
+        None => PartList::new(lengths, selected.iter().map(|selected| selected.checksum.clone())),
+    };
     let properties = Properties { checksum: checksum.clone(), ..metadata.properties };
     let completion = Completion {
         parts: selected.iter().map(|selected| (selected.part.number, selected.part.inode)).collect(),
         etag,
-        properties: properties.encode(),
-        attributes: put::tags(metadata.tags.as_deref())?,
+        properties: encryption.encode_properties(properties),
+        attributes,
         condition,
-        part_list,
+        part_list: part_list.to_bytes(),
     };
     let tags = put::stored_tags(&completion.attributes);
     let new_object = caller
@@ -80,7 +95,7 @@ pub(crate) async fn complete(
         .map_err(failure::to_s3)?;
     let canned_acl = metadata.acl.as_deref().and_then(CannedAcl::from_name).unwrap_or(CannedAcl::Owner);
     caller.set_new_acl(canned_acl, new_object.value.attributes.inode).await?;
-    Ok(build_output(caller, &input, new_object, checksum, &tags).await)
+    Ok(build_output(caller, &input, new_object, checksum, &tags, &encryption).await)
 }
 
 async fn build_output(
@@ -89,6 +104,7 @@ async fn build_output(
     Versioned { value: new_object, version, .. }: Versioned<Stored>,
     checksum: Option<Checksum>,
     tags: &[u8],
+    encryption: &ObjectEncryption,
 ) -> CompleteMultipartUploadOutput {
     let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &new_object.attributes, tags).await;
     let mut output = CompleteMultipartUploadOutput {
@@ -104,6 +120,7 @@ async fn build_output(
         output.checksum_type = Some(checksum_type(&checksum));
         set_checksum!(output, checksum);
     }
+    set_managed_encryption!(output, encryption);
     output
 }
 
@@ -119,6 +136,7 @@ async fn repeat_completion(
     input: &CompleteMultipartUploadInput,
     upload: &UploadName,
     etag: String,
+    customer_key: Option<&CustomerKey>,
 ) -> S3Result<CompleteMultipartUploadOutput> {
     let parts = Vec::new();
     let properties = Vec::new();
@@ -127,9 +145,22 @@ async fn repeat_completion(
     let completion = Completion { parts, etag, properties, attributes, condition: None, part_list };
     let new_object =
         caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::to_s3)?;
-    let object = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::to_s3)?;
-    let checksum = Properties::decode(&object.properties).checksum;
-    Ok(build_output(caller, input, new_object, checksum.filter(|_| object.as_given), &object.tags).await)
+    let name = RequestedObject::new(&input.bucket, &input.key, None)?;
+    let (object, encryption) = match name.head_with_details(caller, false).await? {
+        (object, details) if details.has_customer_key && customer_key.is_none() => {
+            (object, ObjectEncryption::default())
+        }
+        _ => ReadableObject::head(caller, name, customer_key, false)
+            .await
+            .map(|object| (object.found, object.encryption))?,
+    };
+    let checksum = Properties::decode(&object.properties).checksum.filter(|_| object.as_given);
+    Ok(build_output(caller, input, new_object, checksum, &object.tags, &encryption).await)
+}
+
+fn declares_checksums(input: &CompleteMultipartUploadInput, parts: &[RequestedPart]) -> bool {
+    declared_checksums!(input).iter().any(|(_, value)| value.is_some())
+        || parts.iter().any(|part| part.checksum.is_some())
 }
 
 /// Parses the parts that a request lists, and validates their count, numbers and order.
@@ -168,32 +199,40 @@ fn invalid_part(number: u16) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidPart, message)
 }
 
-/// Returns the encoded metadata of an upload and all of its parts.
-async fn load_upload(caller: &S3Caller, upload: &UploadName) -> Result<(Vec<u8>, Vec<Part>), client::Error> {
+/// Returns the encoded metadata of an upload, its named key, and all of its parts.
+async fn load_upload(
+    caller: &S3Caller,
+    upload: &UploadName,
+) -> Result<(Vec<u8>, Option<String>, Vec<Part>), client::Error> {
     let mut parts: Vec<Part> = Vec::new();
     loop {
         let after = parts.last().map_or(0, |part| part.number);
-        let page = caller.objects.parts(upload, after, PAGE_SIZE).await?;
+        let (page, named_key) = caller.objects.parts_with_key(upload, after, PAGE_SIZE).await?;
         parts.extend(page.parts);
         if !page.more {
-            return Ok((page.upload.properties, parts));
+            return Ok((page.upload.properties, named_key, parts));
         }
     }
 }
 
 /// Matches each requested part with an uploaded one. Fails with `InvalidPart` if one is missing or has a different etag
 /// or checksum.
-fn select_parts(requested_parts: &[RequestedPart], uploaded_parts: Vec<Part>) -> S3Result<Vec<SelectedPart>> {
+fn select_parts(
+    requested_parts: &[RequestedPart],
+    uploaded_parts: Vec<Part>,
+    customer_key: Option<&CustomerKey>,
+) -> S3Result<Vec<SelectedPart>> {
     let mut uploaded_parts = uploaded_parts.into_iter();
     let mut selected = Vec::with_capacity(requested_parts.len());
     for RequestedPart { number, etag, checksum } in requested_parts {
         let part = uploaded_parts.by_ref().find(|part| part.number >= *number).filter(|part| part.number == *number);
         let part = part.filter(|part| part.etag == *etag).ok_or_else(|| invalid_part(*number))?;
-        let stored_checksum = PartMetadata::from_bytes(&part.properties)?.checksum;
+        let metadata = PartMetadata::from_bytes(&part.properties)?;
+        let stored_checksum = metadata.plaintext_checksum(customer_key);
         if checksum.as_ref().is_some_and(|checksum| Some(checksum) != stored_checksum.as_ref()) {
             return Err(invalid_part(*number));
         }
-        selected.push(SelectedPart { part, checksum: stored_checksum });
+        selected.push(SelectedPart { part, segment: metadata.segment, checksum: stored_checksum });
     }
     Ok(selected)
 }
@@ -249,16 +288,20 @@ fn verify_declared_checksum(input: &CompleteMultipartUploadInput, computed: Opti
     Ok(())
 }
 
-/// Builds the stored part list. It includes checksums only if every part has one of the same algorithm.
-fn build_part_list(selected: &[SelectedPart], lengths: Vec<u64>) -> PartList {
-    let checksums: Option<Vec<&Checksum>> = selected.iter().map(|selected| selected.checksum.as_ref()).collect();
-    let checksums = checksums.unwrap_or_default();
-    let algorithm = checksums.first().map(|checksum| checksum.algorithm);
-    if checksums.iter().any(|checksum| Some(checksum.algorithm) != algorithm) {
-        return PartList { lengths, ..PartList::default() };
+/// Builds the record of an object with a customer key. Fails with `InvalidPart` if another program has added a part
+/// without that key.
+fn build_record(
+    verifier: KeyVerifier,
+    selected: &[SelectedPart],
+    checksum: Option<(&CustomerKey, &Checksum)>,
+) -> S3Result<CustomerKeyRecord> {
+    let segments =
+        selected.iter().map(|selected| selected.segment.clone().ok_or_else(|| invalid_part(selected.part.number)));
+    let mut record = CustomerKeyRecord::new(verifier, segments.collect::<S3Result<_>>()?);
+    if let Some((key, checksum)) = checksum {
+        record.set_checksum(key, random_salt()?, checksum);
     }
-    let sums = checksums.into_iter().filter_map(raw).flatten().collect();
-    PartList { lengths, algorithm, sums }
+    Ok(record)
 }
 
 #[cfg(test)]
@@ -281,7 +324,7 @@ mod tests {
             length,
             modified: Timestamp::EPOCH,
             etag: etag.to_owned(),
-            properties: PartMetadata { checksum: Some(checksum) }.to_bytes(),
+            properties: PartMetadata { checksum: Some(checksum), segment: None }.to_bytes(),
         }
     }
 
@@ -307,7 +350,7 @@ mod tests {
         );
         assert_eq!(code(parse_parts(Some(&[completed_part(0, A)]))), S3ErrorCode::InvalidArgument);
         let uploaded = || vec![part(1, A, 5), part(2, B, 6), part(4, A, 7)];
-        let select = |parts: &[CompletedPart]| select_parts(&parse_parts(Some(parts))?, uploaded());
+        let select = |parts: &[CompletedPart]| select_parts(&parse_parts(Some(parts))?, uploaded(), None);
         let selected_parts = select(&[completed_part(1, A), completed_part(4, A)]).expect("both parts exist");
         let numbers: Vec<u16> = selected_parts.iter().map(|selected| selected.part.number).collect();
         assert_eq!(numbers, vec![1, 4]);
@@ -318,6 +361,13 @@ mod tests {
         assert_eq!(code(select(&[wrong_checksum])), S3ErrorCode::InvalidPart);
         let correct_checksum = CompletedPart { checksum_crc32: Some("AAAAAQ==".to_owned()), ..completed_part(1, A) };
         assert!(select(&[correct_checksum]).is_ok());
+    }
+
+    #[test]
+    fn plaintext_part_cannot_join_an_upload_with_a_customer_key() {
+        let verifier = CustomerKey::from_bytes([7; 32]).verifier(random_salt().expect("randomness"));
+        let selected = [SelectedPart { part: part(1, A, 5), segment: None, checksum: None }];
+        assert_eq!(code(build_record(verifier, &selected, None)), S3ErrorCode::InvalidPart);
     }
 
     /// The expected value is `md5(unhex(A) + unhex(B))`.

@@ -1,7 +1,7 @@
 //! The `GetObject` and `HeadObject` operations.
 
 use bytes::Bytes;
-use client::objects::{Found, ObjectLock, ObjectReader, ObjectVersion};
+use client::objects::{Found, ObjectLock, ObjectVersion};
 use futures::stream;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{
@@ -11,16 +11,21 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use super::complete::checksum_type;
+use super::content_reader::{ContentReader, ReadableObject};
 use super::lookup::{RequestedObject, requested_object};
 use super::storage_class::ClassNames;
 use super::{lifecycle, lock};
 use crate::auth::access::S3Caller;
 use crate::protocol::condition::{PreconditionResult, ReadPreconditions};
 use crate::protocol::dto::{http_date, timestamp};
-use crate::protocol::failure::{self, not_implemented};
+use crate::protocol::failure::{self, invalid};
 use crate::protocol::lock::{hold_name, mode_name, retain_until};
-use crate::protocol::parts::{PartList, StoredMetadata as _};
+use crate::protocol::parts::PartList;
 use crate::protocol::properties::{Checksum, Properties, set_checksum};
+use crate::protocol::sse::customer_key::customer_key_of;
+use crate::protocol::sse::object::set_encryption;
+use crate::protocol::sse::request::SSE_HEADER;
+use crate::protocol::stored::StoredMetadata as _;
 use crate::protocol::version;
 
 /// The content type that S3 reports for an object stored without one.
@@ -38,7 +43,7 @@ struct SelectedRange {
 
 /// Builds the output of either operation. The two types have the same fields but no common trait.
 macro_rules! output {
-    ($output:ident, $input:ident, $object:ident, $selection:ident, $stored_headers:ident, $version:ident) => {{
+    ($output:ident, $input:ident, $object:ident, $selection:ident, $stored_headers:ident, $version:ident, $encryption:ident) => {{
         let StoredHeaders { properties, metadata, checksum, kind } = $stored_headers;
         let mut output = $output {
             accept_ranges: Some("bytes".to_owned()),
@@ -76,6 +81,7 @@ macro_rules! output {
             output.checksum_type = kind;
             set_checksum!(output, checksum);
         }
+        set_encryption!(output, $encryption);
         output
     }};
 }
@@ -98,12 +104,11 @@ macro_rules! check_overrides {
 
 pub(crate) async fn get(caller: &S3Caller, input: &GetObjectInput, headers: &HeaderMap) -> S3Result<GetObjectOutput> {
     check_overrides!(caller, input);
-    if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
-        return Err(not_implemented("server-side encryption"));
-    }
+    refuse_encryption_method(headers)?;
+    let customer_key = customer_key_of!(input)?;
     let name = requested_object!(input)?;
-    let (reader, version, class) = name.open(caller, input.part_number.is_some()).await?;
-    let object = reader.found().clone();
+    let (ReadableObject { found: object, version, class, encryption, .. }, reader) =
+        ReadableObject::open(caller, name, customer_key.as_ref(), input.part_number.is_some()).await?;
     let preconditions = ReadPreconditions {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
@@ -121,7 +126,7 @@ pub(crate) async fn get(caller: &S3Caller, input: &GetObjectInput, headers: &Hea
     Ok(GetObjectOutput {
         body,
         storage_class,
-        ..output!(GetObjectOutput, input, object, selection, stored_headers, version)
+        ..output!(GetObjectOutput, input, object, selection, stored_headers, version, encryption)
     })
 }
 
@@ -131,11 +136,11 @@ pub(crate) async fn head(
     headers: &HeaderMap,
 ) -> S3Result<HeadObjectOutput> {
     check_overrides!(caller, input);
-    if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
-        return Err(not_implemented("server-side encryption"));
-    }
+    refuse_encryption_method(headers)?;
+    let customer_key = customer_key_of!(input)?;
     let name = requested_object!(input)?;
-    let (object, version, class) = name.head_with_class(caller, input.part_number.is_some()).await?;
+    let ReadableObject { found: object, version, class, encryption, .. } =
+        ReadableObject::head(caller, name, customer_key.as_ref(), input.part_number.is_some()).await?;
     let preconditions = ReadPreconditions {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
@@ -151,8 +156,16 @@ pub(crate) async fn head(
     let storage_class = ClassNames::load(caller).await?.header(class);
     Ok(HeadObjectOutput {
         storage_class,
-        ..output!(HeadObjectOutput, input, object, selection, stored_headers, version)
+        ..output!(HeadObjectOutput, input, object, selection, stored_headers, version, encryption)
     })
+}
+
+/// Refuses the header that selects the encryption of a new object, as S3 does for reads.
+fn refuse_encryption_method(headers: &HeaderMap) -> S3Result<()> {
+    match headers.contains_key(SSE_HEADER) {
+        true => Err(invalid(format!("The {SSE_HEADER} header is not supported for this operation."))),
+        false => Ok(()),
+    }
 }
 
 /// The response headers that derive from the stored properties of an object.
@@ -282,7 +295,7 @@ fn part_range(object: &Found, number: i32) -> S3Result<SelectedRange> {
 
 /// Streams a range with checksum verification. An error closes the connection, so that a client cannot mistake a
 /// truncated body for a complete one.
-fn stream_body(mut reader: ObjectReader, start: u64, end: u64) -> StreamingBlob {
+fn stream_body(mut reader: ContentReader, start: u64, end: u64) -> StreamingBlob {
     if start == end {
         return StreamingBlob::from_bytes(Bytes::new());
     }

@@ -27,8 +27,8 @@ macro_rules! requested_object {
 }
 pub(crate) use requested_object;
 
-/// The metadata or the reader of an object, with its version and its explicit storage class.
-pub(crate) type FoundVersion<T> = (T, Option<ObjectVersion>, Option<String>);
+/// The metadata or the reader of an object, with its version, storage class and encryption.
+pub(crate) type FoundVersion<T> = (T, Versioned<()>);
 
 impl<'a> RequestedObject<'a> {
     pub(crate) fn new(bucket: &'a str, key: &'a str, version: Option<&str>) -> S3Result<Self> {
@@ -37,21 +37,28 @@ impl<'a> RequestedObject<'a> {
     }
 
     pub(crate) async fn head(self, caller: &S3Caller, with_parts: bool) -> S3Result<(Found, Option<ObjectVersion>)> {
-        self.head_with_class(caller, with_parts).await.map(|(found, version, _)| (found, version))
+        self.head_with_details(caller, with_parts).await.map(|(found, details)| (found, details.version))
     }
 
-    pub(crate) async fn head_with_class(self, caller: &S3Caller, with_parts: bool) -> S3Result<FoundVersion<Found>> {
+    pub(crate) async fn head_with_details(self, caller: &S3Caller, with_parts: bool) -> S3Result<FoundVersion<Found>> {
         let found = caller.objects.head_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
-        let (found, version, class) = self.expect_object(caller, found).await?;
+        let (found, details) = self.expect_object(caller, found).await?;
         caller.check_not_replaced(&found)?;
-        Ok((found, version, class))
+        Ok((found, details))
     }
 
-    pub(crate) async fn open(self, caller: &S3Caller, with_parts: bool) -> S3Result<FoundVersion<ObjectReader>> {
-        let opened = caller.objects.open_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
-        let (reader, version, class) = self.expect_object(caller, opened).await?;
+    /// Opens the stored content. With `verbatim` that may be the ciphertext of an object with a customer key.
+    pub(crate) async fn open(
+        self,
+        caller: &S3Caller,
+        verbatim: bool,
+        with_parts: bool,
+    ) -> S3Result<FoundVersion<ObjectReader>> {
+        let objects = if verbatim { &caller.objects.verbatim() } else { &caller.objects };
+        let opened = objects.open_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
+        let (reader, details) = self.expect_object(caller, opened).await?;
         caller.check_not_replaced(reader.found())?;
-        Ok((reader, version, class))
+        Ok((reader, details))
     }
 
     async fn expect_object<T>(
@@ -60,8 +67,10 @@ impl<'a> RequestedObject<'a> {
         found: Result<Versioned<Option<T>>, client::Error>,
     ) -> S3Result<FoundVersion<T>> {
         match found {
-            Ok(Versioned { value: Some(value), version, storage_class, .. }) => Ok((value, version, storage_class)),
-            Ok(Versioned { version, .. }) => Err(self.marker_error(version)),
+            Ok(mut found) => match found.value.take() {
+                Some(value) => Ok((value, found.with_value(()))),
+                None => Err(self.marker_error(found.version)),
+            },
             Err(error) if error.code() == Code::NotFound => Err(self.not_found(caller).await),
             Err(error) => Err(failure::to_s3(error)),
         }

@@ -1,17 +1,18 @@
 //! The `PutObject` operation.
 
 use bytes::Bytes;
-use client::objects::{ObjectWriter, PartWriter, PutOptions, Stored, TAGS};
+use client::objects::{PutOptions, Stored, TAGS};
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
 use s3s::dto::{ChecksumType, ETag, PutObjectInput, PutObjectOutput, StorageClass, StreamingBlob};
-use s3s::header::{X_AMZ_EXPIRATION, X_AMZ_VERSION_ID};
+use s3s::header;
 use s3s::stream::aws_chunked_stream::AwsChunkedStreamError;
 use s3s::stream::upload_stream::UploadStreamError;
 use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdError};
 
-use super::unsupported::{acl_of, properties_of, unsupported};
-use super::{lifecycle, lock, storage_class};
+use super::content_writer::{BodySink, ContentWriter, WrittenContent};
+use super::unsupported::{acl_of, properties_of, refuse_redirect};
+use super::{encryption, lifecycle, lock, storage_class};
 use crate::auth::access::S3Caller;
 use crate::protocol::condition;
 use crate::protocol::digest::{BodyDigests, DigestSelection, Digester};
@@ -19,6 +20,8 @@ use crate::protocol::expected::ExpectedDigests;
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::lock::lock_of;
 use crate::protocol::properties::{Checksum, Properties, set_checksum};
+use crate::protocol::sse::object::{ObjectEncryption, set_encryption};
+use crate::protocol::sse::request::encryption_of;
 use crate::protocol::tagging::{self, parse_request_tags};
 use crate::protocol::{key, version};
 
@@ -29,8 +32,17 @@ const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 
 /// Returns the headers that `s3s` omits from the response to a form upload.
 pub(crate) fn form_headers(output: &PutObjectOutput) -> HeaderMap {
-    let headers = [(X_AMZ_VERSION_ID, &output.version_id), (X_AMZ_EXPIRATION, &output.expiration)];
-    headers.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?.parse().ok()?))).collect()
+    let headers = [
+        (header::X_AMZ_VERSION_ID, output.version_id.as_deref()),
+        (header::X_AMZ_EXPIRATION, output.expiration.as_deref()),
+        (header::X_AMZ_SERVER_SIDE_ENCRYPTION, output.server_side_encryption.as_ref().map(|name| name.as_str())),
+        (header::X_AMZ_SERVER_SIDE_ENCRYPTION_AWS_KMS_KEY_ID, output.ssekms_key_id.as_deref()),
+        (header::X_AMZ_SERVER_SIDE_ENCRYPTION_CONTEXT, output.ssekms_encryption_context.as_deref()),
+        (header::X_AMZ_SERVER_SIDE_ENCRYPTION_BUCKET_KEY_ENABLED, output.bucket_key_enabled.map(|_| "true")),
+        (header::X_AMZ_SERVER_SIDE_ENCRYPTION_CUSTOMER_ALGORITHM, output.sse_customer_algorithm.as_deref()),
+        (header::X_AMZ_SERVER_SIDE_ENCRYPTION_CUSTOMER_KEY_MD5, output.sse_customer_key_md5.as_deref()),
+    ];
+    headers.into_iter().filter_map(|(name, value)| Some((name, value?.parse().ok()?))).collect()
 }
 
 pub(crate) async fn object(
@@ -41,13 +53,14 @@ pub(crate) async fn object(
     let S3Request { mut input, headers, trailing_headers, .. } = request;
     key::check(&input.key)?;
     refuse_unsupported(&input)?;
-    let caller = &storage_class::with_class(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
+    let caller = storage_class::with_class(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
+    let (caller, encryption) = &encryption::choose(caller, (&input.bucket, &input.key), encryption_of!(input)?).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let canned_acl = caller.check_acl(&input.bucket, acl_of!(input)).await?;
     let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
     let expected = ExpectedDigests::from_input(&input, &headers)?;
-    let mut properties = properties_of!(input);
+    let properties = properties_of!(input);
     check_metadata(&properties)?;
     let attributes = tags(input.tagging.as_deref())?;
     let length = declared_length(input.content_length, &headers)?;
@@ -62,29 +75,20 @@ pub(crate) async fn object(
     } else {
         let writer =
             caller.objects.writer(&input.bucket, input.key.as_bytes(), length).await.map_err(failure::to_s3)?;
-        let (writer, digests) = receive(writer, body, length, expected.selection(md5_etags)).await?;
-        expected.check(&digests, trailing_headers.as_ref())?;
-        properties.checksum = Some(digests.checksum.clone());
-        let etag = Some(etag(&digests, writer.position())?);
-        let options = PutOptions { etag, properties: properties.encode(), attributes, condition };
-        let new_object = writer.finish_version(options, lock).await.map_err(failure::to_s3)?;
-        (new_object.value, new_object.version, digests)
+        let selection = expected.selection(md5_etags && !encryption.hides_md5());
+        let content = receive(ContentWriter::new(writer, selection, encryption)?, body, length).await?;
+        expected.check(&content.digests, trailing_headers.as_ref())?;
+        let options = content.describe(properties, PutOptions { attributes, condition, ..PutOptions::default() })?;
+        let new_object = content.sink.finish_version(options, lock).await.map_err(failure::to_s3)?;
+        (new_object.value, new_object.version, content.digests)
     };
     caller.set_new_acl(canned_acl, stored.attributes.inode).await?;
     let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags).await;
-    Ok(PutObjectOutput { version_id: version::header(version), expiration, ..build_output(&stored, &digests.checksum) })
-}
-
-/// Returns the etag of a new object: its MD5 if that was computed, and otherwise a random value. The latter contains a
-/// dash, so that clients do not treat it as an MD5.
-fn etag(digests: &BodyDigests, length: u64) -> S3Result<String> {
-    if let Some(md5) = digests.md5 {
-        return Ok(hex::encode(md5));
-    }
-    let mut random = [0; 8];
-    getrandom::fill(&mut random)
-        .map_err(|error| S3Error::with_message(S3ErrorCode::InternalError, error.to_string()))?;
-    Ok(format!("{}-{length:x}", hex::encode(random)))
+    Ok(PutObjectOutput {
+        version_id: version::header(version),
+        expiration,
+        ..build_output(&stored, &digests.checksum, encryption)
+    })
 }
 
 /// Returns the declared length of the body, or `None` for a form upload, whose file ends with the form. Fails with
@@ -98,58 +102,29 @@ pub(super) fn declared_length(content_length: Option<i64>, headers: &HeaderMap) 
     }
 }
 
-fn build_output(stored: &Stored, checksum: &Checksum) -> PutObjectOutput {
+fn build_output(stored: &Stored, checksum: &Checksum, encryption: &ObjectEncryption) -> PutObjectOutput {
     let mut output = PutObjectOutput { e_tag: Some(ETag::Strong(stored.etag.clone())), ..Default::default() };
     output.checksum_type = Some(ChecksumType::from_static(ChecksumType::FULL_OBJECT));
     set_checksum!(output, checksum.clone());
+    set_encryption!(output, encryption);
+    output.ssekms_encryption_context = encryption.context();
     output
 }
 
-/// The destination of a request body: an object or a part.
-pub(crate) trait BodySink: Send {
-    fn write(&mut self, data: Bytes) -> impl Future<Output = Result<(), client::Error>> + Send;
-    fn position(&self) -> u64;
-}
-
-impl BodySink for ObjectWriter {
-    async fn write(&mut self, data: Bytes) -> Result<(), client::Error> {
-        Self::write(self, data).await
-    }
-
-    fn position(&self) -> u64 {
-        Self::position(self)
-    }
-}
-
-impl BodySink for PartWriter {
-    async fn write(&mut self, data: Bytes) -> Result<(), client::Error> {
-        Self::write(self, data).await
-    }
-
-    fn position(&self) -> u64 {
-        Self::position(self)
-    }
-}
-
-/// Streams the body into `writer` and computes its digests. Nothing is visible until the caller finishes the writer
-/// (invariant 2).
-pub(crate) async fn receive<S: BodySink>(
-    mut writer: S,
+/// Streams a request body into `writer`, and checks its declared length.
+pub(super) async fn receive<S: BodySink>(
+    mut writer: ContentWriter<'_, S>,
     mut body: StreamingBlob,
     length: Option<u64>,
-    selection: DigestSelection,
-) -> S3Result<(S, BodyDigests)> {
-    let mut digester = Digester::new(selection);
+) -> S3Result<WrittenContent<'_, S>> {
     while let Some(chunk) = body.next().await {
-        let chunk = chunk.map_err(body_error)?;
-        digester.update(chunk.clone()).await.map_err(S3Error::internal_error)?;
-        writer.write(chunk).await.map_err(failure::to_s3)?;
+        writer.write(chunk.map_err(body_error)?).await?;
     }
-    if length.is_some_and(|length| length != writer.position()) {
+    let content = writer.finish().await?;
+    if length.is_some_and(|length| length != content.length) {
         return Err(S3Error::new(S3ErrorCode::IncompleteBody));
     }
-    let digests = digester.finish().await.map_err(S3Error::internal_error)?;
-    Ok((writer, digests))
+    Ok(content)
 }
 
 /// Returns the digests of the body of a directory object. Fails unless the body is empty.
@@ -178,7 +153,7 @@ fn body_error(error: StdError) -> S3Error {
 }
 
 fn refuse_unsupported(input: &PutObjectInput) -> S3Result<()> {
-    unsupported!(input).refuse()?;
+    refuse_redirect(input.website_redirect_location.as_deref())?;
     let has_unsupported_checksum = input.checksum_sha512.is_some()
         || input.checksum_md5.is_some()
         || input.checksum_xxhash3.is_some()
@@ -215,19 +190,6 @@ pub(super) fn stored_tags(attributes: &[(Vec<u8>, Vec<u8>)]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::properties::Algorithm;
-
-    #[tokio::test]
-    async fn etags_are_unique_without_md5() {
-        let selection = DigestSelection { algorithm: Algorithm::Crc32, md5: false };
-        let digests = Digester::new(selection).finish().await.expect("digest succeeds");
-        let first = etag(&digests, 255).expect("random etag");
-        let second = etag(&digests, 255).expect("random etag");
-        assert!(first.len() == 19 && first.ends_with("-ff") && first != second, "{first} {second}");
-        let digests =
-            Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("digest succeeds");
-        assert_eq!(etag(&digests, 0).expect("MD5 etag"), "d41d8cd98f00b204e9800998ecf8427e");
-    }
 
     #[test]
     fn body_length_must_be_declared() {

@@ -4,38 +4,9 @@ use s3s::S3Result;
 
 use crate::protocol::failure::not_implemented;
 
-/// The unsupported features that a request uses.
-pub(crate) struct UnsupportedOptions {
-    pub(crate) encrypted: bool,
-    pub(crate) redirected: bool,
+pub(super) fn refuse_redirect(location: Option<&str>) -> S3Result<()> {
+    location.map_or(Ok(()), |_| Err(not_implemented("website redirection")))
 }
-
-impl UnsupportedOptions {
-    pub(crate) fn refuse(&self) -> S3Result<()> {
-        for (is_requested, feature) in
-            [(self.encrypted, "server-side encryption"), (self.redirected, "website redirection")]
-        {
-            if is_requested {
-                return Err(not_implemented(feature));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Extracts the [`UnsupportedOptions`] of an input. The input types have the same fields but no common trait.
-macro_rules! unsupported {
-    ($input:expr) => {
-        $crate::operations::unsupported::UnsupportedOptions {
-            encrypted: $input.server_side_encryption.is_some()
-                || $input.sse_customer_algorithm.is_some()
-                || $input.sse_customer_key.is_some()
-                || $input.ssekms_key_id.is_some(),
-            redirected: $input.website_redirect_location.is_some(),
-        }
-    };
-}
-pub(crate) use unsupported;
 
 /// Extracts the ACL headers of a request that stores an object.
 macro_rules! acl_of {

@@ -1,7 +1,7 @@
 //! Creating and aborting multipart uploads, and uploading their parts.
 
 use bytes::Bytes;
-use client::objects::{ObjectLock, UploadName};
+use client::objects::{ObjectLock, PartWriter, UploadName};
 use http::HeaderMap;
 use s3s::dto::{
     AbortMultipartUploadInput, AbortMultipartUploadOutput, ChecksumAlgorithm, ChecksumType, CreateMultipartUploadInput,
@@ -9,16 +9,22 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 
-use super::unsupported::{acl_of, properties_of, unsupported};
-use super::{lock, put, storage_class};
+use super::content_writer::ContentWriter;
+use super::unsupported::{acl_of, properties_of, refuse_redirect};
+use super::{encryption, lock, put, storage_class};
 use crate::auth::access::S3Caller;
 use crate::auth::acl::CannedAcl;
+use crate::protocol::digest::DigestSelection;
 use crate::protocol::expected::ExpectedDigests;
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::key;
 use crate::protocol::lock::lock_of;
-use crate::protocol::parts::{ChecksumKind, PartMetadata, StoredMetadata as _, UploadMetadata};
+use crate::protocol::parts::{ChecksumKind, UploadMetadata};
 use crate::protocol::properties::{Algorithm, declared_checksums, set_checksum};
+use crate::protocol::sse::customer_key::{self, CustomerKey, customer_key_of, random_salt};
+use crate::protocol::sse::object::{ObjectEncryption, set_encryption};
+use crate::protocol::sse::request::encryption_of;
+use crate::protocol::stored::StoredMetadata as _;
 
 /// The maximum number of parts of an upload, as in S3.
 const MAX_PARTS: i32 = 10_000;
@@ -30,9 +36,12 @@ pub(crate) async fn create(
     input: &CreateMultipartUploadInput,
 ) -> S3Result<CreateMultipartUploadOutput> {
     key::check(&input.key)?;
-    unsupported!(input).refuse()?;
+    refuse_redirect(input.website_redirect_location.as_deref())?;
     let storage_class = input.storage_class.as_ref().map(|class| class.as_str().to_ascii_uppercase());
-    let caller = &storage_class::with_class(caller, storage_class.as_deref()).await?;
+    let caller = storage_class::with_class(caller, storage_class.as_deref()).await?;
+    let requested = encryption_of!(input)?;
+    let condition_headers = Some(requested.condition_headers()).filter(|headers| !headers.is_empty());
+    let (caller, encryption) = &encryption::choose(caller, (&input.bucket, &input.key), requested).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
     let canned_acl = caller.check_acl(&input.bucket, acl_of!(input)).await?;
@@ -44,17 +53,34 @@ pub(crate) async fn create(
     put::tags(input.tagging.as_deref())?;
     let tags = input.tagging.clone().filter(|tags| !tags.is_empty());
     let lock = (lock != ObjectLock::default()).then_some(lock);
-    let metadata = UploadMetadata { properties, tags, algorithm, kind, acl, lock, storage_class };
+    let managed = encryption.managed.clone();
+    let verifier =
+        encryption.customer_key.as_ref().map(|key| random_salt().map(|salt| key.verifier(salt))).transpose()?;
+    let metadata = UploadMetadata {
+        properties,
+        tags,
+        algorithm,
+        kind,
+        acl,
+        lock,
+        storage_class,
+        managed,
+        condition_headers,
+        verifier,
+    };
     let upload = caller.objects.create_upload(&input.bucket, input.key.as_bytes(), metadata.to_bytes()).await;
     let upload = upload.map_err(failure::to_s3)?;
-    Ok(CreateMultipartUploadOutput {
+    let mut output = CreateMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
         upload_id: Some(upload.id.to_string()),
         checksum_algorithm: algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
         checksum_type: kind.map(|kind| ChecksumType::from_static(kind.name())),
+        ssekms_encryption_context: encryption.context(),
         ..Default::default()
-    })
+    };
+    set_encryption!(output, encryption);
+    Ok(output)
 }
 
 /// Parses the name of a checksum algorithm.
@@ -108,10 +134,51 @@ pub(super) fn number(number: i32) -> S3Result<u16> {
     }
 }
 
-/// Loads the metadata that was stored when the upload was created.
-pub(super) async fn load_metadata(caller: &S3Caller, upload: &UploadName) -> S3Result<UploadMetadata> {
-    let page = caller.objects.parts(upload, 0, 0).await.map_err(failure::to_s3)?;
-    UploadMetadata::from_bytes(&page.upload.properties)
+/// Returns the encryption of an upload. The caller has verified the customer key, if the request has one.
+pub(super) async fn upload_encryption(
+    caller: &S3Caller,
+    bucket: &str,
+    metadata: &UploadMetadata,
+    named_key: Option<String>,
+    customer_key: Option<CustomerKey>,
+) -> S3Result<ObjectEncryption> {
+    match metadata.verifier {
+        Some(_) => Ok(ObjectEncryption { customer_key, ..ObjectEncryption::default() }),
+        None => encryption::describe(caller, bucket, named_key, metadata.managed.clone()).await,
+    }
+}
+
+/// A part to be written, with the settings of its upload.
+pub(super) struct PartDestination {
+    /// The caller, with the storage class of the upload.
+    pub(super) caller: S3Caller,
+    pub(super) upload: UploadName,
+    pub(super) number: u16,
+    pub(super) algorithm: Option<Algorithm>,
+    pub(super) encryption: ObjectEncryption,
+}
+
+impl PartDestination {
+    /// Loads the settings of an upload, and verifies the customer key against them.
+    pub(super) async fn load(
+        caller: &S3Caller,
+        upload: UploadName,
+        part_number: i32,
+        customer_key: Option<CustomerKey>,
+    ) -> S3Result<Self> {
+        let number = number(part_number)?;
+        let (page, named_key) = caller.objects.parts_with_key(&upload, 0, 0).await.map_err(failure::to_s3)?;
+        let metadata = UploadMetadata::from_bytes(&page.upload.properties)?;
+        customer_key::verify(customer_key.as_ref(), metadata.verifier.as_ref())?;
+        let encryption = upload_encryption(caller, &upload.bucket, &metadata, named_key, customer_key).await?;
+        let caller = storage_class::with_class(caller, metadata.storage_class.as_deref()).await?;
+        Ok(Self { caller, upload, number, algorithm: metadata.algorithm, encryption })
+    }
+
+    pub(super) async fn writer(&self, selection: DigestSelection) -> S3Result<ContentWriter<'_, PartWriter>> {
+        let writer = self.caller.objects.part_writer(&self.upload, self.number).await.map_err(failure::to_s3)?;
+        ContentWriter::new(writer, selection, &self.encryption)
+    }
 }
 
 pub(crate) async fn part(caller: &S3Caller, request: S3Request<UploadPartInput>) -> S3Result<UploadPartOutput> {
@@ -119,34 +186,29 @@ pub(crate) async fn part(caller: &S3Caller, request: S3Request<UploadPartInput>)
     let body = input.body.take().unwrap_or_else(|| StreamingBlob::from_bytes(Bytes::new()));
     let length = put::declared_length(input.content_length, &headers)?;
     check_length(length)?;
-    let (upload, number, expected, class) = prepare_part(caller, &input, &headers).await?;
-    let caller = storage_class::with_class(caller, class.as_deref()).await?;
-    let writer = caller.objects.part_writer(&upload, number).await.map_err(failure::to_s3)?;
-    let (writer, digests) = put::receive(writer, body, length, expected.selection(true)).await?;
-    check_length(Some(writer.position()))?;
-    expected.check(&digests, trailing_headers.as_ref())?;
-    let etag = digests.md5_hex();
-    let part_metadata = PartMetadata { checksum: Some(digests.checksum.clone()) };
-    writer.finish(etag.clone(), part_metadata.to_bytes()).await.map_err(failure::to_s3)?;
-    let mut output = UploadPartOutput { e_tag: Some(ETag::Strong(etag)), ..Default::default() };
-    set_checksum!(output, digests.checksum);
+    let upload = name(&input.bucket, &input.key, &input.upload_id)?;
+    let part = PartDestination::load(caller, upload, input.part_number, customer_key_of!(input)?).await?;
+    let expected = expected_digests(&input, &headers, part.algorithm)?;
+    let writer = part.writer(expected.selection(!part.encryption.hides_md5())).await?;
+    let content = put::receive(writer, body, length).await?;
+    check_length(Some(content.length))?;
+    expected.check(&content.digests, trailing_headers.as_ref())?;
+    let checksum = content.digests.checksum.clone();
+    let e_tag = Some(ETag::Strong(content.store().await?.etag));
+    let mut output = UploadPartOutput { e_tag, ..Default::default() };
+    set_checksum!(output, checksum);
+    set_encryption!(output, part.encryption);
     Ok(output)
 }
 
-/// Returns the upload, the part number, the expected digests and the storage class of a part.
-async fn prepare_part(
-    caller: &S3Caller,
+/// Returns the expected digests of a part, which must use the algorithm of its upload.
+fn expected_digests(
     input: &UploadPartInput,
     headers: &HeaderMap,
-) -> S3Result<(UploadName, u16, ExpectedDigests, Option<String>)> {
-    if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
-        return Err(not_implemented("server-side encryption"));
-    }
-    let upload = name(&input.bucket, &input.key, &input.upload_id)?;
-    let number = number(input.part_number)?;
-    let metadata = load_metadata(caller, &upload).await?;
+    required: Option<Algorithm>,
+) -> S3Result<ExpectedDigests> {
     let mut expected = ExpectedDigests::parse(input.content_md5.as_deref(), declared_checksums!(input), headers)?;
-    match metadata.algorithm {
+    match required {
         Some(algorithm) if !expected.has_checksum() => expected.algorithm = algorithm,
         Some(algorithm) if algorithm != expected.algorithm => {
             let upload_algorithm = algorithm.name();
@@ -158,7 +220,7 @@ async fn prepare_part(
         }
         Some(_) | None => {}
     }
-    Ok((upload, number, expected, metadata.storage_class))
+    Ok(expected)
 }
 
 fn check_length(length: Option<u64>) -> S3Result<()> {

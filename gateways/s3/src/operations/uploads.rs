@@ -13,8 +13,10 @@ use super::upload;
 use crate::auth::access::S3Caller;
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid};
-use crate::protocol::parts::{PartMetadata, StoredMetadata as _, UploadMetadata};
+use crate::protocol::parts::{PartMetadata, UploadMetadata};
 use crate::protocol::properties::set_checksum;
+use crate::protocol::sse::customer_key::{self, CustomerKey, customer_key_of};
+use crate::protocol::stored::StoredMetadata as _;
 
 /// The value to which `part-number-marker` is clamped. No part has a higher number.
 const MAX_PART_MARKER: u16 = u16::MAX - 1;
@@ -40,9 +42,13 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
         .map_err(|_| invalid("part-number-marker must not be negative"))?;
     let page = caller.objects.parts(&upload, after, max).await.map_err(failure::to_s3)?;
     let metadata = UploadMetadata::from_bytes(&page.upload.properties)?;
+    let customer_key = customer_key_of!(input)?;
+    if customer_key.is_some() {
+        customer_key::verify(customer_key.as_ref(), metadata.verifier.as_ref())?;
+    }
     let has_more = page.more && max > 0;
     let next_marker = page.parts.last().filter(|_| has_more).map(|last| i32::from(last.number));
-    let parts: S3Result<Vec<Part>> = page.parts.into_iter().map(part_dto).collect();
+    let parts: S3Result<Vec<Part>> = page.parts.into_iter().map(|part| part_dto(part, customer_key.as_ref())).collect();
     let uid = page.upload.uid;
     Ok(ListPartsOutput {
         bucket: Some(input.bucket),
@@ -62,7 +68,7 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
     })
 }
 
-fn part_dto(part: client::objects::Part) -> S3Result<Part> {
+fn part_dto(part: client::objects::Part, customer_key: Option<&CustomerKey>) -> S3Result<Part> {
     let mut dto = Part {
         part_number: Some(i32::from(part.number)),
         e_tag: Some(ETag::Strong(part.etag)),
@@ -70,7 +76,7 @@ fn part_dto(part: client::objects::Part) -> S3Result<Part> {
         size: i64::try_from(part.length).ok(),
         ..Default::default()
     };
-    if let Some(checksum) = PartMetadata::from_bytes(&part.properties)?.checksum {
+    if let Some(checksum) = PartMetadata::from_bytes(&part.properties)?.plaintext_checksum(customer_key) {
         set_checksum!(dto, checksum);
     }
     Ok(dto)

@@ -3,7 +3,7 @@
 use client::Error;
 use http::{Response, StatusCode};
 use s3s::{Body, S3Error, S3ErrorCode};
-use types::Code;
+use types::{Code, Reason};
 
 use crate::protocol::xml;
 
@@ -14,6 +14,9 @@ const PARENT_IS_FILE: &str = "ObjectParentIsFile";
 
 /// Converts the error of an operation on an object or a bucket.
 pub(crate) fn to_s3(error: Error) -> S3Error {
+    if let Some(refusal) = key_refusal(&error) {
+        return refusal;
+    }
     let code = match error.code() {
         _ if error.is_safe_mode() => S3ErrorCode::ServiceUnavailable,
         _ if error.is_read_only() => return read_only(),
@@ -64,6 +67,36 @@ pub(crate) fn to_s3(error: Error) -> S3Error {
         s3_error.set_status_code(StatusCode::FORBIDDEN);
     }
     s3_error
+}
+
+/// Converts an error that concerns an encryption key. S3 reports the errors of KMS with the prefix `KMS.`.
+fn key_refusal(error: &Error) -> Option<S3Error> {
+    let with_message = |code| S3Error::with_message(code, xml_safe(&error.brief()));
+    Some(match error.reason()? {
+        Reason::UnknownKey => unknown_key(&error.brief()),
+        Reason::KeyDisabled => kms_error("KMS.DisabledException", &error.brief()),
+        Reason::KeyDestroyed => kms_error("KMS.KMSInvalidStateException", &error.brief()),
+        Reason::KeyDenied => with_message(S3ErrorCode::AccessDenied),
+        // A mismatch remains only if the key of a directory has changed during the request, which clients then repeat.
+        Reason::KeyUnavailable | Reason::KeyMismatch => with_message(S3ErrorCode::ServiceUnavailable),
+        Reason::CustomerKeyRequired => customer_key_required(),
+        _ => return None,
+    })
+}
+
+fn kms_error(code: &'static str, message: &str) -> S3Error {
+    let mut s3_error = S3Error::with_message(S3ErrorCode::Custom(code.into()), xml_safe(message));
+    s3_error.set_status_code(StatusCode::BAD_REQUEST);
+    s3_error
+}
+
+pub(crate) fn unknown_key(message: &str) -> S3Error {
+    kms_error("KMS.NotFoundException", message)
+}
+
+pub(crate) fn customer_key_required() -> S3Error {
+    let message = "The object or upload is encrypted with a customer key, which the request must provide.";
+    S3Error::with_message(S3ErrorCode::InvalidRequest, message)
 }
 
 /// Converts the error of an operation that object lock may deny, preserving the reason in the message.

@@ -1,15 +1,14 @@
 //! The metadata that the gateway stores with a multipart upload, its parts and the completed object.
-//!
-//! It is opaque to the namenodes. The format is a version byte followed by CBOR with numbered fields.
 
 use client::objects::ObjectLock;
 use minicbor::{Decode, Encode};
-use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::protocol::digest::{self, raw};
 use crate::protocol::properties::{Algorithm, Checksum, Properties};
-
-const VERSION: u8 = 1;
+use crate::protocol::sse::customer_key::{CustomerKey, KeyVerifier};
+use crate::protocol::sse::managed::ManagedEncryption;
+use crate::protocol::sse::record::CustomerSegment;
+use crate::protocol::stored::StoredMetadata;
 
 /// The options of the request that created an upload.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
@@ -33,6 +32,14 @@ pub(crate) struct UploadMetadata {
     /// The requested storage class, in uppercase.
     #[n(6)]
     pub(crate) storage_class: Option<String>,
+    #[n(7)]
+    pub(crate) managed: Option<ManagedEncryption>,
+    /// The encryption headers of the request, which policies also see for the parts and the completion.
+    #[n(8)]
+    pub(crate) condition_headers: Option<Vec<(String, String)>>,
+    /// The verifier of the customer key, under SSE-C.
+    #[n(9)]
+    pub(crate) verifier: Option<KeyVerifier>,
 }
 
 /// The checksum type of a multipart object.
@@ -79,6 +86,16 @@ pub(crate) struct PartMetadata {
     /// The checksum, which may be unknown for a copied part.
     #[n(0)]
     pub(crate) checksum: Option<Checksum>,
+    /// The salt and the encrypted checksum, under SSE-C.
+    #[n(1)]
+    pub(crate) segment: Option<CustomerSegment>,
+}
+
+impl PartMetadata {
+    /// Returns the checksum, unless it is unknown or needs a customer key. The key must be verified.
+    pub(crate) fn plaintext_checksum(&self, key: Option<&CustomerKey>) -> Option<Checksum> {
+        self.checksum.clone().or_else(|| self.segment.as_ref()?.checksum(key?))
+    }
 }
 
 /// The parts of a completed multipart object, in order.
@@ -95,6 +112,16 @@ pub(crate) struct PartList {
 }
 
 impl PartList {
+    /// Builds a list, which includes checksums only if every part has one of the same algorithm.
+    pub(crate) fn new(lengths: Vec<u64>, checksums: impl Iterator<Item = Option<Checksum>>) -> Self {
+        let checksums = checksums.collect::<Option<Vec<_>>>().unwrap_or_default();
+        let algorithm = checksums.first().map(|checksum| checksum.algorithm);
+        if checksums.iter().any(|checksum| Some(checksum.algorithm) != algorithm) {
+            return Self { lengths, ..Self::default() };
+        }
+        Self { lengths, algorithm, sums: checksums.iter().filter_map(raw).flatten().collect() }
+    }
+
     /// Returns the start and end offsets of a part, or `None` if it does not exist. Parts are numbered from 1.
     pub(crate) fn range(&self, number: usize) -> Option<(u64, u64)> {
         let index = number.checked_sub(1)?;
@@ -111,30 +138,18 @@ impl PartList {
     }
 }
 
-/// The versioned encoding of the metadata of uploads, parts and objects.
-pub(crate) trait StoredMetadata: Encode<()> + for<'b> Decode<'b, ()> + Default {
-    fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = vec![VERSION];
-        minicbor::encode(self, &mut bytes).expect("writing to memory does not fail");
-        bytes
-    }
-
-    /// Decodes stored metadata. Empty input yields the default, and corrupt input an `InternalError`.
-    fn from_bytes(bytes: &[u8]) -> S3Result<Self> {
-        let corrupt = |reason: String| {
-            tracing::error!(reason, "cannot parse the stored metadata of an upload");
-            S3Error::new(S3ErrorCode::InternalError)
-        };
-        match bytes.split_first() {
-            None => Ok(Self::default()),
-            Some((&VERSION, body)) => minicbor::decode(body).map_err(|error| corrupt(error.to_string())),
-            Some((version, _)) => Err(corrupt(format!("unsupported version {version}"))),
-        }
+impl StoredMetadata for UploadMetadata {
+    fn has_customer_key(&self) -> bool {
+        self.verifier.is_some()
     }
 }
 
-impl StoredMetadata for UploadMetadata {}
-impl StoredMetadata for PartMetadata {}
+impl StoredMetadata for PartMetadata {
+    fn has_customer_key(&self) -> bool {
+        self.segment.is_some()
+    }
+}
+
 impl StoredMetadata for PartList {}
 
 /// Combines the checksums and lengths of the parts into the checksum of the object. Returns `None` if one is invalid or
@@ -174,18 +189,34 @@ mod tests {
             algorithm: Some(Algorithm::Crc32c),
             kind: Some(ChecksumKind::FullObject),
             acl: None,
-            storage_class: None,
+            ..UploadMetadata::default()
         };
         assert_eq!(hex::encode(upload.to_bytes()), "0184876174f6f6f6f6f6a063613d620101");
         assert_eq!(UploadMetadata::from_bytes(&upload.to_bytes()).expect("valid"), upload);
         let checksum = Some(Checksum { algorithm: Algorithm::Crc32, value: "AAAAAA==".to_owned() });
-        let part = PartMetadata { checksum };
+        let part = PartMetadata { checksum, segment: None };
         assert_eq!(hex::encode(part.to_bytes()), "01818200684141414141413d3d");
         let list = PartList { lengths: vec![5, 1 << 20], algorithm: Some(Algorithm::Crc32), sums: vec![7; 8] };
         assert_eq!(hex::encode(list.to_bytes()), "018382051a0010000000480707070707070707");
         assert_eq!(PartList::from_bytes(&list.to_bytes()).expect("valid"), list);
         assert_eq!(PartList::from_bytes(&[]).expect("valid"), PartList::default());
         assert!(PartList::from_bytes(&[9]).is_err() && PartList::from_bytes(b"\x01rubbish").is_err());
+    }
+
+    #[test]
+    fn only_customer_keys_need_version_2() {
+        let salt = format!("50{}", "01".repeat(16));
+        let bytes = |text: &str| hex::decode(text).expect("hex");
+        let golden = bytes(&format!("028a87f6f6f6f6f6f6a0f6f6f6f6f6f6f6f682{salt}5820{}", "02".repeat(32)));
+        let upload = UploadMetadata::from_bytes(&golden).expect("valid");
+        assert!(upload.verifier.is_some() && upload.to_bytes() == golden);
+        let golden = bytes(&format!("0282f68309{salt}82004103"));
+        let part = PartMetadata::from_bytes(&golden).expect("valid");
+        assert!(part.segment.is_some() && part.to_bytes() == golden);
+        let managed = Some(ManagedEncryption::of_key("k"));
+        let condition_headers = Some(vec![("a".to_owned(), "b".to_owned())]);
+        let upload = UploadMetadata { managed, condition_headers, ..UploadMetadata::default() };
+        assert_eq!(upload.to_bytes(), bytes("018987f6f6f6f6f6f6a0f6f6f6f6f6f682f5f4818261616162"));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use super::facts::{ConditionKey, ConditionKeyType, ConditionValue, RequestFacts}
 use super::pattern::{PatternSyntax, WildcardPattern};
 use crate::auth::policy::facts::number;
 use crate::auth::policy::malformed::PolicyError;
+use crate::protocol::sse::request::{KEY_ID_HEADER, SSE_HEADER};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ComparisonOperator {
@@ -138,6 +139,10 @@ impl PolicyCondition {
     /// Returns whether the condition depends on the existing tags of the object.
     pub(super) fn needs_tags(&self) -> bool {
         matches!(self.key, ConditionKey::ExistingTag(_))
+    }
+
+    pub(super) fn needs_encryption(&self) -> bool {
+        matches!(self.key, ConditionKey::Header(SSE_HEADER | KEY_ID_HEADER))
     }
 
     /// Returns whether the condition restricts access to specific networks or users.

@@ -188,6 +188,11 @@ impl Policy {
         self.0.iter().flat_map(|statement| &statement.conditions).any(PolicyCondition::needs_tags)
     }
 
+    /// Returns whether a condition tests the headers of SSE-S3 or SSE-KMS.
+    pub(crate) fn needs_encryption(&self) -> bool {
+        self.0.iter().flat_map(|statement| &statement.conditions).any(PolicyCondition::needs_encryption)
+    }
+
     /// Returns whether a statement grants access to everyone, without a restriction to specific networks or users.
     pub(crate) fn is_public(&self) -> bool {
         self.0.iter().any(|statement| {

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use super::PolicyRequester;
+use crate::protocol::sse::request::KEY_ID_HEADER;
 
 /// The properties of a request that conditions can test.
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -144,7 +145,7 @@ impl ConditionKey {
             Self::SecureTransport | Self::ObjectCreationOperation => ConditionKeyType::Flag,
             Self::TlsVersion | Self::MaxKeys | Self::SignatureAge => ConditionKeyType::Number,
             Self::CurrentTime | Self::EpochTime => ConditionKeyType::Date,
-            Self::PrincipalArn => ConditionKeyType::Arn,
+            Self::PrincipalArn | Self::Header(KEY_ID_HEADER) => ConditionKeyType::Arn,
             Self::NewTagKeys => ConditionKeyType::Texts,
             Self::Query(_)
             | Self::Header(_)
