@@ -1,5 +1,6 @@
 //! Connections to datanodes, and the resources that readers and writers share.
 
+pub(crate) mod cipher;
 pub(crate) mod datanode;
 pub(crate) mod local;
 pub(crate) mod memory;

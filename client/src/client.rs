@@ -10,7 +10,7 @@ use tls::Credentials;
 use tokio_util::task::TaskTracker;
 use transfer::Buffers;
 use transfer::frame::MAX_DATA;
-use types::SessionId;
+use types::{ByteSize, InodeId, SessionId};
 
 use crate::blocks::datanode::DatanodePool;
 use crate::blocks::memory::SharedMemoryLimit;
@@ -23,6 +23,8 @@ use crate::metadata::login::renewal::Login;
 use crate::model::attributes::Defaults;
 use crate::model::config::{Config, User};
 use crate::model::error::{Error, Fault};
+use crate::model::named_key::KeyName;
+use crate::model::options::CreateOptions;
 use crate::model::wire;
 
 /// The number of packet buffers that are retained for reuse.
@@ -70,6 +72,10 @@ pub(crate) struct ClientState {
     pub(crate) policy_cache: Arc<DirectoryPolicyCache>,
     /// The storage class of the files that this handle creates; `None` uses the class of the directory.
     pub(crate) storage_class: Option<Arc<str>>,
+    /// The encryption key of the files that this handle creates; `None` uses the key of the directory.
+    pub(crate) encryption_key: Option<KeyName>,
+    /// The file whose key encrypts the blocks that this handle stores, instead of `encryption_key`.
+    pub(crate) blocks_of: Option<InodeId>,
     /// The tasks of the writers. Each shuts down cleanly soon after its handle is dropped.
     pub(crate) tasks: TaskTracker,
     /// The handle that made the connection, unless it is this one.
@@ -164,6 +170,8 @@ impl Client {
             spares: Arc::default(),
             policy_cache: Arc::default(),
             storage_class: None,
+            encryption_key: None,
+            blocks_of: None,
             tasks: TaskTracker::new(),
             origin: None,
         })))
@@ -226,6 +234,49 @@ impl Client {
         self.0.storage_class.as_deref().unwrap_or_default().to_owned()
     }
 
+    /// Returns a client that shares this connection and creates everything under another encryption key.
+    pub(crate) fn encrypting_with(&self, encryption_key: Option<KeyName>) -> Self {
+        if encryption_key == self.0.encryption_key && self.0.blocks_of.is_none() {
+            return self.clone();
+        }
+        let state = self.shared_state(self.0.metadata.clone(), self.0.config.clone());
+        Self(Arc::new(ClientState { encryption_key, blocks_of: None, ..state }))
+    }
+
+    /// Returns the encryption key of this handle in its wire form, which is empty for `None`.
+    pub(crate) fn wire_key(&self) -> String {
+        self.0.encryption_key.as_deref().unwrap_or_default().to_owned()
+    }
+
+    /// Returns the layout of a file that this handle creates.
+    pub(crate) fn wire_layout(&self, options: &CreateOptions) -> proto::v1::Layout {
+        proto::v1::Layout {
+            replication: options.replication.map_or(0, u32::from),
+            block_size: options.block_size.map_or(0, ByteSize::get),
+            storage_class: self.wire_class(),
+            encryption_key: self.wire_key(),
+        }
+    }
+
+    /// Returns a client whose [`Self::store_block`] uses the encryption key of a file, and prefers the medium of its storage class.
+    ///
+    /// It takes both from the last reply about the file, and looks up a key that it does not know. Do not create files with it.
+    #[must_use]
+    pub fn for_blocks_of(&self, file: InodeId) -> Self {
+        let storage_class = self.0.metadata.classes().of_file(file);
+        let state = self.shared_state(self.0.metadata.clone(), self.0.config.clone());
+        Self(Arc::new(ClientState { storage_class, blocks_of: Some(file), ..state }))
+    }
+
+    /// Returns a client that shares this connection and handles files as they are stored, for programs such as mirrors.
+    ///
+    /// It reads and writes the ciphertext of objects with a customer key, so the caller must copy their extended attributes too.
+    /// It may also rename entries between directories with different encryption keys. Handles that derive from it do the same.
+    #[must_use]
+    pub fn verbatim(&self) -> Self {
+        self.with_parts(self.0.metadata.verbatim(wire::principal(&self.0.config.user)), self.0.config.clone())
+    }
+
     /// Returns the handle that made the connection. It lives as long as any handle that is derived from it.
     pub(crate) fn origin(&self) -> &Self {
         self.0.origin.as_ref().unwrap_or(self)
@@ -254,6 +305,8 @@ impl Client {
             spares,
             policy_cache,
             storage_class: self.0.storage_class.clone(),
+            encryption_key: self.0.encryption_key.clone(),
+            blocks_of: self.0.blocks_of,
             tasks,
             origin: Some(self.origin().clone()),
         }
@@ -281,7 +334,7 @@ impl Client {
     }
 
     /// Returns the configured limit on the memory for read-ahead.
-    pub fn read_memory(&self) -> types::ByteSize {
+    pub fn read_memory(&self) -> ByteSize {
         self.0.config.read_memory
     }
 }

@@ -37,6 +37,7 @@
 //!    namenodes sent the two.
 //! 6. Memory and queues are bounded: operations in flight, a writer's unacknowledged packets, a reader's read-ahead.
 //! 7. A replica is reported as holding a block only if it acknowledged every byte at the requested durability level.
+//! 8. No position of the key stream of a block encrypts two plaintexts.
 
 mod admin;
 mod blocks;
@@ -59,6 +60,7 @@ pub use admin::balance::{BalanceOptions, BalanceOutline, BalanceVolume};
 pub use admin::class_cache::ClassCache;
 pub use admin::classes::{ClassUsage, StageUsage};
 pub use admin::examine::{BrokenLink, DatanodeSigns, Examined, StuckFile};
+pub use admin::fsck::encryption::{EncryptionFinding, EncryptionProblem};
 pub use admin::fsck::{
     BlockCondition, CheckedBlock, CheckedStripe, DetailedFinding, Finding, Found, Fsck, Looked, ReplicaPlace,
 };
@@ -67,10 +69,15 @@ pub use admin::incidents::{Incident, IncidentKind};
 pub use admin::jobs::{
     Background, BackgroundTask, HeldBlock, HoldReason, Job, JobAction, JobPlan, JobState, StandingJob, TaskPause,
 };
+pub use admin::named_keys::{
+    ChangedEncryptionKey, EncryptionKey, EncryptionKeyChange, EncryptionKeyChoosers, EncryptionKeyState,
+    EncryptionKeyUses, RewrappedKeys,
+};
 pub use admin::namenodes::{NamenodeDetails, StopNotice};
 pub use admin::network::{NetworkReport, OldKeyPeer};
 pub use admin::policies::PolicyState;
 pub use admin::protection::Margin;
+pub use admin::reencryption::{OldCopies, Reencryption, ReencryptionProgress, SkippedFile};
 pub use admin::sessions::ClientSession;
 pub use admin::sign_on::{CallerIdentity, LoginDetails};
 pub use admin::space::{Reclaimed, RemovedSpace};
@@ -107,6 +114,7 @@ pub use model::attributes::{Attributes, Defaults, Durability, Entry, Kind, Parse
 pub use model::config::{Config, ReadFrom, User};
 pub use model::error::Error;
 pub use model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
+pub use model::named_key::EncryptedDirectory;
 pub use model::options::ContentOptions;
 pub use model::options::{
     AppendOptions, AttrChange, CreateOptions, HandleOptions, MkdirOptions, NewHandleFile, NodeOptions, ReleasedHandles,

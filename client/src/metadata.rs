@@ -7,6 +7,7 @@ mod connection;
 pub(crate) mod credentials;
 mod deferred;
 mod dial;
+mod file_keys;
 mod follow;
 pub(crate) mod journals;
 pub(crate) mod locked_files;
@@ -27,12 +28,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use types::{ClusterId, ClusterLevel, Code, SessionId};
+use types::{ClusterId, ClusterLevel, Code, Reason, SessionId};
 
 use crate::boxed;
 use crate::model::attributes::{Attributes, Defaults};
 use crate::model::config::{Config, ReadFrom};
 use crate::model::error::Fault;
+use crate::model::named_key::KeyName;
 use crate::model::wire;
 use classes::ClassState;
 use connection::{ClusterHandshake, LeaderChannels, NamenodeConnection};
@@ -40,6 +42,7 @@ use credentials::NamenodeConnector;
 use deferred::Deferral;
 pub(crate) use deferred::clock;
 pub(crate) use dial::error_chain;
+use file_keys::FileKeyCache;
 use operations::LatestIndex;
 use snapshots::SnapshotInodes;
 use watching::ClientWatches;
@@ -107,6 +110,9 @@ pub(crate) struct Metadata {
     connector: NamenodeConnector,
     snapshot_inodes: Arc<SnapshotInodes>,
     classes: Arc<ClassState>,
+    file_keys: Arc<FileKeyCache>,
+    /// The encryption key of the blocks that this handle commits. A commit is deferred only if its file has that key.
+    committed_key: Option<KeyName>,
 }
 
 impl Metadata {
@@ -121,11 +127,13 @@ impl Metadata {
         let stop = CancellationToken::new();
         let watching = Arc::<ClientWatches>::default();
         let latest_index = Arc::<LatestIndex>::default();
+        let file_keys = Arc::<FileKeyCache>::default();
         let leader_channels = LeaderChannels {
             leader_sender,
             session_sender,
             handshake_sender: Some(handshake_sender),
             watching: watching.clone(),
+            file_keys: file_keys.clone(),
         };
         let connection = NamenodeConnection::new(
             (config.clone(), connector.clone()),
@@ -176,12 +184,26 @@ impl Metadata {
             connector,
             snapshot_inodes: Arc::default(),
             classes,
+            file_keys,
+            committed_key: None,
         })
     }
 
     /// Returns a handle that sends operations on behalf of another principal.
     pub(crate) fn acting_for(&self, principal: v1::Principal) -> Self {
-        Self { principal: Some(Arc::new(principal)), ..self.clone() }
+        let verbatim = self.principal.as_ref().is_some_and(|current| current.verbatim);
+        Self { principal: Some(Arc::new(v1::Principal { verbatim, ..principal })), ..self.clone() }
+    }
+
+    /// Returns a handle whose operations are verbatim.
+    pub(crate) fn verbatim(&self, stream_principal: v1::Principal) -> Self {
+        let principal = self.principal.as_deref().cloned().unwrap_or(stream_principal);
+        Self { principal: Some(Arc::new(v1::Principal { verbatim: true, ..principal })), ..self.clone() }
+    }
+
+    /// Returns a handle for committing blocks that are encrypted under `key`.
+    pub(crate) fn committing_under(&self, key: KeyName) -> Self {
+        Self { committed_key: Some(key), ..self.clone() }
     }
 
     /// Returns a handle with a different operation timeout.
@@ -266,6 +288,10 @@ impl Metadata {
         &self.classes
     }
 
+    pub(crate) fn file_keys(&self) -> &FileKeyCache {
+        &self.file_keys
+    }
+
     /// Fails below cluster level 3, where an older namenode would ignore the class in a request.
     pub(crate) async fn require_classes(&self) -> Result<(), Fault> {
         self.has_level(classes::CLASS_LEVEL).await.then_some(()).ok_or_else(|| {
@@ -345,12 +371,35 @@ impl Metadata {
     /// Sends one operation and waits for its reply. Symbolic links in its paths are followed.
     #[boxed(Sync)]
     pub(crate) async fn call(&self, op: v1::op::Kind, scope: Scope) -> Result<SessionReply, Fault> {
+        use v1::op::Kind as Op;
+        let commits_blocks = matches!(op, Op::WriteExtents(_) | Op::CheckpointJournal(_) | Op::PutBlocks(_));
         let result = if close_grace::applies_to(&op) {
             Box::pin(close_grace::retry(|| follow::call(self, op.clone(), scope))).await
         } else {
             follow::call(self, op, scope).await
         };
-        result.inspect(|(reply, _)| self.classes.record_reply(reply))
+        match &result {
+            Ok((reply, _)) => self.record_reply(reply),
+            Err(fault) if commits_blocks && fault.reason() == Some(Reason::KeyMismatch) => {
+                self.file_keys.record_mismatch()
+            }
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Caches the properties that select the blocks for the file of a reply.
+    fn record_reply(&self, reply: &v1::reply::Result) {
+        use v1::reply::Result as Reply;
+        if let Reply::Attributes(file)
+        | Reply::Created(v1::Created { attributes: Some(file), .. })
+        | Reply::GrantedFile(v1::GrantedFile { attributes: Some(file), .. })
+        | Reply::Opened(v1::Opened { attributes: Some(file), .. })
+        | Reply::Written(v1::Written { attributes: Some(file), .. }) = reply
+        {
+            self.classes.record_file(file);
+            self.file_keys.record_file(file);
+        }
     }
 
     /// Returns the attributes at a place, following a final symbolic link.
@@ -360,14 +409,15 @@ impl Metadata {
 
     #[boxed(Sync)]
     pub(crate) async fn wire_stat(&self, place: v1::Where) -> Result<v1::Attributes, Fault> {
-        follow::stat(self, place).await
+        follow::stat(self, place).await.inspect(|file| self.file_keys.record_file(file))
     }
 
     /// Sends a query about state that only the leader has: locks, watches and replica reports. Such queries have no
     /// path.
     #[boxed(Sync)]
     pub(crate) async fn call_leader(&self, op: v1::op::Kind) -> Result<SessionReply, Fault> {
-        Self { reads: None, ..self.clone() }.call_unresolved(op, Scope::Read).await
+        let result = Self { reads: None, ..self.clone() }.call_unresolved(op, Scope::Read).await;
+        result.inspect(|(reply, _)| self.record_reply(reply))
     }
 
     /// Sends one operation and waits for its reply, without following symbolic links.
@@ -396,6 +446,8 @@ impl Metadata {
         if let Some(reads) = self.reads.as_ref().filter(|_| scope == Scope::Read) {
             match self.send_to(reads, op.clone(), scope).await {
                 Err(Fault::Delegated) => {}
+                // Each member unwraps keys by itself.
+                Err(fault) if fault.reason() == Some(Reason::KeyUnavailable) => {}
                 result => return result,
             }
         }
@@ -499,6 +551,8 @@ impl Metadata {
             v1::reply::Result::HistoryPage(_) => "history page",
             v1::reply::Result::InodeNames(_) => "names of an inode",
             v1::reply::Result::ClassProgress(_) => "class progress",
+            v1::reply::Result::NewFileKey(_) => "key of a new file",
+            v1::reply::Result::EncryptedDirectories(_) => "encrypted directories",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }

@@ -7,6 +7,7 @@ pub(crate) mod content_pin;
 pub(crate) mod error;
 pub(crate) mod lock;
 pub(crate) mod machine;
+pub(crate) mod named_key;
 pub(crate) mod object_state;
 pub(crate) mod options;
 pub(crate) mod place;

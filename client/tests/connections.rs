@@ -69,6 +69,7 @@ async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
         targets: vec![target.clone()],
         token: Some(v1::Token { bytes: vec![1] }),
         read_token: None,
+        key: None,
     };
     let namenode = MockNamenode::lead(move |received| match &received.op {
         Op::AllocateBlocks(request) => {

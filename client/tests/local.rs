@@ -193,6 +193,7 @@ impl LocalReadFixture {
             writing: false,
             replicas: vec![replica_location],
             token: Some(v1::Token { bytes: TOKEN.to_vec() }),
+            key: None,
         };
         let namenode = MockNamenode::lead(move |received| match &received.op {
             Op::Open(_) => MockAction::Reply(Reply::Opened(v1::Opened {

@@ -6,9 +6,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use client::objects::ListUploads;
-use client::{Client, Config, LockFamily, LockRequest, ReadFrom};
+use client::{AttrChange, Client, Config, CreateOptions, LockFamily, LockRequest, ReadFrom, User};
+use proto::v1;
+use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use types::{Code, ErrorKind, InodeId};
+use types::{Code, ErrorKind, InodeId, Reason};
 
 use cluster::{MockAction, MockNamenode, config, connect, done, file, path};
 
@@ -157,4 +159,82 @@ async fn concurrent_updates_get_consecutive_sequences() {
     assert_eq!(sequences, (1..=5000).collect::<Vec<_>>());
     client.close().await.expect("close succeeds");
     assert_eq!(client.stat(&path("/a")).await.expect_err("closed").code(), Code::Io);
+}
+
+fn key_unavailable() -> MockAction {
+    MockAction::Reply(Reply::Error(proto::error(Reason::KeyUnavailable, "not unwrapped")))
+}
+
+#[tokio::test]
+async fn unavailable_key_is_reported_before_the_timeout() {
+    let namenode = MockNamenode::lead(|_| key_unavailable()).await;
+    let client = connect(&namenode).await.with_op_timeout(Duration::from_secs(3600));
+    let error = client.put(path("/f"), "x".into(), CreateOptions::default()).await.expect_err("there is no key");
+    assert_eq!(error.reason(), Some(Reason::KeyUnavailable));
+    assert!(namenode.received().len() > 1, "a new leader needs time to unwrap its keys");
+}
+
+#[tokio::test]
+async fn query_goes_to_the_leader_if_a_member_lacks_the_key() {
+    let script = |received: &cluster::ReceivedOp| match received.stream {
+        0 => MockAction::Reply(Reply::Opened(v1::Opened { attributes: Some(file(0)), ..Default::default() })),
+        _ => key_unavailable(),
+    };
+    let namenode = MockNamenode::lead(script).await;
+    let config = Config { read_from: ReadFrom::Any, ..config(&[&namenode.address]) };
+    Client::connect(config).await.expect("connected").open(path("/f")).await.expect("the leader has the key");
+    assert_eq!(namenode.received().iter().map(|received| received.stream).collect::<Vec<_>>(), [1, 0]);
+}
+
+/// Checks invariant 1: the caller would repeat a refused update.
+#[tokio::test]
+async fn update_in_doubt_is_not_reported_as_refused_for_its_key() {
+    let namenode =
+        MockNamenode::lead(|received| if received.stream == 0 { MockAction::CloseStream } else { key_unavailable() })
+            .await;
+    let client = connect(&namenode).await.with_op_timeout(Duration::from_secs(2));
+    let error = client.put(path("/f"), "x".into(), CreateOptions::default()).await.expect_err("there is no key");
+    assert_eq!(error.code(), Code::TimedOut);
+}
+
+#[tokio::test]
+async fn block_of_an_encrypted_file_needs_a_valid_key() {
+    for key in [None, Some(v1::BlockKey { aes_256_ctr: vec![1; 31] })] {
+        let namenode = MockNamenode::lead(move |_| {
+            let targets = vec![cluster::location(1, ([127, 0, 0, 1], 0).into())];
+            let id = Some(v1::BlockId { inode: 9, number: 0 });
+            let block =
+                Some(v1::NewBlock { block: id, generation: 1, targets, key: key.clone(), ..Default::default() });
+            let attributes = Some(v1::Attributes { encryption_key: "k".to_owned(), ..file(0) });
+            MockAction::Reply(Reply::Created(v1::Created { attributes, block }))
+        })
+        .await;
+        let created = connect(&namenode).await.create(path("/f"), CreateOptions::default()).await;
+        assert_eq!(created.expect_err("the block has no key").code(), Code::Incompatible);
+    }
+}
+
+#[tokio::test]
+async fn deferred_change_waits_for_an_unavailable_key() {
+    let namenode = MockNamenode::lead(|received| match &received.op {
+        Op::Delegate(delegate) => {
+            let directory =
+                v1::Attributes { inode: delegate.directory, kind: v1::Kind::Directory.into(), ..Default::default() };
+            let grant = v1::Grant { attributes: Some(directory), ..Default::default() };
+            MockAction::Reply(Reply::Grant(Box::new(grant)))
+        }
+        _ if received.sequence <= 2 => key_unavailable(),
+        _ => MockAction::Reply(Reply::Committed(v1::Committed { applied: 1, ..Default::default() })),
+    })
+    .await;
+    let user = User { uid: 0, gid: 0, groups: Vec::new() };
+    let config = Config { user, op_timeout: Duration::from_secs(60), ..config(&[&namenode.address]) };
+    let client = Client::connect(config).await.expect("connected");
+    client.defer_changes();
+    client.set_inode_locator(|inode| Some(inode.into()));
+    let directory = InodeId::new(5);
+    client.set_attr(directory, AttrChange { touch: true, ..AttrChange::default() }).await.expect("it is deferred");
+    client.sync_changes(directory).await.expect("the change is kept");
+    let last = namenode.received().into_iter().find(|received| received.sequence == 3).expect("it is sent again");
+    assert!(matches!(last.op, Op::CommitDeferred(commit) if commit.changes.len() == 1));
 }

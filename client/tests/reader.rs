@@ -235,6 +235,7 @@ fn block(number: usize, length: usize, replicas: &[v1::Location], _request: &v1:
         writing: false,
         replicas: replicas.to_vec(),
         token: Some(v1::Token { bytes: b"to read".to_vec() }),
+        key: None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! Writes through pipelines that fail: invariants 3 and 7 of the crate.
+//! Writes through pipelines that fail: invariants 3, 7 and 8 of the crate.
 
 mod cluster;
 
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{AppendOptions, Client, Config, CreateOptions};
+use encryption::DataKey;
 use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -147,6 +148,10 @@ fn write_token(generation: u64) -> v1::Token {
     v1::Token { bytes: generation.to_le_bytes().to_vec() }
 }
 
+fn block_key(number: u32) -> DataKey {
+    DataKey::from_bytes([number as u8; 32])
+}
+
 struct WriterFixture {
     namenode: MockNamenode,
     client: Client,
@@ -161,6 +166,11 @@ impl WriterFixture {
 
     /// Starts the mocks, and a client with the given operation timeout.
     async fn with_timeout(scenario: PipelineScenario, op_timeout: Duration) -> Self {
+        Self::start_with(scenario, op_timeout, false).await
+    }
+
+    /// Starts the mocks. With `has_keys`, each block has its [`block_key`].
+    async fn start_with(scenario: PipelineScenario, op_timeout: Duration, has_keys: bool) -> Self {
         let hop_state = Arc::new(Mutex::new(HopState::default()));
         let mut datanodes = Vec::new();
         let mut targets = Vec::new();
@@ -204,6 +214,7 @@ impl WriterFixture {
                 targets: chosen_targets,
                 token: Some(write_token(1)),
                 read_token: None,
+                key: has_keys.then(|| block_key(*next - 1).into()),
             }
         };
         let append_attempts = AtomicU32::new(0);
@@ -335,6 +346,28 @@ async fn write_survives_loss_of_a_hop() {
         assert_eq!((block.generation, block.replicas), (2, replicas(&remaining)));
         let setups = cluster.hop_state.lock().setups.clone();
         assert!(setups[1].resume.is_some_and(|resume| resume.offset.get() <= 2 << 20));
+    }
+}
+
+/// Checks invariant 8.
+#[tokio::test]
+async fn key_stream_follows_block_offsets_across_flushes_and_lost_hops() {
+    use PipelineScenario::{Healthy, LoseFirst, LoseThird, SetupFails};
+    let content = content(BLOCK as usize + 70_001);
+    for scenario in [Healthy, SetupFails, LoseThird(3 << 20), LoseFirst(3 << 20)] {
+        let cluster = WriterFixture::start_with(scenario, Duration::from_secs(10), true).await;
+        let mut writer = cluster.client.create(&path("/f"), CreateOptions::default()).await.expect("created");
+        for piece in content[..5005].chunks(1001) {
+            writer.write_all(piece).await.expect("written");
+            writer.flush().await.expect("flushed");
+        }
+        writer.write(content.slice(5005..2 << 20)).await.expect("written");
+        writer.write_all(&content[2 << 20..]).await.expect("written");
+        writer.close().await.expect("closed");
+        for (block, bytes) in &mut cluster.hop_state.lock().blocks {
+            block_key(block.number()).decrypt(0, bytes);
+        }
+        assert!(cluster.bytes() == content, "{scenario:?}");
     }
 }
 

@@ -311,7 +311,7 @@ impl DatanodePool {
         (estimates, stats.hedge_after(addresses.iter().copied(), class))
     }
 
-    /// Returns the buffers for a piece of a replica on this machine.
+    /// Returns the buffers for a piece that is decrypted, or read from a replica on this machine.
     pub(crate) fn buffers_for(&self, length: u64) -> &Buffers {
         if length <= LOCAL_PIECE_BYTES as u64 { &self.local_buffers } else { &self.large_buffers }
     }

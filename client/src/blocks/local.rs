@@ -1,6 +1,6 @@
 //! Reads replicas on this machine directly from their files. The datanode only passes the file descriptor.
 //!
-//! 1. Every byte is verified against its checksum before it is returned, as in a read over the network.
+//! 1. Every byte is verified against its checksum before it is decrypted and returned, as in a read over the network.
 //! 2. Any failure makes the reader fall back to the network. Only wrong or missing bytes count as damage.
 
 use std::fs::File;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use encryption::DataKey;
 use nonpoison::Mutex;
 use rustix::fs::{Advice, Mode, OFlags};
 use rustix::io::ReadWriteFlags;
@@ -60,6 +61,8 @@ pub(crate) struct LocalReplica {
     file: File,
     block: BlockId,
     layout: OpenedLocal,
+    /// The key of the block; `None` for plaintext.
+    key: Option<DataKey>,
     /// The flags for a read that does not wait for the disk.
     flags: ReadWriteFlags,
     /// The last batch of checksums, with its offset in the file.
@@ -71,6 +74,7 @@ pub(crate) async fn open(
     socket: &Path,
     cluster: ClusterId,
     request: OpenLocal,
+    key: Option<DataKey>,
     timeout: Duration,
 ) -> Result<LocalReplica, LocalError> {
     let block = request.block;
@@ -79,7 +83,7 @@ pub(crate) async fn open(
         let hello = Control::Hello(Hello::new(cluster)).to_frame();
         let frames = [hello, Control::OpenLocal(request).to_frame()].concat();
         stream.write_all(&frames).await.map_err(LocalError::Socket)?;
-        receive_reply(&stream, block).await
+        receive_reply(&stream, block, key).await
     };
     tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(LocalError::Silent(timeout)))
 }
@@ -93,7 +97,7 @@ async fn connect(socket: &Path) -> io::Result<UnixStream> {
 }
 
 /// Receives the datanode's reply and the file descriptor attached to it.
-async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, LocalError> {
+async fn receive_reply(stream: &UnixStream, block: BlockId, key: Option<DataKey>) -> Result<LocalReplica, LocalError> {
     let mut buffer = BytesMut::new();
     let mut descriptor = None;
     loop {
@@ -113,6 +117,7 @@ async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalRepli
                     file: descriptor.into(),
                     block,
                     layout,
+                    key,
                     flags,
                     checksum_batch: Mutex::default(),
                 });
@@ -154,7 +159,7 @@ impl LocalReplica {
         let _ = rustix::fs::fadvise(&self.file, 0, None, Advice::Sequential);
     }
 
-    /// Reads and verifies a range of the block. Fails if the range extends beyond the replica.
+    /// Reads, verifies and decrypts a range of the block. Fails if the range extends beyond the replica.
     pub(crate) async fn read(
         self: &Arc<Self>,
         offset: u64,
@@ -188,7 +193,9 @@ impl LocalReplica {
             replica.file.read_exact_at(&mut buffer.as_mut()[cached_length..], position).map_err(LocalError::Read)?;
             checksum::verify(replica.block, start / CHUNK as u64, buffer.as_ref(), &checksums)
                 .map_err(LocalError::Corrupt)?;
-            Ok(buffer.freeze().slice((offset - start) as usize..(offset - start + length) as usize))
+            let requested = (offset - start) as usize..(offset - start + length) as usize;
+            replica.decrypt(offset, &mut buffer.as_mut()[requested.clone()]);
+            Ok(buffer.freeze().slice(requested))
         };
         if is_cached {
             return finish();
@@ -236,7 +243,15 @@ impl LocalReplica {
             return Ok(None);
         }
         checksum::verify(self.block, start / CHUNK as u64, &data, checksums).map_err(LocalError::Corrupt)?;
-        Ok(Some(Bytes::from(data).slice((offset - start) as usize..(offset - start + length) as usize)))
+        let requested = (offset - start) as usize..(offset - start + length) as usize;
+        self.decrypt(offset, &mut data[requested.clone()]);
+        Ok(Some(Bytes::from(data).slice(requested)))
+    }
+
+    fn decrypt(&self, offset: u64, data: &mut [u8]) {
+        if let Some(key) = &self.key {
+            key.decrypt(offset, data);
+        }
     }
 
     /// Fills a buffer from the page cache. Returns `false` if some of the bytes are not cached.

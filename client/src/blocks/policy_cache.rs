@@ -1,4 +1,4 @@
-//! Caches the replication and the storage class that new files get in each directory.
+//! Caches the replication, the storage class and the encryption key that new files get in each directory.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::Arc;
 use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 
+use crate::model::named_key::KeyName;
 use crate::model::place::Place;
 use crate::model::placement::Copies;
 
@@ -21,6 +22,8 @@ pub(crate) const MAX_DIRECTORIES: usize = 1024;
 pub(crate) struct DirectoryPolicyCache {
     copies: DirectoryCache<Copies>,
     classes: DirectoryCache<Arc<str>>,
+    /// The absence of a key is never cached, because a stale entry would put plaintext on the datanodes.
+    keys: DirectoryCache<KeyName>,
 }
 
 impl DirectoryPolicyCache {
@@ -42,6 +45,15 @@ impl DirectoryPolicyCache {
     /// Records the storage class that the file at `place` got.
     pub(crate) fn record_class(&self, place: &Place, class: Option<Arc<str>>) {
         self.classes.set(place, class);
+    }
+
+    /// Returns the encryption key that a file at `place` is expected to get, or `None` if it must be looked up.
+    pub(crate) fn key_at(&self, place: &Place) -> Option<KeyName> {
+        self.keys.get(place)
+    }
+
+    pub(crate) fn record_key(&self, place: &Place, key: Option<KeyName>) {
+        self.keys.set(place, key);
     }
 }
 

@@ -8,8 +8,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use types::SessionId;
 
+use crate::blocks::cipher::WritableBlock;
+use crate::model::named_key::KeyName;
 use crate::model::placement::Copies;
-use crate::model::wire::NewBlock;
 
 /// The maximum number of uncommitted blocks of concurrent atomic writes. A session may hold 1,024, including the 256 of
 /// the pool, and a write may need a second block to convert an inline file.
@@ -49,7 +50,8 @@ pub(crate) struct SparePoolState {
 /// A preallocated block in the pool. It has no reference to the client, which owns the pool.
 #[derive(Debug)]
 pub(crate) struct SpareBlock {
-    pub(crate) new: NewBlock,
+    pub(crate) block: WritableBlock,
+    pub(crate) key: Option<KeyName>,
     pub(crate) session: SessionId,
     pub(crate) copies: Copies,
     pub(crate) storage_class: Option<Arc<str>>,

@@ -8,11 +8,11 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
-use types::{ByteSize, Code, InodeId, Timestamp};
+use types::{ByteSize, Code, InodeId, Reason, Timestamp};
 
 use crate::boxed;
 use crate::client::Client;
-use crate::files::writer::{StoredBlock, level, store};
+use crate::files::writer::{StoredBlock, level, repeat_on_key_change, store};
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::{Attributes, Durability, Kind};
 use crate::model::error::{Error, Fault};
@@ -83,6 +83,9 @@ impl Client {
     ///
     /// Pass the [`Copies`] of the file that the block is meant for, and add the block to that file with
     /// [`Self::commit`]. A block holds from 1 byte to 4 GiB. If `durability` is `None`, the cluster's default applies.
+    ///
+    /// Call it on the result of [`Self::for_blocks_of`]. Otherwise the block is stored in plaintext, or under the key of
+    /// [`Self::with_encryption_key`], and a file with another key refuses it.
     pub async fn store_block(
         &self,
         data: Bytes,
@@ -122,7 +125,10 @@ impl Client {
     /// # Errors
     ///
     /// - [`Code::InvalidArgument`] if the edits violate these rules.
-    /// - [`Code::StoredOtherwise`] if [`Edit::Bytes`] is applied to a file that is stored in blocks.
+    /// - [`Code::StoredOtherwise`] if [`Edit::Bytes`] is applied to a file that is stored in blocks, or to an
+    ///   encrypted file that has had many small writes. Commit the bytes as a block instead.
+    /// - [`Reason::KeyMismatch`] if the blocks do not have the encryption key of the file, which may have
+    ///   changed. Store them again.
     /// - [`Code::SessionExpired`] if the session that stored the blocks has ended.
     /// - [`Code::LeaseHeld`] if another client has the file open for writing.
     pub async fn commit(
@@ -211,7 +217,7 @@ impl Client {
 
     /// Atomically moves the content of the files in `from` to the end of `to`, in order.
     ///
-    /// The source files are removed. Their blocks are moved, not copied.
+    /// The source files are removed. Their blocks are moved, not copied, so all files need the same encryption key.
     pub async fn concat(
         &self,
         to: impl Into<Place>,
@@ -225,7 +231,7 @@ impl Client {
         };
         let concat = async {
             for _ in 0..MAX_ATTEMPTS {
-                match self.send_write(op(), Scope::Update).await {
+                match send_write(&self.0.metadata, op(), Scope::Update).await {
                     Err(fault) if fault.code() == Code::StoredOtherwise => {
                         for place in std::iter::once(to).chain(from) {
                             self.convert_to_blocks(place, options).await?;
@@ -284,7 +290,7 @@ impl Client {
         let mut next = None;
         let mut attempts = 0;
         loop {
-            match self.send_write(op(&place, next), Scope::Update).await {
+            match send_write(&self.0.metadata, op(&place, next), Scope::Update).await {
                 Ok((written, None)) => return Ok(written),
                 Ok((written, more)) => (place, next) = (written.attributes.inode.into(), more),
                 Err(fault) if fault.code() == Code::StoredOtherwise && attempts < MAX_ATTEMPTS => {
@@ -308,6 +314,16 @@ impl Client {
 
     #[boxed]
     async fn write_atomically(
+        &self,
+        place: &Place,
+        position: WritePosition,
+        data: Bytes,
+        options: ContentOptions,
+    ) -> Result<Written, Fault> {
+        repeat_on_key_change(|| self.try_write(place, position, data.clone(), options)).await
+    }
+
+    async fn try_write(
         &self,
         place: &Place,
         position: WritePosition,
@@ -408,8 +424,10 @@ impl Client {
                 blocks.into_iter().for_each(|block| block.allocation.mark_committed());
                 Ok(())
             }
-            // The content has changed concurrently, and the caller retries.
-            Err(fault) if fault.code() == Code::StoredOtherwise => Ok(()),
+            // The content or the key has changed concurrently, and the caller retries.
+            Err(fault) if fault.code() == Code::StoredOtherwise || fault.reason() == Some(Reason::KeyMismatch) => {
+                Ok(())
+            }
             Err(fault) => Err(fault),
         }
     }
@@ -466,18 +484,22 @@ impl Client {
         };
         let write =
             v1::WriteExtents { append, inline: inline.map(Vec::from), ..write_extents(place, blocks, edits, options)? };
-        self.send_write(Op::WriteExtents(write), scope).await.map(|(written, _)| written)
+        let key = blocks.first().and_then(|block| block.allocation.key.clone());
+        let metadata = key.map(|key| self.0.metadata.committing_under(key));
+        send_write(metadata.as_ref().unwrap_or(&self.0.metadata), Op::WriteExtents(write), scope)
+            .await
+            .map(|(written, _)| written)
     }
+}
 
-    async fn send_write(&self, op: Op, scope: Scope) -> Result<(Written, Option<u64>), Fault> {
-        match self.0.metadata.call(op, scope).await?.0 {
-            v1::reply::Result::Written(v1::Written { attributes, offset, next }) => {
-                let attributes =
-                    wire::attributes(attributes.ok_or_else(|| protocol_fault("a written file has no attributes"))?)?;
-                Ok((Written { attributes, offset }, next))
-            }
-            other => Err(Metadata::unexpected(&other)),
+async fn send_write(metadata: &Metadata, op: Op, scope: Scope) -> Result<(Written, Option<u64>), Fault> {
+    match metadata.call(op, scope).await?.0 {
+        v1::reply::Result::Written(v1::Written { attributes, offset, next }) => {
+            let attributes =
+                wire::attributes(attributes.ok_or_else(|| protocol_fault("a written file has no attributes"))?)?;
+            Ok((Written { attributes, offset }, next))
         }
+        other => Err(Metadata::unexpected(&other)),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Content handles, which let another process read exactly the content that was located.
 //!
 //! A handle names a snapshot, an inode and a [`ContentPin`]. It may also have the block map of its range, which outlasts the file because
-//! replicas stay for `delete_grace`.
+//! replicas stay for `delete_grace`. The map of an encrypted file is omitted: handles leave the process, and block keys never expire.
 
 use std::ops::Range;
 
@@ -69,7 +69,8 @@ impl LocatedContent {
         self.map.rewrites.unwrap_or(0)
     }
 
-    /// Returns a handle for a range. It includes the block map of the range if that has at most `map_limit` bytes.
+    /// Returns a handle for a range. It includes the block map of the range if that has at most `map_limit` bytes and the
+    /// file is not encrypted.
     pub fn handle(&self, range: Range<u64>, map_limit: usize) -> Vec<u8> {
         let map = self.map_of(&range, map_limit);
         let inode = self.inode.get();
@@ -82,6 +83,10 @@ impl LocatedContent {
         let v1::Opened { attributes, inline, blocks, .. } = &self.map;
         if range.start < self.known.start || range.end > self.known.end || inline.as_ref().map_or(0, Vec::len) >= limit
         {
+            return None;
+        }
+        let has_key = attributes.as_ref().is_some_and(|file| !file.encryption_key.is_empty());
+        if has_key || blocks.iter().any(|block| block.key.is_some()) {
             return None;
         }
         let attributes = attributes.clone();

@@ -1,4 +1,4 @@
-//! Copies and clones, which share the blocks of their source.
+//! Copies and clones, which share the blocks of their source unless the encryption keys differ.
 //!
 //! Each attempt resolves the source once. A multi-step attempt succeeds only if the source is unchanged, so a result
 //! never mixes two versions.
@@ -7,12 +7,13 @@ use bytes::Bytes;
 use proto::v1;
 use proto::v1::intended_path::Kind as IntendedPath;
 use proto::v1::op::Kind as Op;
-use types::{Code, InodeId};
+use types::{Code, InodeId, Reason};
 
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::terms;
-use crate::files::reader::fetch_block_map;
+use crate::files::range_copy::copy_range;
+use crate::files::reader::{FileReader, FirstPage, fetch_block_map};
 use crate::files::unnamed::UnnamedFile;
 use crate::files::writer::put_inline;
 use crate::model::attributes::Attributes;
@@ -53,7 +54,8 @@ enum CloneOutcome {
 impl Client {
     /// Copies a file within the cluster. The copy appears atomically, and has a content that the source had during the call.
     ///
-    /// It shares the blocks of the source. Only a file with a block that is still being written is copied byte by byte.
+    /// It shares the blocks of the source. The bytes are copied if a block is still being written, or if the copy gets
+    /// another encryption key: like any new file, it has the key of its directory or of [`Self::with_encryption_key`].
     ///
     /// # Errors
     ///
@@ -69,8 +71,9 @@ impl Client {
 
     /// Replaces the content of `to` at `to_offset` with a range of `from` by sharing its blocks.
     ///
-    /// No data is copied unless the source is inline. A range with very many extents is cloned in several steps, which readers of `to`
-    /// can observe. After a success, the range has a content that the source had during the call.
+    /// No data is copied unless the source is inline or the encryption keys differ. A range that is copied, or has very many
+    /// extents, takes several steps, which readers of `to` can observe.
+    /// After a success, the range has a content that the source had during the call.
     ///
     /// # Errors
     ///
@@ -192,6 +195,9 @@ impl Client {
             Err(fault) if fault.code() == Code::NotFound && self.current_pin(source.inode).await?.is_none() => {
                 return Ok(CloneOutcome::SourceChanged);
             }
+            Err(fault) if fault.reason() == Some(Reason::KeyMismatch) => {
+                return self.copy_between_keys(source, to, request).await;
+            }
             Err(fault) => return Err(fault),
         };
         if steps == 1 {
@@ -213,6 +219,32 @@ impl Client {
         } else {
             CloneOutcome::SourceChanged
         })
+    }
+
+    async fn copy_between_keys(
+        &self,
+        source: &CloneSource,
+        to: &Place,
+        request: CloneRequest,
+    ) -> Result<CloneOutcome, Fault> {
+        let range = request.offset..request.offset + request.length_in(source);
+        let copy = async {
+            let opened = fetch_block_map(self, wire::inode(source.inode), range.clone(), false).await?;
+            if !source.pin.is_kept_in(&ContentPin::from_opened(&opened)) {
+                return Err(Fault::Changed);
+            }
+            let page = FirstPage { opened, from: range.start, flushed: 0 };
+            let reader = FileReader::from_page(self.clone(), &source.inode.into(), page, Some(source.pin))?;
+            copy_range(self, &reader, range, to, request.to_offset, request.options).await.map_err(Error::into_fault)
+        };
+        match copy.await {
+            Ok(target) => Ok(CloneOutcome::Done(target.into())),
+            Err(Fault::Changed) => Ok(CloneOutcome::SourceChanged),
+            Err(fault) if fault.code() == Code::NotFound && self.current_pin(source.inode).await?.is_none() => {
+                Ok(CloneOutcome::SourceChanged)
+            }
+            Err(fault) => Err(fault),
+        }
     }
 
     async fn clone_source(&self, place: &Place) -> Result<CloneSource, Fault> {

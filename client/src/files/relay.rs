@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
 use crate::files::content_handle;
 use crate::files::reader::{FileReader, flushed_length};
-use crate::files::writer::{FileWriter, store};
+use crate::files::writer::{FileWriter, repeat_on_key_change, store};
 use crate::metadata::{Metadata, Scope, close_grace};
 use crate::model::attributes::Attributes;
 use crate::model::config::User;
@@ -130,7 +130,7 @@ impl Relay {
     ///
     /// The reader returns the located content even if the user has lost the right to it, so the caller must have authenticated the handle.
     /// A removed file stays readable for `delete_grace` if the gateway is the superuser. A replaced or overwritten one does so if the handle
-    /// has a block map.
+    /// has a block map, which that of an encrypted file never has.
     ///
     /// # Errors
     ///
@@ -288,7 +288,7 @@ impl NamedWriter {
         let create = v1::Create {
             destination: Some(wire::destination(place, options)),
             ownership: Some(wire::file_ownership(&self.client.0.config.user, options)),
-            layout: Some(wire::layout(options, self.client.wire_class())),
+            layout: Some(self.client.wire_layout(options)),
             ..v1::Create::default()
         };
         let created = self.open(Op::Create(create)).await;
@@ -360,7 +360,8 @@ impl NamedWriter {
     ///
     /// # Errors
     ///
-    /// - [`Code::StoredOtherwise`] or [`Code::TooLarge`] if the file is not inline or would not stay so. Use [`Self::stream`].
+    /// - [`Code::StoredOtherwise`] or [`Code::TooLarge`] if the file is not inline or would not stay so, as an encrypted one
+    ///   after many writes. Use [`Self::stream`].
     pub async fn write_inline(&self, inode: InodeId, offset: u64, content: Bytes) -> Result<(), Error> {
         let written = async {
             let write =
@@ -380,11 +381,16 @@ impl NamedWriter {
     /// - [`Code::NoSuchBlock`] below cluster level 4, and [`Code::SessionExpired`] if the session that allocated the block
     ///   has ended. Use [`Self::stream`].
     pub async fn write_first_block(&self, inode: InodeId, pieces: Vec<Bytes>, copies: Copies) -> Result<(), Error> {
-        self.store_first_block(inode, pieces, copies).await.map_err(|fault| Error::new("write", inode, fault))
+        let stored = repeat_on_key_change(|| self.store_first_block(inode, pieces.clone(), copies)).await;
+        stored.map_err(|fault| Error::new("write", inode, fault))
     }
 
     #[boxed]
     async fn store_first_block(&self, inode: InodeId, pieces: Vec<Bytes>, copies: Copies) -> Result<(), Fault> {
+        if self.metadata.file_keys().of_file(inode).is_none() {
+            // The reply names the key. Unlike a stat, this request needs no access to the directory.
+            self.file(inode, false).await.map_err(Error::into_fault)?;
+        }
         let spares = &self.client.0.spares;
         let _reserved = spares.reserve(1).await;
         // The block is synced whatever the cluster's default is, because no later call can sync it.

@@ -46,6 +46,7 @@ impl Client {
                 replication: new.replication.map_or(0, u32::from),
                 block_size: new.block_size.map_or(0, ByteSize::get),
                 storage_class: self.wire_class(),
+                encryption_key: self.wire_key(),
             }),
             exclusive: new.exclusive,
         });

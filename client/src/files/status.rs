@@ -10,6 +10,7 @@ use crate::files::listing::wire_page;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault, protocol_fault};
+use crate::model::named_key::key_name;
 use crate::model::object_state::ObjectState;
 use crate::model::place::Place;
 use crate::model::storage_class::class_name;
@@ -25,6 +26,10 @@ pub struct InodeStatus {
     pub allows_snapshots: bool,
     /// The storage class of a file, or the class that a directory itself sets for new files; `None` if it names none.
     pub storage_class: Option<String>,
+    /// The encryption key of new content of a file, or the key that a directory itself sets for new files.
+    pub encryption_key: Option<String>,
+    /// Whether the file is an object with a customer key, whose content only an S3 request with that key can read.
+    pub has_customer_key: bool,
     pub(crate) object: ObjectState,
     /// The limits of a directory. Unlike those in `attributes`, they are also set for a directory in a snapshot.
     pub(crate) limits: DirectoryLimits,
@@ -34,10 +39,14 @@ impl InodeStatus {
     pub(crate) fn from_wire(mut wire: v1::Attributes) -> Result<Self, Fault> {
         let storage_class =
             class_name(wire.policy.as_ref().map_or(&wire.storage_class, |policy| &policy.storage_class));
+        let encryption_key =
+            key_name(wire.policy.as_ref().map_or(&wire.encryption_key, |policy| &policy.encryption_key));
         let object = wire.object.take().map(|state| ObjectState::from_wire(*state)).transpose()?.unwrap_or_default();
         Ok(Self {
             allows_snapshots: wire.allows_snapshots,
             storage_class,
+            encryption_key,
+            has_customer_key: wire.has_customer_key,
             object,
             limits: DirectoryLimits::from_wire(&wire),
             attributes: wire::attributes(wire)?,

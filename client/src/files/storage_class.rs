@@ -3,7 +3,7 @@
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use types::{InodeId, Path};
+use types::Path;
 
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
@@ -35,14 +35,6 @@ impl Client {
         let class =
             self.validate_class(Some(class)).await.map_err(|fault| Error::new("use", "storage class", fault))?;
         Ok(self.storing_in(Some(class.into())))
-    }
-
-    /// Returns a client whose [`Self::store_block`] prefers the medium of a file's storage class.
-    ///
-    /// It sends no request, and uses the class from the last reply about the file. Do not create files with it.
-    #[must_use]
-    pub fn for_blocks_of(&self, file: InodeId) -> Self {
-        self.storing_in(self.0.metadata.classes().of_file(file))
     }
 
     /// Changes the class of a file and of all its blocks, including shared ones. Requires the owner or the superuser.

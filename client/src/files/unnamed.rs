@@ -40,7 +40,7 @@ impl UnnamedFile {
         let writable_options = CreateOptions { mode: options.mode | OWNER_READ_WRITE, ..options.clone() };
         let create = v1::Create {
             ownership: Some(wire::file_ownership(&client.0.config.user, &writable_options)),
-            layout: Some(wire::layout(options, client.wire_class())),
+            layout: Some(client.wire_layout(options)),
             meant_for: Some(v1::IntendedPath { kind: Some(intended_path) }),
             ..Default::default()
         };

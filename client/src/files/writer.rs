@@ -19,14 +19,16 @@ use tokio::time::Instant;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use transfer::{Buffer, Buffers, DurabilityLevel};
-use types::{Code, SessionId};
+use types::{Code, Reason, SessionId};
 
+use crate::blocks::cipher::WritableBlock;
 use crate::blocks::memory::MemoryShare;
 use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::{Attributes, Durability};
 use crate::model::error::{Error, Fault};
+use crate::model::named_key::KeyName;
 use crate::model::options::{AppendOptions, CreateOptions};
 use crate::model::place::Place;
 use crate::model::placement::Copies;
@@ -37,7 +39,7 @@ pub use file::StoredPart;
 pub use journal::FileJournal;
 pub(crate) use recovery::{recover, start_recovery};
 pub use whole_block::StoredBlock;
-pub(crate) use whole_block::{probe, store};
+pub(crate) use whole_block::{probe, repeat_on_key_change, store};
 
 use file::{CloseMode, FileNaming, FileTask, PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, WriterCommand};
 use pipeline::PipelineSettings;
@@ -288,7 +290,7 @@ impl FileWriter {
             FileWriterState::Buffered(content) => {
                 let user = &client.0.config.user;
                 let ownership = Some(wire::file_ownership(user, &options));
-                let layout = Some(wire::layout(&options, client.wire_class()));
+                let layout = Some(client.wire_layout(&options));
                 let put = v1::PutInline { ownership, layout, content: content.into(), ..Default::default() };
                 publish.content = Some(v1::publish::Content::Inline(put));
                 match client.0.metadata.call(Op::Publish(publish), Scope::Update).await?.0 {
@@ -370,7 +372,7 @@ impl WriterTaskHandle {
     #[boxed(Sync)]
     async fn send_tail(&mut self) -> Result<(), Fault> {
         match self.tail.take() {
-            Some(tail) if !tail.is_empty() => self.send(WriterCommand::Write(tail.freeze())).await,
+            Some(tail) if !tail.is_empty() => self.send(WriterCommand::WriteBuffer(tail)).await,
             Some(_) | None => Ok(()),
         }
     }
@@ -445,16 +447,46 @@ pub(crate) async fn put_block(
     content: Bytes,
     options: &CreateOptions,
 ) -> Result<Attributes, Fault> {
+    let put = |key| put_block_under(client, place, content.clone(), options, key);
+    if let Some(key) = &client.0.encryption_key {
+        return put(Some(key.clone())).await;
+    }
+    if let Some(key) = client.0.policy_cache.key_at(place) {
+        match put(Some(key)).await {
+            // The cached key may be outdated.
+            Err(fault) if fault.is_unusable_key() || fault.reason() == Some(Reason::KeyMismatch) => {
+                client.0.policy_cache.record_key(place, None);
+            }
+            result => return result,
+        }
+    }
+    let attempt = || async {
+        let key = client.fetch_new_file_key(v1::intended_path::Kind::Place(wire::place(place))).await?;
+        client.0.policy_cache.record_key(place, key.clone());
+        put(key).await
+    };
+    repeat_on_key_change(attempt).await
+}
+
+async fn put_block_under(
+    client: &Client,
+    place: &Place,
+    content: Bytes,
+    options: &CreateOptions,
+    key: Option<KeyName>,
+) -> Result<Attributes, Fault> {
     let default = Copies { replication: client.defaults().replication, spread: None };
     let expected = client.0.policy_cache.copies_at(place).unwrap_or(default);
     let copies = Copies { replication: options.replication.unwrap_or(expected.replication), ..expected };
     let class = client.0.storage_class.clone().or_else(|| client.0.policy_cache.class_at(place));
     let _reserved = client.0.spares.reserve(1).await;
-    let block = store(&client.storing_in(class), vec![content], copies, level(client, options.durability)).await?;
+    let block =
+        store(&client.storing_in(class).encrypting_with(key), vec![content], copies, level(client, options.durability))
+            .await?;
     let put = v1::PutBlocks {
         destination: Some(wire::destination(place, options)),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
-        layout: Some(wire::layout(options, client.wire_class())),
+        layout: Some(client.wire_layout(options)),
         blocks: vec![block.to_wire()],
         mtime: options.mtime.map(types::Timestamp::signed_nanos),
     };
@@ -480,7 +512,7 @@ pub(crate) async fn put_inline(
     let put = v1::PutInline {
         destination: Some(wire::destination(place, options)),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
-        layout: Some(wire::layout(options, client.wire_class())),
+        layout: Some(client.wire_layout(options)),
         content,
         mtime: options.mtime.map(types::Timestamp::signed_nanos),
     };
@@ -504,10 +536,14 @@ async fn start(
     options: &CreateOptions,
 ) -> Result<WriterTaskHandle, Fault> {
     let destination = place.map(|place| wire::destination(place, options));
+    // A part gets the key of its upload.
+    let intended = meant_for.as_ref().and_then(|path| path.kind.as_ref());
+    let is_part = matches!(intended, Some(v1::intended_path::Kind::Object(object)) if object.upload != 0);
+    let requests_key = client.0.encryption_key.is_some() && !is_part;
     let create = v1::Create {
         destination: destination.clone().filter(|_| !options.atomic),
         ownership: Some(wire::file_ownership(&client.0.config.user, options)),
-        layout: Some(wire::layout(options, client.wire_class())),
+        layout: Some(client.wire_layout(options)),
         with_block: options.atomic || options.size_hint.is_some_and(|hint| hint > 0),
         exclude: Vec::new(),
         client_host: client.0.config.host.clone(),
@@ -528,8 +564,9 @@ async fn start(
         peer: "the namenode".to_owned(),
         problem: "a new file has no attributes".to_owned(),
     })?;
+    let is_encrypted = !attributes.encryption_key.is_empty() || requests_key;
     let attributes = wire::attributes(attributes)?;
-    let first = created.block.map(wire::new_block).transpose()?;
+    let first = created.block.map(|block| WritableBlock::from_wire(block, is_encrypted)).transpose()?;
     let naming = match destination {
         Some(_) if !options.atomic => FileNaming::Named,
         Some(destination) => FileNaming::At(destination),
@@ -537,7 +574,7 @@ async fn start(
     };
     let opened = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
     let settings = opened.settings(client);
-    Ok(run(client, FileTask::new(client.clone(), settings, naming, options.mtime, first)))
+    Ok(run(client, FileTask::new(client.clone(), settings, naming, options.mtime, first, is_encrypted)))
 }
 
 /// A file that the namenode has opened for this client.

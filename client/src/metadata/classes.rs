@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
-use proto::v1::reply::Result as Reply;
 use tokio::time::Instant;
 use types::InodeId;
 
@@ -48,15 +47,7 @@ impl ClassState {
         self.level.load(Ordering::Relaxed)
     }
 
-    pub(super) fn record_reply(&self, reply: &Reply) {
-        let (Reply::Attributes(file)
-        | Reply::Created(v1::Created { attributes: Some(file), .. })
-        | Reply::GrantedFile(v1::GrantedFile { attributes: Some(file), .. })
-        | Reply::Opened(v1::Opened { attributes: Some(file), .. })
-        | Reply::Written(v1::Written { attributes: Some(file), .. })) = reply
-        else {
-            return;
-        };
+    pub(super) fn record_file(&self, file: &v1::Attributes) {
         let mut files = self.files();
         let inode = InodeId::new(file.inode);
         if file.storage_class.is_empty() {
@@ -83,18 +74,18 @@ impl ClassState {
 mod tests {
     use super::*;
 
-    fn reply(inode: u64, class: &str) -> Reply {
-        Reply::Attributes(v1::Attributes { inode, storage_class: class.to_owned(), ..Default::default() })
+    fn file(inode: u64, class: &str) -> v1::Attributes {
+        v1::Attributes { inode, storage_class: class.to_owned(), ..Default::default() }
     }
 
     #[test]
     fn cache_follows_the_last_reply_and_is_bounded() {
         let state = ClassState::default();
         for (class, expected) in [("FAST", Some("FAST")), ("WARM", Some("WARM")), ("", None)] {
-            state.record_reply(&reply(7, class));
+            state.record_file(&file(7, class));
             assert_eq!(state.of_file(InodeId::new(7)).as_deref(), expected);
         }
-        (1..=2 * MAX_FILES as u64 + 1).for_each(|inode| state.record_reply(&reply(inode, "FAST")));
+        (1..=2 * MAX_FILES as u64 + 1).for_each(|inode| state.record_file(&file(inode, "FAST")));
         assert!(state.files().len() <= MAX_FILES);
     }
 }

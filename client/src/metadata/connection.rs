@@ -16,6 +16,7 @@ use types::{ClusterId, ClusterLevel, SessionId};
 
 use super::MetadataRequest;
 use super::dial::{DialError, NamenodeSearch, NamenodeStream, dial};
+use super::file_keys::FileKeyCache;
 use super::operations::{LatestIndex, MemberFreshness, OperationTracker};
 use crate::metadata::credentials::NamenodeConnector;
 use crate::metadata::watching::ClientWatches;
@@ -48,6 +49,7 @@ enum NamenodeLink {
     Live(Box<NamenodeStream>),
 }
 
+#[expect(clippy::large_enum_variant, reason = "an event is never stored, and a box would cost each request")]
 enum ConnectionEvent {
     Stop,
     Request(MetadataRequest),
@@ -66,6 +68,7 @@ pub(super) struct LeaderChannels {
     pub(super) session_sender: watch::Sender<Option<SessionId>>,
     pub(super) handshake_sender: Option<oneshot::Sender<Result<ClusterHandshake, Fault>>>,
     pub(super) watching: Arc<ClientWatches>,
+    pub(super) file_keys: Arc<FileKeyCache>,
 }
 
 /// The task that keeps a stream to a namenode and sends operations on it.
@@ -102,6 +105,8 @@ impl NamenodeConnection {
         let now = Instant::now();
         let addresses = config.namenodes.clone();
         addresses.iter().for_each(|address| tls::resolver::prefetch(address));
+        let operations = OperationTracker::new(latest_index);
+        let operations = if leader_channels.is_some() { operations } else { operations.without_key_timeout() };
         Self {
             search: if leader_channels.is_some() {
                 NamenodeSearch::new(addresses)
@@ -114,7 +119,7 @@ impl NamenodeConnection {
             leader_channels,
             stop,
             started_at: now,
-            operations: OperationTracker::new(latest_index),
+            operations,
             link: NamenodeLink::Pause { until: now },
             cluster: Vec::new(),
             reply_timeout: REPLY_TIMEOUT.0,
@@ -276,6 +281,7 @@ impl NamenodeConnection {
         self.session_timeout = welcome.defaults.session_timeout;
         if let Some(leader_channels) = &mut self.leader_channels {
             info!(%address, term = stream.welcome.term, "connected to the leader");
+            leader_channels.file_keys.record_welcome(&stream.welcome);
             if let Some(handshake_sender) = leader_channels.handshake_sender.take() {
                 handshake_sender.send(Ok(welcome)).ok();
             }

@@ -129,10 +129,11 @@ impl Deferral {
             return Box::pin(self.call_direct(metadata, op, scope)).await;
         }
         let principal = self.principal_of(metadata);
+        let committed_key = metadata.committed_key.as_deref().unwrap_or_default();
         let mut previous_miss = None;
         for _ in 0..MAX_MISSES {
             let now = (clock::now(), SystemTime::now().into());
-            let miss = match self.update(|state| state.serve_locally(&op, scope, principal, now)) {
+            let miss = match self.update(|state| state.serve_locally(&op, scope, principal, committed_key, now)) {
                 Ok(reply) => return reply,
                 Err(miss) if previous_miss.as_ref() == Some(&miss) => break,
                 Err(miss) => miss,

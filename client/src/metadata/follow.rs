@@ -158,15 +158,16 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
     fn place_of(destination: &mut Option<v1::Destination>) -> Option<&mut v1::Where> {
         destination.as_mut()?.place.as_mut()
     }
+    fn intended_place(path: &mut Option<v1::IntendedPath>) -> Option<&mut v1::Where> {
+        match path.as_mut()?.kind.as_mut()? {
+            v1::intended_path::Kind::Place(place) => Some(place),
+            v1::intended_path::Kind::Object(_) => None,
+        }
+    }
     let places: [Option<&mut v1::Where>; 2] = match op {
         Op::Mkdir(op) => [op.place.as_mut(), None],
-        Op::Create(op) => {
-            let meant_for = match op.meant_for.as_mut().and_then(|intended| intended.kind.as_mut()) {
-                Some(v1::intended_path::Kind::Place(place)) => Some(place),
-                Some(v1::intended_path::Kind::Object(_)) | None => None,
-            };
-            [place_of(&mut op.destination), meant_for]
-        }
+        Op::Create(op) => [place_of(&mut op.destination), intended_place(&mut op.meant_for)],
+        Op::FindNewFileKey(op) => [intended_place(&mut op.path), None],
         Op::PutInline(op) => [place_of(&mut op.destination), None],
         Op::Complete(op) => [place_of(&mut op.publish), None],
         Op::Rename(op) => [op.from.as_mut(), op.to.as_mut()],
@@ -247,6 +248,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::FindCall(_)
         | Op::RenewLeases(_)
         | Op::ListLeases(_)
+        | Op::ListEncryptedDirectories(_)
         | Op::OpenJournal(_)
         | Op::CheckpointJournal(_)
         | Op::CloseJournal(_)

@@ -15,7 +15,7 @@ use proto::v1::op::Kind as Op;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{debug, warn};
-use types::{Code, SessionId};
+use types::{Code, Reason, SessionId};
 
 use super::{MetadataRequest, Scope, SessionReply};
 use crate::model::error::Fault;
@@ -30,6 +30,8 @@ const BATCH_OPS: usize = 512;
 const MAX_OPERATION: usize = proto::MAX_MESSAGE - 64;
 /// The initial and the maximum delay before a retry after a transient error. It doubles with each retry.
 const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+/// The time for which an operation waits for an unavailable encryption key, which a new leader may still be unwrapping.
+const KEY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// An operation that has no final reply yet, with the channel to its caller.
 #[derive(Debug)]
@@ -51,6 +53,10 @@ struct PendingOperation {
     applied: u64,
     retries: u32,
     not_before: Instant,
+    /// Whether an earlier attempt may have been applied.
+    is_in_doubt: bool,
+    /// The time of the first refusal because of an unavailable encryption key.
+    key_unavailable_since: Option<Instant>,
 }
 
 impl PendingOperation {
@@ -58,6 +64,14 @@ impl PendingOperation {
     /// dropped.
     fn is_abandoned(&self) -> bool {
         self.reply_sender.is_closed() && (self.identity.is_none() || self.scope == Scope::Wait)
+    }
+
+    /// Records that the encryption key is unavailable, and returns whether the operation should fail for that reason.
+    fn times_out_on_key(&mut self, timeout: Duration, now: Instant) -> bool {
+        let since = *self.key_unavailable_since.get_or_insert(now);
+        let is_due = now >= since + timeout || now + 2 * RETRY_BACKOFF.1 >= self.deadline;
+        // The caller would repeat a refused update under a new sequence number (invariant 1).
+        is_due && (self.scope == Scope::Read || !self.is_in_doubt)
     }
 
     fn finish(self, result: Result<SessionReply, Fault>) {
@@ -115,6 +129,7 @@ pub(super) struct OperationTracker {
     /// The tag of the `KeepAlive` request in flight on this stream.
     keep_alive_tag: Option<u64>,
     latest_index: Arc<LatestIndex>,
+    key_timeout: Duration,
 }
 
 impl OperationTracker {
@@ -131,7 +146,13 @@ impl OperationTracker {
             open_session_tag: None,
             keep_alive_tag: None,
             latest_index,
+            key_timeout: KEY_TIMEOUT,
         }
+    }
+
+    /// Makes operations fail at once if their encryption key is unavailable, for callers that then query the leader.
+    pub(super) fn without_key_timeout(self) -> Self {
+        Self { key_timeout: Duration::ZERO, ..self }
     }
 
     /// Returns the number of pending operations.
@@ -173,6 +194,8 @@ impl OperationTracker {
             applied: 0,
             retries: 0,
             not_before: now,
+            is_in_doubt: false,
+            key_unavailable_since: None,
         };
         if size > MAX_OPERATION {
             let message = format!("the request has {size} bytes, and the limit is {MAX_OPERATION}");
@@ -340,9 +363,12 @@ impl OperationTracker {
     }
 
     fn handle_refusal(&mut self, mut pending: PendingOperation, error: &v1::Error, code: Code, now: Instant) {
+        let lacks_key = code == Code::Io && error.rejection().class.reason() == Some(Reason::KeyUnavailable);
+        let is_final = lacks_key && pending.times_out_on_key(self.key_timeout, now);
         match code {
             _ if error.delegated && pending.scope == Scope::Read => pending.finish(Err(Fault::Delegated)),
-            Code::Busy | Code::Unknown | Code::TimedOut | Code::Io => {
+            Code::Busy | Code::Unknown | Code::TimedOut | Code::Io if !is_final => {
+                pending.is_in_doubt |= code != Code::Busy && !lacks_key;
                 let pause = (RETRY_BACKOFF.0 * (1 << pending.retries.min(10))).min(RETRY_BACKOFF.1);
                 pending.retries += 1;
                 pending.not_before = now + pause;
@@ -438,7 +464,8 @@ impl OperationTracker {
         }
         let mut unanswered: Vec<(u64, PendingOperation)> = self.sent.drain().collect();
         unanswered.sort_unstable_by_key(|(tag, _)| std::cmp::Reverse(*tag));
-        for (_, pending) in unanswered {
+        for (_, mut pending) in unanswered {
+            pending.is_in_doubt = true;
             if matches!(pending.scope, Scope::Read | Scope::Wait) {
                 self.reads.push_front(pending);
             } else {

@@ -87,6 +87,7 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
             let clone = v1::CloneRange { from: Some(from.inside.clone()), snapshot: Some(from.snapshot), ..clone };
             metadata.call_untranslated(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
         }
+        (Op::FindNewFileKey(_), _) => Err(Fault::ReadOnly),
         (Op::FindSnapshots(_), _) => Ok((Reply::SnapshotDirectories(v1::SnapshotDirectories::default()), NO_SESSION)),
         (Op::Access(access), [ResolvedPlace::InSnapshot(_) | ResolvedPlace::List(_)]) if access.mask & 2 != 0 => {
             Err(Fault::ReadOnly)

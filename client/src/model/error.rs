@@ -24,6 +24,10 @@ impl Error {
         Self(Box::new(ErrorContext { operation, subject: subject.to_string(), fault }))
     }
 
+    pub(crate) fn into_fault(self) -> Fault {
+        self.0.fault
+    }
+
     /// Returns the category of the error, which indicates how the caller can react.
     pub fn kind(&self) -> ErrorKind {
         self.code().kind()
@@ -207,6 +211,16 @@ impl Fault {
 
     pub(crate) fn code(&self) -> Code {
         self.class().code()
+    }
+
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        self.class().reason()
+    }
+
+    /// Returns whether the cause is an encryption key that cannot be used.
+    pub(crate) fn is_unusable_key(&self) -> bool {
+        use Reason::{KeyDestroyed, KeyDisabled, KeyUnavailable, UnknownKey};
+        matches!(self.reason(), Some(KeyUnavailable | KeyDisabled | KeyDestroyed | UnknownKey))
     }
 
     fn class(&self) -> ErrorClass {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use encryption::DataKey;
 use proto::v1;
 use transfer::Hop;
 use types::token::Token;
@@ -37,7 +38,7 @@ pub(crate) fn destination(target: &Place, options: &CreateOptions) -> v1::Destin
 }
 
 pub(crate) fn principal(user: &User) -> v1::Principal {
-    v1::Principal { uid: user.uid, gid: user.gid, groups: user.groups.clone(), path_checked: false }
+    v1::Principal { uid: user.uid, gid: user.gid, groups: user.groups.clone(), path_checked: false, verbatim: false }
 }
 
 /// Returns the ownership of a new inode. The uid and gid default to the ids of `user`.
@@ -48,14 +49,6 @@ pub(crate) fn ownership(user: &User, mode: u32, uid: Option<u32>, gid: Option<u3
 /// Returns the ownership of a new file, including its umask.
 pub(crate) fn file_ownership(user: &User, options: &CreateOptions) -> v1::Ownership {
     v1::Ownership { umask: options.umask, ..ownership(user, options.mode, options.uid, options.gid) }
-}
-
-pub(crate) fn layout(options: &CreateOptions, storage_class: String) -> v1::Layout {
-    v1::Layout {
-        replication: options.replication.map_or(0, u32::from),
-        block_size: options.block_size.map_or(0, ByteSize::get),
-        storage_class,
-    }
 }
 
 pub(crate) fn set_attr(target: &Place, change: &AttrChange) -> v1::SetAttr {
@@ -193,6 +186,8 @@ pub(crate) struct LocatedExtent {
     pub(crate) replicas: Vec<ReplicaSource>,
     /// The token that authorizes reading the block.
     pub(crate) token: Token,
+    /// The key of the block; `None` for plaintext.
+    pub(crate) key: Option<DataKey>,
 }
 
 /// A location from which a block can be read.
@@ -235,6 +230,7 @@ pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedExtent, Fau
         writing: wire.writing,
         replicas: wire.replicas.iter().map(replica).collect::<Result<_, _>>()?,
         token: proto::token(wire.token),
+        key: proto::block_key(wire.key.as_ref())?,
     })
 }
 

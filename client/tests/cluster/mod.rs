@@ -211,6 +211,7 @@ fn handshake_reply(redirect_to: Option<&str>) -> v1::ReplyBatch {
         defaults: Some(defaults),
         level: 1,
         acts_for: Vec::new(),
+        may_encrypt: false,
     };
     v1::ReplyBatch { welcome: Some(welcome), ..Default::default() }
 }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use transfer::{PROBE_AFTER, Read, ReadError, ReadMachine};
 use types::{BlockOffset, ByteSize, Code};
 
+use crate::blocks::cipher;
 use crate::blocks::datanode::{DataConnection, DatanodePool, LinkError, ReadLoadGuard, ReadSizeClass};
 use crate::boxed;
 use crate::client::Client;
@@ -65,7 +66,7 @@ pub(crate) async fn read_replica(
         let (mut read, first_chunk) =
             BlockRead::start(pool, (Arc::new(block), replica), range, client.0.config.op_timeout).await?;
         let mut content = first_chunk.to_vec();
-        while let Some(chunk) = read.next().await? {
+        while let Some(chunk) = read.next(&client.0.datanodes).await? {
             content.extend_from_slice(&chunk);
         }
         Ok::<_, ReplicaError>(content)
@@ -106,6 +107,8 @@ fn request(block: &LocatedExtent, replica: &ReplicaSource, range: ReadRange) -> 
 pub(super) struct BlockRead {
     connection: DataConnection,
     reader: ReadMachine,
+    /// The offset in the block of the next byte.
+    position: u64,
     load_guard: ReadLoadGuard,
     limits: ReplicaWaitLimits,
     pub(super) replica: ReplicaSource,
@@ -127,8 +130,8 @@ impl BlockRead {
         let limits =
             ReplicaWaitLimits { timeout, probe_address: block.replicas.iter().any(is_alternative).then_some(address) };
         let (connection, reader) = send_request(&pool, &replica, request(&block, &replica, range), limits).await?;
-        let mut read = Self { connection, reader, load_guard, limits, replica, block };
-        match read.next().await? {
+        let mut read = Self { connection, reader, position: range.offset, load_guard, limits, replica, block };
+        match read.next(&pool).await? {
             Some(first_chunk) => {
                 // Decoding is slower than a normal read, so it would distort the latency statistics.
                 if !read.replica.decodes {
@@ -140,12 +143,15 @@ impl BlockRead {
         }
     }
 
-    /// Returns the next verified bytes, or `None` at the end of the range.
-    pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ReplicaError> {
+    /// Returns the next verified and decrypted bytes, or `None` at the end of the range.
+    pub(super) async fn next(&mut self, pool: &DatanodePool) -> Result<Option<Bytes>, ReplicaError> {
         while !self.reader.is_done() {
             let frame = with_limits(self.limits, self.connection.frame()).await?;
             if let Some(bytes) = self.reader.handle(frame)?.filter(|bytes| !bytes.is_empty()) {
-                return Ok(Some(bytes));
+                let offset = self.position;
+                self.position += bytes.len() as u64;
+                let Some(key) = &self.block.key else { return Ok(Some(bytes)) };
+                return Ok(Some(cipher::decrypt(key, offset, &bytes, pool.buffers_for(bytes.len() as u64))));
             }
         }
         Ok(None)

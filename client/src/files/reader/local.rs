@@ -75,7 +75,8 @@ impl LocalReplicas {
         let token = block.token.clone();
         let request = OpenLocal { block: block.block, generation: block.generation, storage, token };
         let timeout = client.0.config.connect_timeout.min(OPEN_TIMEOUT);
-        let file = Arc::new(local::open(socket, client.0.metadata.cluster(), request, timeout).await?);
+        let file =
+            Arc::new(local::open(socket, client.0.metadata.cluster(), request, block.key.clone(), timeout).await?);
         self.state().insert(key, Arc::clone(&file));
         Ok(file)
     }

@@ -108,7 +108,7 @@ impl RangeReader {
             }
             let bytes = match &mut self.current_read {
                 None => self.start().await?,
-                Some(ActiveBlockRead::Remote(read)) => match read.next().await {
+                Some(ActiveBlockRead::Remote(read)) => match read.next(&self.file.client.0.datanodes).await {
                     Ok(bytes) => bytes,
                     Err(error) => {
                         let block = Arc::clone(&read.block);

@@ -36,9 +36,10 @@ pub(super) async fn start(
         peer: "the namenode".to_owned(),
         problem: "an open file has no attributes".to_owned(),
     })?;
+    let is_encrypted = !attributes.encryption_key.is_empty();
     let attributes = wire::attributes(attributes)?;
     let file = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
-    let task = FileTask::new(client.clone(), file.settings(client), FileNaming::Named, None, None);
+    let task = FileTask::new(client.clone(), file.settings(client), FileNaming::Named, None, None, is_encrypted);
     let inline_length = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
     let mut handle = run(client, if gateway.is_some() { task.relayed(inline_length) } else { task });
     // If this fails, the handle is dropped, and the task closes the file unchanged.

@@ -6,7 +6,6 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use futures::future::try_join_all;
 use nonpoison::Mutex;
 use tokio::time::Instant;
@@ -14,6 +13,7 @@ use transfer::StragglerDetector;
 use types::ByteSize;
 
 use super::pipeline::{FinishedBlock, Pipeline, PipelineError, PipelineSettings, warn_if_too_few_targets};
+use crate::blocks::cipher::StoredBytes;
 use crate::client::Client;
 use crate::model::wire::NewBlock;
 
@@ -53,7 +53,7 @@ impl FanOut {
     }
 
     /// Appends bytes, which must fit in the block.
-    pub(super) fn write(&mut self, bytes: &Bytes) -> Result<(), PipelineError> {
+    pub(super) fn write(&mut self, bytes: &StoredBytes) -> Result<(), PipelineError> {
         self.pipelines.iter_mut().try_for_each(|pipeline| pipeline.write(bytes.clone()))
     }
 

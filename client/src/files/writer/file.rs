@@ -10,16 +10,19 @@ use proto::v1::op::Kind as Op;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tracing::{info, warn};
+use transfer::Buffer;
 use types::{ByteSize, Code, InodeId, NodeId, Timestamp};
 
 use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
 use super::recovery;
+use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::error;
 use crate::model::error::Fault;
-use crate::model::wire::{self, NewBlock};
+use crate::model::named_key::key_name;
+use crate::model::wire;
 
 /// The time for which a datanode that failed in a pipeline is excluded. By then the namenode has either missed its
 /// heartbeats or seen it return.
@@ -52,9 +55,20 @@ const MAX_PENDING_FLUSHES: usize = 64;
 #[derive(Debug)]
 pub(super) enum WriterCommand {
     Write(Bytes),
-    Flush { sync: bool, may_defer: bool, done: oneshot::Sender<()> },
-    Close { finish: CloseMode, done: oneshot::Sender<ClosedFile> },
-    Abort { done: oneshot::Sender<()> },
+    /// A write of bytes that are not shared, and can be encrypted in place.
+    WriteBuffer(Buffer),
+    Flush {
+        sync: bool,
+        may_defer: bool,
+        done: oneshot::Sender<()>,
+    },
+    Close {
+        finish: CloseMode,
+        done: oneshot::Sender<ClosedFile>,
+    },
+    Abort {
+        done: oneshot::Sender<()>,
+    },
 }
 
 /// The form in which a closed file is published. Objects and parts have no name until then.
@@ -69,7 +83,7 @@ pub(super) enum CloseMode {
 #[derive(Debug)]
 pub(crate) enum ClosedFile {
     File(Attributes),
-    Object { attributes: Attributes, etag: String, version: Option<v1::ObjectVersion> },
+    Object { attributes: Attributes, etag: String, version: Option<v1::ObjectVersion>, encryption_key: Option<String> },
     Part(StoredPart),
 }
 
@@ -95,7 +109,13 @@ impl StoredPart {
 impl ClosedFile {
     pub(crate) fn object(object: v1::Object) -> Result<Self, Fault> {
         let attributes = object.attributes.ok_or_else(|| error::protocol_fault("a stored object has no attributes"))?;
-        Ok(Self::Object { attributes: wire::attributes(attributes)?, etag: object.etag, version: object.version })
+        let encryption_key = key_name(&attributes.encryption_key);
+        Ok(Self::Object {
+            attributes: wire::attributes(attributes)?,
+            etag: object.etag,
+            version: object.version,
+            encryption_key,
+        })
     }
 
     pub(super) fn into_file(self) -> Result<Attributes, Fault> {
@@ -133,8 +153,12 @@ pub(super) struct FileTask {
     naming: FileNaming,
     mtime: Option<Timestamp>,
     /// The block that was allocated with the file, until it is used.
-    first_block: Option<NewBlock>,
+    first_block: Option<WritableBlock>,
     pipeline: Option<Pipeline>,
+    /// The encryptor of the block of `pipeline`.
+    encryptor: Option<BlockEncryptor>,
+    /// Whether the file has an encryption key, so that each block needs one.
+    is_encrypted: bool,
     /// The block that is complete on the datanodes but not committed at the namenode yet.
     previous: Option<v1::BlockDone>,
     /// The datanodes that failed in a pipeline of this file, each with the end of its exclusion.
@@ -168,7 +192,8 @@ impl FileTask {
         settings: PipelineSettings,
         naming: FileNaming,
         mtime: Option<Timestamp>,
-        first_block: Option<NewBlock>,
+        first_block: Option<WritableBlock>,
+        is_encrypted: bool,
     ) -> Self {
         let pipeline = None;
         let previous = None;
@@ -179,6 +204,8 @@ impl FileTask {
             mtime,
             first_block,
             pipeline,
+            encryptor: None,
+            is_encrypted,
             previous,
             excluded: Vec::new(),
             committed_length: 0,
@@ -239,6 +266,7 @@ impl FileTask {
         loop {
             match self.next_command(commands).await? {
                 Some(WriterCommand::Write(bytes)) => self.write(bytes).await?,
+                Some(WriterCommand::WriteBuffer(buffer)) => self.write_buffer(buffer).await?,
                 Some(WriterCommand::Flush { sync, may_defer, done: reply_sender }) => {
                     if may_defer && let Some(ticket) = self.start_deferred_flush(sync)? {
                         self.pending_flushes.push_back((ticket, reply_sender));
@@ -282,22 +310,37 @@ impl FileTask {
     }
 
     async fn write(&mut self, mut bytes: Bytes) -> Result<(), Fault> {
+        let buffers = self.client.0.buffers.clone();
         while !bytes.is_empty() {
-            // A block that has lost a hop ends early, so that its repair can start. The next block has all its replicas
-            // again, and survives the loss of another hop.
-            if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.remaining() == 0 || pipeline.is_degraded()) {
-                if !self.pending_flushes.is_empty() {
-                    // Tickets end with their pipeline. This flush may itself begin the next block.
-                    self.flush(false).await?;
-                    continue;
-                }
-                self.finish_block().await?;
-            }
-            let pipeline = self.open_block().await?;
+            let (pipeline, encryptor) = self.block_with_room().await?;
             let part = bytes.split_to(pipeline.remaining().min(bytes.len() as u64) as usize);
-            pipeline.write(part).map_err(fault)?;
+            pipeline.write(encryptor.encrypt(part, &buffers)).map_err(fault)?;
         }
         Ok(())
+    }
+
+    async fn write_buffer(&mut self, buffer: Buffer) -> Result<(), Fault> {
+        let (pipeline, encryptor) = self.block_with_room().await?;
+        if buffer.len() as u64 > pipeline.remaining() {
+            return self.write(buffer.freeze()).await;
+        }
+        pipeline.write(encryptor.encrypt_in_place(buffer)).map_err(fault)
+    }
+
+    /// Returns the pipeline and the encryptor of the block that takes the next bytes.
+    async fn block_with_room(&mut self) -> Result<(&mut Pipeline, &mut BlockEncryptor), Fault> {
+        // A block that has lost a hop ends early, so that its repair can start. The next block has all its replicas
+        // again, and survives the loss of another hop.
+        while self.pipeline.as_ref().is_some_and(|pipeline| pipeline.remaining() == 0 || pipeline.is_degraded()) {
+            if self.pending_flushes.is_empty() {
+                self.finish_block().await?;
+            } else {
+                // Tickets end with their pipeline. This flush may itself begin the next block.
+                self.flush(false).await?;
+            }
+        }
+        self.open_block().await?;
+        Ok(self.pipeline.as_mut().zip(self.encryptor.as_mut()).expect("a block is open"))
     }
 
     /// Starts a flush of a relayed stream and defers its commit. Returns its ticket, or `None` if the commit is needed now.
@@ -431,7 +474,7 @@ impl FileTask {
 
     /// Marks an allocated block that was never written as empty, so that the namenode drops it.
     fn discard_unused_block(&mut self) {
-        if let Some(unused_block) = self.first_block.take() {
+        if let Some(WritableBlock { new: unused_block, .. }) = self.first_block.take() {
             self.previous = Some(wire::block_done(unused_block.block, unused_block.generation, ByteSize::ZERO, &[]));
         }
     }
@@ -467,19 +510,21 @@ impl FileTask {
         Ok(())
     }
 
-    /// Returns the pipeline of the current block, and sets up a new block if there is none.
-    async fn open_block(&mut self) -> Result<&mut Pipeline, Fault> {
+    /// Sets up a new block unless one is open.
+    async fn open_block(&mut self) -> Result<(), Fault> {
         if self.pipeline.is_none() {
-            self.pipeline = Some(self.new_pipeline().await?);
+            let (pipeline, encryptor) = self.new_pipeline().await?;
+            self.pipeline = Some(pipeline);
+            self.encryptor = Some(encryptor);
         }
-        Ok(self.pipeline.as_mut().expect("the pipeline was just created"))
+        Ok(())
     }
 
-    async fn new_pipeline(&mut self) -> Result<Pipeline, Fault> {
+    async fn new_pipeline(&mut self) -> Result<(Pipeline, BlockEncryptor), Fault> {
         let mut failed_setups = 0;
         let started_at = Instant::now();
         loop {
-            let new_block = match self.first_block.take() {
+            let WritableBlock { new: new_block, encryptor } = match self.first_block.take() {
                 Some(first_block) => first_block,
                 None => self.add_block().await?,
             };
@@ -491,7 +536,7 @@ impl FileTask {
                 Ok(pipeline)
             };
             match attempt.await {
-                Ok(pipeline) => return Ok(pipeline),
+                Ok(pipeline) => return Ok((pipeline, encryptor)),
                 Err(PipelineError::Fault(fault)) => return Err(fault),
                 Err(PipelineError::Setup { node, failed: failure }) => {
                     info!(%block, reason = %failure, "cannot set up a pipeline; trying other datanodes");
@@ -520,7 +565,7 @@ impl FileTask {
     }
 
     /// Allocates the next block. If too few datanodes are available, it retries without the exclusions.
-    async fn add_block(&mut self) -> Result<NewBlock, Fault> {
+    async fn add_block(&mut self) -> Result<WritableBlock, Fault> {
         let timeout = if self.has_finished_block { REPLACEMENT_TIMEOUT } else { PLACEMENT_TIMEOUT };
         let deadline = Instant::now() + timeout;
         loop {
@@ -534,7 +579,7 @@ impl FileTask {
             match self.call(Op::AddBlock(add)).await {
                 Ok(v1::reply::Result::Block(block)) => {
                     self.previous = None;
-                    return wire::new_block(block);
+                    return WritableBlock::from_wire(block, self.is_encrypted);
                 }
                 Ok(other) => return Err(Metadata::unexpected(&other)),
                 Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {

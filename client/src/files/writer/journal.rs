@@ -2,6 +2,7 @@
 //!
 //! 1. A record is acknowledged when every replica has synced it. The journal ends with its first lost replica.
 //! 2. The leader replays the records behind the checkpoint unless the journal is closed with [`FileJournal::close`].
+//! 3. Only the data of records is encrypted, because datanodes list the records without a key.
 
 use std::time::Duration;
 
@@ -20,6 +21,7 @@ use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
 use super::StoredBlock;
 use super::fan_out::FanOut;
 use super::pipeline::{PipelineError, PipelineSettings};
+use crate::blocks::cipher::{BlockEncryptor, StoredBytes, WritableBlock};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
@@ -57,8 +59,10 @@ pub struct FileJournal {
 #[derive(Debug)]
 struct RecordSender {
     /// The queue of records, bounded by the capacity of the journal; `None` once the journal has ended.
-    queue: Option<mpsc::UnboundedSender<Bytes>>,
+    queue: Option<mpsc::UnboundedSender<StoredBytes>>,
     length: u64,
+    /// The encryptor, whose position is `length`.
+    encryptor: BlockEncryptor,
 }
 
 impl Client {
@@ -111,12 +115,14 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
     let registration = metadata.watching().journals.register(inode);
     let exclude = exclude.iter().map(|node| node.get()).collect();
     let open = v1::OpenJournal { inode: inode.get(), exclude, client_host: client.0.config.host.clone() };
-    let (file, new, session) = match metadata.call(Op::OpenJournal(open), Scope::Update).await? {
-        (Reply::Created(v1::Created { attributes: Some(file), block: Some(new) }), session) => {
-            (wire::attributes(file)?, wire::new_block(new)?, session)
-        }
-        (other, _) => return Err(Metadata::unexpected(&other).into()),
-    };
+    let (file, WritableBlock { new, mut encryptor }, session) =
+        match metadata.call(Op::OpenJournal(open), Scope::Update).await? {
+            (Reply::Created(v1::Created { attributes: Some(file), block: Some(new) }), session) => {
+                let new = WritableBlock::from_wire(new, !file.encryption_key.is_empty())?;
+                (wire::attributes(file)?, new, session)
+            }
+            (other, _) => return Err(Metadata::unexpected(&other).into()),
+        };
     let block = new.block;
     let capacity = file.block_size.min(MAX_LENGTH);
     let start = PREAMBLE.len() as u64;
@@ -138,7 +144,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
             return Err(PipelineError::Setup { node: Some(hop.node), failed });
         }
         let mut replicas = FanOut::start(client, &settings, &new)?;
-        replicas.write(&Bytes::from_static(&PREAMBLE))?;
+        replicas.write(&encryptor.encrypt_ranges(BytesMut::from(&PREAMBLE[..]), []))?;
         replicas.sync().await?;
         checkpoint(metadata, (block, session), start, None).await?;
         Ok::<_, PipelineError>(replicas)
@@ -162,7 +168,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
         block,
         session,
         capacity: capacity.get(),
-        sender: Mutex::new(RecordSender { queue: Some(queue), length: start }),
+        sender: Mutex::new(RecordSender { queue: Some(queue), length: start, encryptor }),
         durable,
         registration,
         _task: AbortOnDropHandle::new(task),
@@ -173,7 +179,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
 #[boxed]
 async fn send_records(
     mut replicas: FanOut,
-    mut records: mpsc::UnboundedReceiver<Bytes>,
+    mut records: mpsc::UnboundedReceiver<StoredBytes>,
     durable: &watch::Sender<u64>,
 ) -> Result<(), PipelineError> {
     loop {
@@ -227,7 +233,12 @@ impl FileJournal {
         }
         let mut sender = self.sender();
         let length = Some(sender.length + records.len() as u64).filter(|length| *length <= self.capacity)?;
-        sender.queue.as_ref()?.send(records.freeze()).ok()?;
+        let data_ranges = writes.iter().scan(0, |end, (_, data)| {
+            *end += RecordHeader::SIZE + data.len();
+            Some(*end - data.len()..*end)
+        });
+        let records = sender.encryptor.encrypt_ranges(records, data_ranges);
+        sender.queue.as_ref()?.send(records).ok()?;
         sender.length = length;
         Some(length)
     }

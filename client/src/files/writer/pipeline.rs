@@ -21,6 +21,7 @@ use transfer::machine::{WriterInput as Input, WriterOutput as Output};
 use transfer::{Control, DurabilityLevel, Failed, Frame, Hop, PROBE_AFTER, SlowHop, WriteMachine, WriterOptions};
 use types::{BlockId, ByteSize, Code, ErrorKind as Kind, GenStamp, InodeId, NodeId, SessionId, StorageId};
 
+use crate::blocks::cipher::StoredBytes;
 use crate::blocks::datanode::{DataConnection, LinkError};
 use crate::blocks::memory::MemoryShare;
 use crate::client::Client;
@@ -249,9 +250,9 @@ impl Pipeline {
     }
 
     /// Appends bytes, which must fit in the block.
-    pub(super) fn write(&mut self, bytes: Bytes) -> Result<(), PipelineError> {
+    pub(super) fn write(&mut self, bytes: StoredBytes) -> Result<(), PipelineError> {
         self.machine.set_packet(self.memory.piece());
-        self.handle_input(Input::Write(bytes))
+        self.handle_input(Input::Write(bytes.into_bytes()))
     }
 
     /// Queues a flush and returns its ticket.

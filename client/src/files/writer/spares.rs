@@ -17,11 +17,13 @@ use tracing::debug;
 use types::{Code, NodeId, SessionId};
 
 use super::file::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT};
+use crate::blocks::cipher::{BlockEncryptor, WritableBlock};
 use crate::blocks::preallocated::{SpareBlock, SpareBlockPool, SparePoolState};
 use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
+use crate::model::named_key::KeyName;
 use crate::model::placement;
 use crate::model::placement::Copies;
 use crate::model::wire::{self, NewBlock};
@@ -35,7 +37,8 @@ const MAX_POOLED: usize = 256;
 
 impl SpareBlock {
     fn take(self, client: &Client) -> AllocatedBlock {
-        AllocatedBlock { client: client.clone(), new: self.new, session: self.session, is_committed: false }
+        let Self { block: WritableBlock { new, encryptor }, key, session, .. } = self;
+        AllocatedBlock { client: client.clone(), new, encryptor, key, session, is_committed: false }
     }
 }
 
@@ -43,6 +46,8 @@ impl SpareBlock {
 pub(crate) struct AllocatedBlock {
     client: Client,
     pub(super) new: NewBlock,
+    pub(super) encryptor: BlockEncryptor,
+    pub(crate) key: Option<KeyName>,
     pub(crate) session: SessionId,
     is_committed: bool,
 }
@@ -86,16 +91,17 @@ impl SpareBlockPool {
         self.state.lock()
     }
 
-    /// Returns a block with the given copies that avoids the nodes in `exclude`. It allocates a batch if the pool has
-    /// none.
+    /// Returns a block with the given copies and key that avoids the nodes in `exclude`. It allocates a batch if the
+    /// pool has none.
     #[boxed(Sync)]
     pub(crate) async fn take(
         &self,
         client: &Client,
         copies: Copies,
+        key: Option<KeyName>,
         exclude: &[NodeId],
     ) -> Result<AllocatedBlock, Fault> {
-        if let Some(block) = self.take_pooled(client, copies, exclude) {
+        if let Some(block) = self.take_pooled(client, copies, key.as_ref(), exclude) {
             return Ok(block);
         }
         let count = {
@@ -112,7 +118,7 @@ impl SpareBlockPool {
         client.0.tasks.spawn({
             let client = client.clone();
             async move {
-                let reply = allocate(&client, count, copies, &exclude).await;
+                let reply = allocate(&client, count, copies, key.as_ref(), &exclude).await;
                 client.0.spares.add_batch(&client, reply, count, sender);
             }
         });
@@ -128,9 +134,10 @@ impl SpareBlockPool {
     ) {
         let mut state = self.state();
         state.requested -= count;
-        let block = reply.and_then(|spares| {
+        let block = reply.and_then(|mut spares| {
+            let last = spares.pop();
             state.ready.extend(spares);
-            state.ready.pop_back().ok_or_else(|| Fault::Protocol {
+            last.ok_or_else(|| Fault::Protocol {
                 peer: "the namenode".to_owned(),
                 problem: "no block was allocated".to_owned(),
             })
@@ -162,19 +169,30 @@ impl SpareBlockPool {
     }
 
     /// Takes a matching block from the pool, and releases the unusable blocks that it passes (invariant 2).
-    fn take_pooled(&self, client: &Client, copies: Copies, exclude: &[NodeId]) -> Option<AllocatedBlock> {
+    fn take_pooled(
+        &self,
+        client: &Client,
+        copies: Copies,
+        key: Option<&KeyName>,
+        exclude: &[NodeId],
+    ) -> Option<AllocatedBlock> {
         let mut stale_blocks = Vec::new();
         let mut state = self.state();
         let mut matching_block = None;
         let mut index = 0;
         while matching_block.is_none() && index < state.ready.len() {
-            let SpareBlock { new, copies: spare_copies, storage_class, since, session } = &state.ready[index];
-            let has_unusable_target =
-                new.targets.iter().any(|hop| exclude.contains(&hop.node) || client.0.datanodes.is_suspect(hop.address));
+            let SpareBlock { block, key: spare_key, copies: spare_copies, storage_class, since, session } =
+                &state.ready[index];
+            let has_unusable_target = block
+                .new
+                .targets
+                .iter()
+                .any(|hop| exclude.contains(&hop.node) || client.0.datanodes.is_suspect(hop.address));
             if since.elapsed() >= MAX_AGE || has_unusable_target {
                 stale_blocks.extend(state.ready.remove(index));
                 state.batch = 0;
             } else if (*spare_copies, storage_class) == (copies, &client.0.storage_class)
+                && spare_key.as_ref() == key
                 && client.0.metadata.may_use(*session)
             {
                 matching_block = state.ready.remove(index);
@@ -208,7 +226,7 @@ pub(super) async fn allocate_one(
     others: &[NodeId],
 ) -> Result<Option<AllocatedBlock>, Fault> {
     let exclude = wire::excluded(others.iter().copied());
-    let spares = request_blocks(client, 1, Copies { replication: 1, spread: None }, &exclude, Some(node)).await?;
+    let spares = request_blocks(client, 1, Copies { replication: 1, spread: None }, None, &exclude, Some(node)).await?;
     Ok(spares.into_iter().next().map(|spare| spare.take(client)))
 }
 
@@ -217,12 +235,13 @@ async fn allocate(
     client: &Client,
     mut count: usize,
     copies: Copies,
+    key: Option<&KeyName>,
     exclude: &[NodeId],
 ) -> Result<Vec<SpareBlock>, Fault> {
     let deadline = Instant::now() + PLACEMENT_TIMEOUT;
     let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
-        match request_blocks(client, count, copies, &exclude, None).await {
+        match request_blocks(client, count, copies, key, &exclude, None).await {
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
                 // Too few other datanodes are available, so retry without the exclusions.
                 exclude.clear();
@@ -239,6 +258,7 @@ async fn request_blocks(
     client: &Client,
     count: usize,
     copies: Copies,
+    key: Option<&KeyName>,
     exclude: &[u64],
     only_node: Option<NodeId>,
 ) -> Result<Vec<SpareBlock>, Fault> {
@@ -247,6 +267,7 @@ async fn request_blocks(
         replication: copies.replication.into(),
         spread: placement::to_wire(copies.spread).into(),
         storage_class: client.wire_class(),
+        encryption_key: key.map(ToString::to_string).unwrap_or_default(),
         exclude: exclude.to_vec(),
         only_node: only_node.map(NodeId::get),
         client_host: client.0.config.host.clone(),
@@ -254,8 +275,15 @@ async fn request_blocks(
     match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await? {
         (v1::reply::Result::Blocks(v1::NewBlocks { blocks }), session) => {
             let since = Instant::now();
-            let spare = |new| SpareBlock { new, session, copies, storage_class: client.0.storage_class.clone(), since };
-            blocks.into_iter().map(|wire| wire::new_block(wire).map(spare)).collect()
+            let spare = |block| SpareBlock {
+                block,
+                key: key.cloned(),
+                session,
+                copies,
+                storage_class: client.0.storage_class.clone(),
+                since,
+            };
+            blocks.into_iter().map(|wire| WritableBlock::from_wire(wire, key.is_some()).map(spare)).collect()
         }
         (other, _) => Err(Metadata::unexpected(&other)),
     }

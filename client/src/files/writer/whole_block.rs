@@ -7,7 +7,7 @@ use tracing::info;
 use transfer::DurabilityLevel;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
-use types::{ByteSize, Code, NodeId, Rejection};
+use types::{ByteSize, Code, NodeId, Reason, Rejection};
 
 use super::fan_out::FanOut;
 use super::file::{PLACEMENT_RETRY_INTERVAL, SETUPS_BEFORE_BACKOFF, setup_timeout};
@@ -26,6 +26,8 @@ const MAX_FAN_OUT_LENGTH: usize = 256 << 10;
 /// The length of a test block. It spans many network packets and needs its own file on the datanode.
 const PROBE_LENGTH: usize = 256 << 10;
 const PROBE_BYTE: u8 = 0xa5;
+/// The number of times that one write is repeated under another encryption key.
+const MAX_KEY_CHANGES: usize = 3;
 
 /// A block that is complete on its datanodes but does not belong to a file yet.
 ///
@@ -69,7 +71,7 @@ pub(crate) async fn store(
     let mut failures = 0;
     let mut first_failure = None;
     loop {
-        let allocation = client.0.spares.take(client, copies, &excluded_nodes).await?;
+        let mut allocation = take_block(client, copies, &excluded_nodes).await?;
         let settings = PipelineSettings {
             inode: allocation.new.block.inode(),
             session: allocation.session,
@@ -82,7 +84,7 @@ pub(crate) async fn store(
         };
         let block = allocation.new.block;
         let target_count = allocation.new.targets.len();
-        match write(client, settings, &allocation.new, &data).await {
+        match write(client, settings, &mut allocation, &data).await {
             Ok(finished) => return Ok(StoredBlock { allocation, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
             Err(PipelineError::Setup { node, failed: failure }) => {
@@ -107,12 +109,41 @@ pub(crate) async fn store(
     }
 }
 
+/// Takes a block under the encryption key that `client` selects.
+async fn take_block(client: &Client, copies: Copies, exclude: &[NodeId]) -> Result<AllocatedBlock, Fault> {
+    let take = |key| client.0.spares.take(client, copies, key, exclude);
+    let Some(file) = client.0.blocks_of else { return take(client.0.encryption_key.clone()).await };
+    let key = client.file_key(file).await?;
+    match take(key.clone()).await {
+        // The file may have moved to another key before this one was retired.
+        Err(fault) if fault.is_unusable_key() => match client.fetch_file_key(file).await {
+            Ok(current_key) if current_key != key => take(current_key).await,
+            Err(lookup_fault) if lookup_fault.code() != Code::Denied => Err(lookup_fault),
+            Ok(_) | Err(_) => Err(fault),
+        },
+        result => result,
+    }
+}
+
+/// Runs an attempt to store and commit blocks, and repeats it if the encryption key of the file has changed meanwhile.
+pub(crate) async fn repeat_on_key_change<T, F: Future<Output = Result<T, Fault>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T, Fault> {
+    let mut changes = 0;
+    loop {
+        match attempt().await {
+            Err(fault) if fault.reason() == Some(Reason::KeyMismatch) && changes < MAX_KEY_CHANGES => changes += 1,
+            result => return result,
+        }
+    }
+}
+
 /// Stores a test block durably on `node`, reads it back and releases it. A failure has the code of the datanode.
 ///
 /// The write is skipped if the leader has no target, which another finding reports, or is too old to select `node`.
 #[boxed]
 pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> Result<(), Rejection> {
-    let allocation = match allocate_one(client, node, others).await {
+    let mut allocation = match allocate_one(client, node, others).await {
         Ok(Some(allocation)) if allocation.new.targets.iter().all(|hop| hop.node == node) => allocation,
         Err(fault) if fault.code() != Code::NoDatanodes => return Err(Rejection::new(fault.code(), fault)),
         Ok(_) | Err(_) => return Ok(()),
@@ -129,7 +160,7 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
         single_generation: true,
         slow_hop: None,
     };
-    match write(client, settings, &allocation.new, &[vec![PROBE_BYTE; PROBE_LENGTH].into()]).await {
+    match write(client, settings, &mut allocation, &[vec![PROBE_BYTE; PROBE_LENGTH].into()]).await {
         Ok(_) => read_back(client, &allocation.new)
             .await
             .map_err(|reason| Rejection::new(Code::Io, format!("it cannot be read back: {reason}"))),
@@ -157,6 +188,7 @@ async fn read_back(client: &Client, new_block: &wire::NewBlock) -> Result<(), St
         writing: false,
         replicas: Vec::new(),
         token,
+        key: None,
     };
     let content = reader::read_replica(client, block, replica).await?;
     if content == vec![PROBE_BYTE; PROBE_LENGTH] { Ok(()) } else { Err("its content differs".to_owned()) }
@@ -165,12 +197,14 @@ async fn read_back(client: &Client, new_block: &wire::NewBlock) -> Result<(), St
 async fn write(
     client: &Client,
     settings: PipelineSettings,
-    block: &wire::NewBlock,
+    allocation: &mut AllocatedBlock,
     chunks: &[Bytes],
 ) -> Result<FinishedBlock, PipelineError> {
+    let AllocatedBlock { new: block, encryptor, .. } = allocation;
+    let mut encrypt = |data| encryptor.encrypt(data, &client.0.buffers);
     if chunks.iter().map(Bytes::len).sum::<usize>() <= MAX_FAN_OUT_LENGTH {
         let mut replicas = FanOut::start(client, &settings, block)?;
-        chunks.iter().try_for_each(|data| replicas.write(data))?;
+        chunks.iter().try_for_each(|data| replicas.write(&encrypt(data.clone())))?;
         return replicas.finish().await;
     }
     let mut pipeline = Pipeline::start(client.clone(), settings, block.clone())?;
@@ -179,7 +213,7 @@ async fn write(
             while !pipeline.has_capacity() {
                 pipeline.step().await?;
             }
-            pipeline.write(data.split_to(data.len().min(MAX_DATA)))?;
+            pipeline.write(encrypt(data.split_to(data.len().min(MAX_DATA))))?;
         }
     }
     pipeline.finish().await

@@ -59,6 +59,11 @@ impl Delegation {
         *principal == self.principal || principal.uid == 0 && is_root
     }
 
+    /// Returns whether a file has the encryption key of new files. The grant implies nothing about the state of other keys.
+    pub(super) fn covers_key_of(&self, file: &v1::Attributes) -> bool {
+        file.encryption_key == self.grant.encryption_key && !file.has_customer_key
+    }
+
     /// Returns whether a target lies on the path to the delegated directory.
     pub(super) fn has_ancestor(&self, target: &CacheTarget) -> bool {
         self.grant.path.iter().any(|entry| match target {

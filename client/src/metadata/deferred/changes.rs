@@ -29,6 +29,8 @@ pub(super) struct LocalChange<'a> {
     pub(super) time: i64,
     /// The inode number to use if the change creates an inode.
     pub(super) next_inode: Option<InodeId>,
+    /// The encryption key of the blocks that the change commits; empty for plaintext.
+    pub(super) committed_key: &'a str,
     pub(super) effects: ChangeEffects,
 }
 
@@ -106,13 +108,20 @@ impl LocalChange<'_> {
             let &v1::Layout { replication, block_size, .. } = grant.layout.as_ref().ok_or(CacheMiss::Unsupported)?;
             let spread = grant.spread;
             let storage_class = grant.storage_class.clone();
-            let new_attributes = v1::Attributes { replication, block_size, spread, storage_class, ..new_attributes };
+            let encryption_key = grant.encryption_key.clone();
+            let new_attributes =
+                v1::Attributes { replication, block_size, spread, storage_class, encryption_key, ..new_attributes };
             self.create(&entry, new_attributes, CachedContent::Inline(Vec::new()))
         } else {
             let place = op.place.as_ref();
             let (inode, attributes) =
                 if op.is_writer { self.writable_file(place)? } else { self.existing_inode(place)? };
-            require(attributes.kind() == v1::Kind::File && !op.read && !op.write)?;
+            require(
+                attributes.kind() == v1::Kind::File
+                    && self.delegation().covers_key_of(attributes)
+                    && !op.read
+                    && !op.write,
+            )?;
             inode
         };
         self.cached_inode(inode).is_open = true;
@@ -123,6 +132,7 @@ impl LocalChange<'_> {
         let (inode, attributes) = self.existing_inode(op.from.as_ref())?;
         let to = self.entry(op.to.as_ref())?;
         require(attributes.kind() != v1::Kind::Directory && attributes.links < WATCHED_NAMES && to.inode.is_none())?;
+        require(attributes.kind() != v1::Kind::File || self.delegation().covers_key_of(attributes))?;
         self.mark_changed(inode).links += 1;
         self.attach(&to, inode);
         Ok(inode)
@@ -231,17 +241,29 @@ impl LocalChange<'_> {
             require((1..=MAX_DEFERRED_BLOCK).contains(&block.length))?;
             let (inode, file) = self.writable_file(op.place.as_ref())?;
             require((file.length, file.holes) == (0, 0) && block.length <= file.block_size)?;
+            require(file.encryption_key == self.committed_key)?;
             self.effects.raw_bytes = BLOCK_COST;
             return Ok(self.finish_write(inode, (CachedContent::Blocks { is_short: true }, block.length), op.terms, 0));
         }
         require(op.blocks.is_empty() && !edit.content.is_empty())?;
-        let (inode, _) = self.writable_file(op.place.as_ref())?;
+        let (inode, file) = self.writable_file(op.place.as_ref())?;
+        let is_encrypted = !file.encryption_key.is_empty();
         let mut content = self.inline_content(inode)?;
         let start = edit.offset.saturating_add(if op.append { content.len() as u64 } else { 0 });
         let length = start.saturating_add(edit.content.len() as u64).max(content.len() as u64);
         require(length <= self.delegation().grant.inline_max)?;
         content.resize(length as usize, 0);
         content[start as usize..][..edit.content.len()].copy_from_slice(&edit.content);
+        // The leader selects the encryption key before it applies the batch, which may change what a name refers to.
+        let place = CacheTarget::Inode(inode).place();
+        if is_encrypted {
+            // A partial write adds segments, and is refused at their limit.
+            let edits = vec![v1::Edit { content: content.clone(), ..Default::default() }];
+            let whole = v1::WriteExtents { place, edits, terms: op.terms, ..Default::default() };
+            self.effects.replacement = Some(Op::WriteExtents(whole));
+        } else if place != op.place {
+            self.effects.replacement = Some(Op::WriteExtents(v1::WriteExtents { place, ..op.clone() }));
+        }
         Ok(self.finish_write(inode, (CachedContent::Inline(content), length), op.terms, start))
     }
 
@@ -249,6 +271,8 @@ impl LocalChange<'_> {
     fn truncate(&mut self, op: &v1::Truncate) -> Result<Reply, CacheMiss> {
         require(op.length <= self.delegation().grant.inline_max)?;
         let (inode, file) = self.writable_file(op.place.as_ref())?;
+        // An extension of encrypted content adds a segment, which may exceed their limit.
+        require(file.encryption_key.is_empty() || file.length == 0 || op.length <= file.length)?;
         if (op.length, file.holes) == (0, 0) {
             match self.cache.nodes[&inode].body {
                 // Only the namenodes know whether such a file accepts inline content afterwards.
@@ -322,6 +346,7 @@ impl LocalChange<'_> {
         require(
             attributes.kind() == v1::Kind::File
                 && has_basic_permissions(attributes)
+                && self.delegation().covers_key_of(attributes)
                 && self.caller.may(attributes, required_bits),
         )?;
         Ok((inode, attributes))

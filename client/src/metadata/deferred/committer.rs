@@ -7,8 +7,8 @@ use futures::future::join_all;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use tracing::error;
-use types::{Code, InodeId};
+use tracing::{error, warn};
+use types::{Code, InodeId, Reason};
 
 use super::Deferral;
 use super::clock;
@@ -20,6 +20,8 @@ use crate::model::error::Fault;
 /// The timeout of a watch request. The watch is active once the leader receives it, and waiting indefinitely for the
 /// reply could deadlock with another delegation holder.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause before changes whose encryption key is unavailable are sent again.
+const KEY_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Deferral {
     /// Runs until the client is closed.
@@ -70,11 +72,12 @@ impl Deferral {
         } else {
             metadata.send(Op::CommitDeferred(commit), Scope::Lease(session)).await
         };
-        let (fault, reply) = match result {
+        let (mut fault, reply) = match result {
             Ok((Reply::Committed(reply), _)) => (reply.refusal.as_ref().map(Fault::from), reply),
             Ok((other, _)) => (Some(Metadata::unexpected(&other)), v1::Committed::default()),
             Err(fault) => (Some(fault), v1::Committed::default()),
         };
+        let key_fault = fault.take_if(|fault| fault.reason() == Some(Reason::KeyUnavailable));
         let mut watches = Vec::new();
         let (loss, completed) = {
             let mut state = self.state();
@@ -99,6 +102,10 @@ impl Deferral {
         }
         join_all(watches).await;
         self.completed.send_replace(completed);
+        if let Some(fault) = key_fault {
+            warn!(%fault, "deferred changes are kept until their encryption key is available");
+            tokio::time::sleep(KEY_RETRY_INTERVAL).await;
+        }
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
+use proto::v1::set_directory_policy::Setting;
 use types::InodeId;
 
 use crate::metadata::{Scope, follow};
@@ -88,6 +89,10 @@ impl Footprint {
             (Op::OpenHandle(v1::OpenHandle { create: None, .. }), target) => return Self::Reads(target),
             // A delegation above a directory with snapshots must end, because a removal in it can be refused.
             (Op::CreateSnapshot(_), _) => vec![Touch::Everything],
+            // All deferred files of a delegation get one key, so a delegation above the directory must end too.
+            (Op::SetDirectoryPolicy(v1::SetDirectoryPolicy { setting: Some(Setting::EncryptionKey(_)), .. }), _) => {
+                vec![Touch::Everything]
+            }
             (_, target) if scope == Scope::Read => return Self::Reads(target),
             (Op::SetLock(_) | Op::ReleaseLocks(_) | Op::DelegateLocks(_), _) => Vec::new(),
             (

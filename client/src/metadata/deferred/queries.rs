@@ -29,10 +29,11 @@ pub(super) fn serve_locally(
     let Some(attributes) = attributes else { return refusal(Code::NotFound) };
     let inode = InodeId::new(attributes.inode);
     let has_no_xattrs = attributes.no_xattrs && !attributes.access_acl && attributes.kind() != v1::Kind::Symlink;
+    let is_readable = || caller.may(attributes, 0o400) && cache.delegations[&root].covers_key_of(attributes);
     Ok(Ok(match (query, &cache.nodes[&inode].body) {
         // A directory with a quota needs its current usage, which only a namenode has.
         (Op::Stat(_), _) if attributes.quota.is_none() => Reply::Attributes(attributes.clone()),
-        (Op::Open(_), CachedContent::Inline(content)) if caller.may(attributes, 0o400) => Reply::Opened(v1::Opened {
+        (Op::Open(_), CachedContent::Inline(content)) if is_readable() => Reply::Opened(v1::Opened {
             attributes: Some(attributes.clone()),
             inline: Some(content.clone()),
             known_to: attributes.length,

@@ -54,12 +54,13 @@ impl DeferralState {
         Self { is_root, ..Self::default() }
     }
 
-    /// Answers an operation locally.
+    /// Answers an operation locally. `committed_key` is the encryption key of its blocks, or empty.
     pub(super) fn serve_locally(
         &mut self,
         op: &Op,
         scope: Scope,
         principal: &Arc<v1::Principal>,
+        committed_key: &str,
         now: (Instant, Timestamp),
     ) -> Result<Result<SessionReply, Fault>, CacheMiss> {
         let (target, changes_name) = target_of(op).ok_or(CacheMiss::Unsupported)?;
@@ -87,7 +88,7 @@ impl DeferralState {
                 queries::serve_locally(&self.cache, (root, LocalCaller(principal.uid)), op, &target)?
             }
             _ if self.queue.is_full() => return Err(CacheMiss::QueueFull { oldest: self.queue.completed() + 1 }),
-            _ => Ok(self.defer(op, (root, session), principal, now)?),
+            _ => Ok(self.defer(op, (root, session), principal, committed_key, now)?),
         };
         Ok(reply.map(|reply| (reply, session)))
     }
@@ -107,13 +108,15 @@ impl DeferralState {
         op: &Op,
         (root, session): (InodeId, SessionId),
         principal: &v1::Principal,
+        committed_key: &str,
         now: (Instant, Timestamp),
     ) -> Result<Reply, CacheMiss> {
         let time = self.reservation.time(now);
         let next_inode = self.reservation.next_inode();
         let cache = &mut self.cache;
         let caller = LocalCaller(principal.uid);
-        let mut local = LocalChange { cache, root, caller, time, next_inode, effects: ChangeEffects::default() };
+        let mut local =
+            LocalChange { cache, root, caller, time, next_inode, committed_key, effects: ChangeEffects::default() };
         let reply = local.apply(op)?;
         let mut effects = local.effects;
         let inode = effects.created.inspect(|inode| self.reservation.take(*inode)).map(InodeId::get);
