@@ -129,7 +129,7 @@ pub(crate) async fn append(
         return client.append_whole(target.inode, data, options).await;
     }
     let edit = Edit::Block { offset: 0, length: data.len() as u64, block: 0, block_offset: 0 };
-    let block = client.store_block(data, target.copies, None).await?;
+    let block = client.for_blocks_of(target.inode).store_block(data, target.copies, None).await?;
     client.commit(target.inode, vec![block], &[edit], true, options).await
 }
 

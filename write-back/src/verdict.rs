@@ -9,16 +9,20 @@ pub(crate) enum RetryVerdict {
     Transient,
     /// The cause lasts until an operator or another client acts. The data is kept, and callers get the error.
     Blocked,
-    /// The writer is fenced, its rights are withdrawn, or the file is sealed or gone. The data is discarded.
+    /// The writer is fenced, its rights are withdrawn, or the file is sealed, gone or without its key. The data is discarded.
     Final,
 }
 
 impl RetryVerdict {
     /// Returns the verdict on an error. The match has no default, so that a new code needs a decision.
     pub(crate) fn classify(class: ErrorClass) -> Self {
+        match class.reason() {
+            Some(Reason::SafeMode | Reason::KeyDisabled | Reason::KeyUnavailable) => return Self::Blocked,
+            // The file has a new encryption key, which the next upload uses.
+            Some(Reason::KeyMismatch) => return Self::Transient,
+            _ => {}
+        }
         match class.code() {
-            Code::NotPermitted if class.reason() == Some(Reason::SafeMode) => Self::Blocked,
-
             Code::SessionExpired
             | Code::LeaseLost
             | Code::Denied
@@ -87,6 +91,9 @@ mod tests {
             Reason::SnapshotsNotAllowed,
             Reason::ImmutableVersion,
             Reason::ObjectLocked,
+            Reason::KeyDestroyed,
+            Reason::KeyDenied,
+            Reason::CustomerKeyRequired,
         ];
         for reason in Reason::ALL {
             assert_eq!(

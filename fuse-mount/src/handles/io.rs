@@ -444,7 +444,7 @@ impl FileTable {
         }
     }
 
-    /// Implements copy_file_range(2) by sharing blocks. Inline content cannot be shared, so it is read and written.
+    /// Implements copy_file_range(2) by sharing blocks. Inline content, and content under another encryption key, is copied.
     pub(crate) async fn copy(
         &self,
         (from_handle, offset): (FileHandle, u64),

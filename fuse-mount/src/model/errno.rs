@@ -69,7 +69,7 @@ impl FuseError {
 /// Returns the errno of a class, or `EIO` for a failure that programs do not expect from a local file system.
 fn errno_for(class: ErrorClass) -> Errno {
     match (class.code(), class.errno()) {
-        (Code::LockConflict, errno) => Errno::from_i32(errno),
+        (Code::LockConflict, errno) | (_, errno @ libc::ENOKEY) => Errno::from_i32(errno),
         (Code::Io, _) | (_, libc::EAGAIN | libc::EPROTO | libc::ETIMEDOUT) => Errno::EIO,
         (_, errno) => Errno::from_i32(errno),
     }

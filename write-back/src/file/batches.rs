@@ -100,7 +100,8 @@ impl BufferedFile {
             return Ok(());
         }
         let _slot = self.context.uploader.slot().await;
-        plan.upload(&self.context.uploader.client(session)).await
+        // The upload may have to look up the encryption key of the file.
+        plan.upload(&self.writer(&self.context.uploader.client(session))).await
     }
 
     /// Releases a batch that was committed or discarded.
