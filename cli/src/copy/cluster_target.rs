@@ -156,7 +156,7 @@ impl ClusterCopyTask {
         CreateOptions { replication, block_size, ..options }
     }
 
-    /// Copies a regular file by sharing its blocks, without transferring data.
+    /// Copies a regular file by sharing its blocks, unless the encryption keys differ.
     async fn copy_file(&self, from: &ResolvedPath, to: &Path, options: CreateOptions) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
         let copy = self.client.copy(&from.path, to, options).await.map_err(|error| create_error(&error, overwrite))?;

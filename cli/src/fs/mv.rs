@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use client::Client;
-use types::Code;
+use types::{Code, Reason};
 
 use crate::base::exit::{CliError, with_advice};
 use crate::base::failures::FailureTracker;
@@ -57,13 +57,19 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), CliError> {
             let reason = "another source of this command went there too, and is not overwritten";
             failures.add(CliError::Failed(format!("{}: not moved to {to}: {reason}", source.path)))?;
         } else if let Err(error) = client.rename(&source.path, &to, args.force).await {
-            let advice = [(Code::Exists, "use -f to replace a file")];
-            failures.add(with_advice(&error, if args.force { &[] } else { &advice }))?;
+            failures.add(rename_error(&error, args.force))?;
         } else {
             destinations.insert(to);
         }
     }
     failures.result()
+}
+
+fn rename_error(error: &client::Error, force: bool) -> CliError {
+    if error.reason() == Some(Reason::KeyMismatch) {
+        return with_advice(error, &[(error.code(), "copy it with `ashlar fs cp -a`, then remove the source")]);
+    }
+    with_advice(error, if force { &[] } else { &[(Code::Exists, "use -f to replace a file")] })
 }
 
 async fn exchange(client: &Client, args: &MvArgs) -> Result<(), CliError> {

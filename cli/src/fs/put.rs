@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{self, PathBuf};
 
 use client::{Client, CreateOptions, Durability};
-use types::{ByteSize, Path};
+use types::{ByteSize, Path, Reason};
 
 use crate::base::exit::CliError;
 use crate::base::failures::FailureTracker;
@@ -40,6 +40,9 @@ pub(crate) struct PutArgs {
     /// Storage class [default: that of the directory or the cluster]
     #[arg(long, value_name = "NAME")]
     class: Option<String>,
+    /// Encryption key [default: that of the directory]
+    #[arg(long, value_name = "NAME")]
+    key: Option<String>,
     /// Maximum block size [default: the cluster's setting]
     #[arg(long, value_name = "SIZE")]
     block_size: Option<ByteSize>,
@@ -77,7 +80,7 @@ impl PlannedUpload {
 }
 
 pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), CliError> {
-    let client = &session::with_class(client, args.class.as_deref()).await?;
+    let client = &client_for(client, &args).await?;
     let is_new_name = args.copy.no_target_directory();
     let spec = super::mv::inspect_destination(client, &args.destination, args.sources.len() > 1, is_new_name).await?;
     let mut failures = FailureTracker::default();
@@ -100,6 +103,25 @@ pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), CliError> 
     };
     progress.end(has_trees);
     result?.result()
+}
+
+/// Returns a client that creates files with the class and the key of the options.
+async fn client_for(client: &Client, args: &PutArgs) -> Result<Client, CliError> {
+    let client = session::with_class(client, args.class.as_deref()).await?;
+    let Some(key) = &args.key else { return Ok(client) };
+    let client = client.with_encryption_key(key).await?;
+    // An unusable key fails once, before any directory is created. Other errors depend on the place of each file.
+    match client.new_file_key(&args.destination.path).await {
+        Err(error)
+            if matches!(
+                error.reason(),
+                Some(Reason::UnknownKey | Reason::KeyDisabled | Reason::KeyDestroyed | Reason::KeyUnavailable)
+            ) =>
+        {
+            Err(error.into())
+        }
+        _ => Ok(client),
+    }
 }
 
 fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<PlannedUpload, CliError> {

@@ -1,6 +1,6 @@
 //! `ashlar fs stat`: shows the attributes of files and directories.
 
-use client::{ClassProgress, Client, Code, DirectoryPolicy, Kind};
+use client::{ClassProgress, Client, Code, DirectoryPolicy, InodeStatus, Kind};
 use serde::Serialize;
 use types::ByteSize;
 
@@ -26,9 +26,9 @@ pub(crate) struct StatArgs {
     json: bool,
 }
 
-/// The storage class of a file or directory. Its JSON keys are a stable interface.
+/// The storage class and the encryption key of a file or directory. Its JSON keys are a stable interface.
 #[derive(Debug, Default, Serialize)]
-struct ClassDetails {
+struct StorageDetails {
     /// The class that a file names, or that a directory itself sets for new files.
     class: Option<String>,
     /// The cluster's default, for a file that names no class.
@@ -36,17 +36,23 @@ struct ClassDetails {
     default_class: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     class_progress: Option<ClassProgress>,
+    /// The key of a file, or the key that a directory itself sets for new files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encryption_key: Option<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_customer_key: bool,
 }
 
-impl ClassDetails {
+impl StorageDetails {
     async fn fetch(client: &Client, found: &ResolvedPath, default: &mut Option<String>) -> Result<Self, client::Error> {
         let kind = found.attributes.kind;
         if kind != Kind::File && found.attributes.policy.is_none() {
             return Ok(Self::default());
         }
-        let class = client.status(found.place()).await?.storage_class;
+        let InodeStatus { storage_class: class, encryption_key, has_customer_key, .. } =
+            client.status(found.place()).await?;
         if kind != Kind::File {
-            return Ok(Self { class, ..Self::default() });
+            return Ok(Self { class, encryption_key, ..Self::default() });
         }
         let class_progress = match client.class_progress(found.place()).await {
             Err(error) if error.code() == Code::NotSupported => return Ok(Self::default()),
@@ -56,7 +62,13 @@ impl ClassDetails {
         if class.is_none() && default.is_none() {
             *default = Some(client.admin().storage_classes().await?.default);
         }
-        Ok(Self { default_class: default.clone().filter(|_| class.is_none()), class, class_progress })
+        Ok(Self {
+            default_class: default.clone().filter(|_| class.is_none()),
+            class,
+            class_progress,
+            encryption_key,
+            has_customer_key,
+        })
     }
 }
 
@@ -65,7 +77,7 @@ struct StatView {
     #[serde(flatten)]
     object: InodeJson,
     #[serde(flatten)]
-    class: ClassDetails,
+    details: StorageDetails,
 }
 
 pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), CliError> {
@@ -79,8 +91,8 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), CliError>
     }
     let mut default_class = None;
     for (index, found) in found.iter().enumerate() {
-        let class = match ClassDetails::fetch(client, found, &mut default_class).await {
-            Ok(class) => class,
+        let details = match StorageDetails::fetch(client, found, &mut default_class).await {
+            Ok(details) => details,
             Err(error) => {
                 failures.add(error.into())?;
                 continue;
@@ -89,7 +101,7 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), CliError>
         if args.json {
             json.push(
                 &mut out,
-                &StatView { object: InodeJson::new(&found.path.to_bytes(), &found.attributes), class },
+                &StatView { object: InodeJson::new(&found.path.to_bytes(), &found.attributes), details },
             )?;
             continue;
         }
@@ -97,7 +109,7 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), CliError>
             out.line("")?;
         }
         out.line(escape_name(&found.path.to_bytes(), out.is_terminal()))?;
-        table(found, &class, SizeFormat::exact(args.bytes)).print(&mut out)?;
+        table(found, &details, SizeFormat::exact(args.bytes)).print(&mut out)?;
     }
     if args.json {
         json.end(&mut out)?;
@@ -115,7 +127,7 @@ fn coded_share(progress: ClassProgress, sizes: SizeFormat) -> String {
     }
 }
 
-fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &ClassDetails, sizes: SizeFormat) -> Table {
+fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &StorageDetails, sizes: SizeFormat) -> Table {
     let mut table = Table::new(&[Align::Left, Align::Left]).indented(2);
     let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
     let size = |bytes: u64| match sizes {
@@ -154,6 +166,12 @@ fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &ClassDetails,
             if let Some(class) = details.class.clone().or(default) {
                 row("class", class);
             }
+            if let Some(key) = &details.encryption_key {
+                row("encryption key", key.clone());
+            }
+            if details.has_customer_key {
+                row("customer key", "required; only S3 requests can supply it".to_owned());
+            }
             if let Some(progress) = details.class_progress.filter(|progress| progress.bytes > 0) {
                 row("coded", coded_share(progress, sizes));
             }
@@ -166,6 +184,7 @@ fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &ClassDetails,
         let copies = replication.map(|count| format!("replication {count}"));
         let settings = copies.into_iter().chain(spread.map(|spread| format!("spread {spread}")));
         let settings = settings.chain(details.class.as_ref().map(|class| format!("class {class}")));
+        let settings = settings.chain(details.encryption_key.as_ref().map(|key| format!("encryption key {key}")));
         row("for new files below", settings.collect::<Vec<_>>().join(", "));
     }
     if let Some(ttl) = attributes.ttl {
