@@ -164,7 +164,7 @@ class BulkOperations(PathOperations):
             await run_all(lambda name: complete(self._connection.delete(name, whole_trees)), level, kwargs.get("batch_size") or self.batch_size)
 
     async def _mv(self, path1: Any, path2: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any) -> None:
-        """Renames each source atomically. It refuses sources and targets that conflict before it renames any."""
+        """Renames each source, atomically unless the encryption keys differ. It refuses sources and targets that conflict before it renames any."""
         source = _arguments(path1, self._strip_protocol)
         target = _arguments(path2, self._strip_protocol)
         batch_size = kwargs.get("batch_size") or self.batch_size

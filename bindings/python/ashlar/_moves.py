@@ -1,4 +1,4 @@
-"""Moves by renaming. Nothing is copied, and nothing is deleted but a replaced target and a directory that has been emptied."""
+"""Moves by renaming. Only a move into a directory with another encryption key copies files and deletes their sources."""
 
 import errno
 import posixpath

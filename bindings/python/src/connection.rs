@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{AppendOptions, AttrChange, Attributes, Client, Kind};
+use client::{AppendOptions, AttrChange, Attributes, Client, InodeStatus, Kind};
 use client_config::{ClientSettings, ConfigError};
 use nonpoison::Mutex;
 use pyo3::buffer::PyBuffer;
@@ -20,6 +20,7 @@ use crate::error::OperationError;
 use crate::operation::Operation;
 use crate::process::{self, ProcessLocal};
 use crate::reader::{self, Reader, SliceBounds};
+use crate::rename::rename;
 use crate::values::{FileInfo, PathArgument, SnapshotInfo, name_to_text};
 use crate::writer::Writer;
 
@@ -67,12 +68,12 @@ impl Connection {
 }
 
 /// Describes a directory entry. A symbolic link to a file has the attributes of that file.
-async fn describe_entry(client: &Client, path: &Path, entry: &Attributes) -> Result<FileInfo, client::Error> {
-    if entry.kind != Kind::Symlink {
+async fn describe_entry(client: &Client, path: &Path, entry: InodeStatus) -> Result<FileInfo, client::Error> {
+    if entry.attributes.kind != Kind::Symlink {
         return Ok(entry.into());
     }
-    match client.stat(path).await {
-        Ok(target) if target.kind == Kind::File => Ok(FileInfo::from(&target).via_symlink()),
+    match client.status(path).await {
+        Ok(target) if target.attributes.kind == Kind::File => Ok(FileInfo::from(target).via_symlink()),
         Err(error) if error.code() == Code::TimedOut => Err(error),
         _ => Ok(entry.into()),
     }
@@ -124,34 +125,38 @@ impl Connection {
     }
 
     fn stat(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
-        self.operation(py, |client| async move { Ok(FileInfo::from(&client.stat(path.0).await?)) })
+        self.operation(py, |client| async move { Ok(FileInfo::from(client.status(path.0).await?)) })
     }
 
     /// Returns the attributes of a path as a directory listing reports them.
     fn entry(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
         self.operation(py, |client| async move {
-            let entry = client.lstat(&path.0).await?;
-            Ok(describe_entry(&client, &path.0, &entry).await?)
+            let entry = client.link_status(&path.0).await?;
+            Ok(describe_entry(&client, &path.0, entry).await?)
         })
     }
 
     fn entries(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
         self.operation(py, |client| async move {
-            let mut listing = client.list(&path.0).await?;
             let mut entries = Vec::new();
-            while let Some(page) = listing.next_page().await? {
-                for entry in page {
+            let mut after = Vec::new();
+            loop {
+                let (page, more) = client.status_page(&path.0, &after).await?;
+                after = page.last().map_or(after, |(name, _)| name.as_bytes().to_vec());
+                for (name, entry) in page {
                     let info = if entry.attributes.kind == Kind::Symlink
-                        && let Ok(link) = path.0.join(entry.name.clone())
+                        && let Ok(link) = path.0.join(name.clone())
                     {
-                        describe_entry(&client, &link, &entry.attributes).await?
+                        describe_entry(&client, &link, entry).await?
                     } else {
-                        FileInfo::from(&entry.attributes)
+                        FileInfo::from(entry)
                     };
-                    entries.push((name_to_text(&entry.name), info));
+                    entries.push((name_to_text(&name), info));
+                }
+                if !more {
+                    return Ok(entries);
                 }
             }
-            Ok(entries)
         })
     }
 
@@ -168,7 +173,7 @@ impl Connection {
     }
 
     fn rename(&self, py: Python<'_>, source: PathArgument, target: PathArgument) -> PyResult<Operation> {
-        self.change(py, |client| async move { client.rename(source.0, target.0, true).await })
+        self.operation(py, |client| async move { rename(&client, source.0, target.0).await.map(|()| None::<()>) })
     }
 
     fn copy(&self, py: Python<'_>, source: PathArgument, target: PathArgument) -> PyResult<Operation> {

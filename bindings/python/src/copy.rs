@@ -6,7 +6,7 @@ use types::Path;
 use crate::destination::WriteDestination;
 use crate::error::OperationError;
 
-/// Copies a file with its permissions. The copy shares the blocks of the source, unless the source is being written.
+/// Copies a file with its permissions. The copy shares the blocks of the source, as far as [`Client::copy`] can.
 pub(crate) async fn copy_file(client: Client, source: Path, target: Path) -> Result<(), OperationError> {
     let original = client.stat(&source).await?;
     if original.kind == Kind::Directory {

@@ -11,6 +11,7 @@ mod error;
 mod operation;
 mod process;
 mod reader;
+mod rename;
 mod values;
 mod writer;
 

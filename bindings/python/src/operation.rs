@@ -17,8 +17,13 @@ pub(crate) type DeferredValue = Box<dyn FnOnce(Python<'_>) -> PyResult<Py<PyAny>
 type OperationFuture = BoxFuture<'static, Result<DeferredValue, OperationError>>;
 
 /// An operation that runs once: in [`Self::wait`], or for a completion queue.
+///
+/// A forked child cannot run it, because it would use the blocks, and with them the key streams, of its parent.
 #[pyclass(frozen, generic, module = "ashlar._native")]
-pub(crate) struct Operation(Mutex<Option<OperationFuture>>);
+pub(crate) struct Operation {
+    process: u32,
+    future: Mutex<Option<OperationFuture>>,
+}
 
 impl Operation {
     pub(crate) fn new<T>(future: impl Future<Output = Result<T, OperationError>> + Send + 'static) -> Self
@@ -26,11 +31,15 @@ impl Operation {
         T: for<'py> IntoPyObject<'py> + Send + 'static,
     {
         let deferred = future.map_ok(|value| -> DeferredValue { Box::new(move |py| value.into_py_any(py)) });
-        Self(Mutex::new(Some(deferred.boxed())))
+        Self { process: std::process::id(), future: Mutex::new(Some(deferred.boxed())) }
     }
 
     pub(crate) fn take(&self) -> PyResult<OperationFuture> {
-        let future = self.0.lock().take();
+        let future = self.future.lock().take();
+        if self.process != std::process::id() {
+            std::mem::forget(future);
+            return Err(OperationError::new(libc::EBADF, "the operation belongs to the parent process").into());
+        }
         future.ok_or_else(|| PyRuntimeError::new_err("the operation has already started"))
     }
 }

@@ -12,7 +12,7 @@ use tokio::sync::RwLock;
 use crate::error::OperationError;
 use crate::operation::Operation;
 use crate::process::{self, ProcessLocal};
-use crate::values::FileInfo;
+use crate::values::OpenFileInfo;
 
 /// The minimum size of a read that bypasses read-ahead and fills the caller's buffer directly.
 const DIRECT_READ: usize = 1 << 20;
@@ -93,7 +93,7 @@ impl Reader {
 
 #[pymethods]
 impl Reader {
-    fn info(&self) -> FileInfo {
+    fn info(&self) -> OpenFileInfo {
         (&self.attributes).into()
     }
 

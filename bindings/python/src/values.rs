@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 
-use client::{Attributes, Kind, Snapshot};
+use client::{Attributes, InodeStatus, Kind, Snapshot};
 use pyo3::prelude::*;
 use types::{Name, Path, Timestamp};
 
@@ -43,6 +43,7 @@ pub(crate) struct FileInfo {
     mtime: f64,
     ino: u64,
     islink: bool,
+    encryption_key: Option<String>,
 }
 
 impl FileInfo {
@@ -52,17 +53,30 @@ impl FileInfo {
     }
 }
 
-impl From<&Attributes> for FileInfo {
-    fn from(attributes: &Attributes) -> Self {
+impl From<InodeStatus> for FileInfo {
+    fn from(InodeStatus { attributes, encryption_key, .. }: InodeStatus) -> Self {
         let (kind, size) = match attributes.kind {
             Kind::File => ("file", attributes.length.get()),
             Kind::Directory => ("directory", 0),
             Kind::Symlink => ("link", 0),
             _ => ("other", 0),
         };
-        let Attributes { mode, uid, gid, mtime, inode, .. } = *attributes;
+        let Attributes { mode, uid, gid, mtime, inode, .. } = attributes;
         let islink = attributes.kind == Kind::Symlink;
-        Self { kind, size, mode, uid, gid, mtime: seconds(mtime), ino: inode.get(), islink }
+        Self { kind, size, mode, uid, gid, mtime: seconds(mtime), ino: inode.get(), islink, encryption_key }
+    }
+}
+
+/// The identity and the length of a file that is open for reading.
+#[derive(Debug, IntoPyObject)]
+pub(crate) struct OpenFileInfo {
+    size: u64,
+    ino: u64,
+}
+
+impl From<&Attributes> for OpenFileInfo {
+    fn from(attributes: &Attributes) -> Self {
+        Self { size: attributes.length.get(), ino: attributes.inode.get() }
     }
 }
 
