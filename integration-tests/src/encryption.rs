@@ -42,8 +42,10 @@ impl TestCluster {
             let result = if path.is_dir() {
                 let add = |entry: std::io::Result<fs::DirEntry>| entry.map(|entry| pending.push(entry.path()));
                 fs::read_dir(&path).and_then(|mut entries| entries.try_for_each(add))
-            } else {
+            } else if path.is_file() {
                 fs::read(&path).map(|content| found.extend(finder.find(&content).map(|_| path.clone())))
+            } else {
+                continue;
             };
             // Running nodes remove files.
             if !result.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound) {
