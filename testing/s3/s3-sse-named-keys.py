@@ -1,0 +1,282 @@
+#!/usr/bin/env python3
+"""Tests SSE-S3, SSE-KMS and the default encryption of buckets through boto3."""
+
+import base64
+import json
+import os
+
+import claims
+import urllib3
+from sse_support import (
+    BLOCK,
+    PART,
+    SSE,
+    ashlar,
+    assert_not_stored,
+    customer,
+    deny,
+    digest,
+    listed,
+    md5_etag,
+    new_object,
+    new_user,
+    path_of,
+    post,
+    read,
+    refused,
+    s3,
+    start_upload,
+    traces,
+)
+
+AES = {"ServerSideEncryption": "AES256"}
+
+
+def arn(key):
+    return f"arn:aws:kms:::key/{key}"
+
+
+def kms(key):
+    return {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": arn(key)}
+
+
+def check_reports(expected, *responses):
+    for index, response in enumerate(responses):
+        got = {field: response[field] for field in ("ServerSideEncryption", "SSEKMSKeyId") if field in response}
+        assert got == expected, f"response {index}: expected {expected}, got {got}"
+
+
+def stored_key(name):
+    return json.loads(ashlar("object", "stat", "--json", path_of(name)))[0].get("encryption_key")
+
+
+def set_default(bucket, algorithm, key=None, client=s3, **options):
+    rules = [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": algorithm, **({"KMSMasterKeyID": key} if key else {})}, **options}]
+    client.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": rules})
+    return rules
+
+
+def default_of(bucket):
+    return s3.get_bucket_encryption(Bucket=bucket)["ServerSideEncryptionConfiguration"]["Rules"]
+
+
+def content_and_digests_are_not_stored():
+    name = new_object()
+    small, large, part, rejected, under_s3 = (os.urandom(size) for size in (100, BLOCK, BLOCK, 100, BLOCK))
+    for body in small, large:
+        s3.put_object(**name, Body=body, ContentMD5=digest("md5", body), ChecksumAlgorithm="SHA256", **kms("one"))
+    upload = start_upload(name, ChecksumAlgorithm="SHA256", **kms("one"))
+    s3.upload_part_copy(**upload, PartNumber=2, CopySource=name, CopySourceRange="bytes=1-999")
+    s3.complete_multipart_upload(**upload, MultipartUpload=listed(s3.upload_part(**upload, PartNumber=1, Body=part, ChecksumAlgorithm="SHA256")))
+    refused(412, "PreconditionFailed", s3.put_object, **name, Body=rejected, IfNoneMatch="*", ChecksumAlgorithm="SHA256", **kms("one"))
+    s3.put_object(**name, Body=under_s3, **AES)
+    assert_not_stored([under_s3[:24], *(trace for body in (small, large, large[1:1000], part, rejected) for trace in traces(body))])
+
+
+def objects_report_their_encryption():
+    name = new_object()
+    for options, key in ({}, None), (AES, "s3"), (kms("one"), "one"):
+        for body in b"", b"small", os.urandom(BLOCK):
+            put = s3.put_object(**name, Body=body, ChecksumAlgorithm="SHA256", Metadata={"a": "b"}, **options)
+            got = s3.get_object(**name, IfMatch=put["ETag"])
+            check_reports(options, put, got, s3.head_object(**name))
+            assert (got["Body"].read(), got["ChecksumSHA256"], got["Metadata"]) == (body, digest("sha256", body), {"a": "b"})
+            assert (put["ETag"] == md5_etag(body)) == (key != "one")
+        assert read(**name, Range="bytes=17-70000") == body[17:70001]
+        assert stored_key(name) == key and ashlar("object", "get", path_of(name), "-") == body
+        s3.put_object(Bucket=name["Bucket"], Key="directory/", **options)
+
+
+def key_ids_have_several_forms():
+    name = new_object()
+    for key_id in "one", "alias/one", "arn:aws:kms:us-east-2:111122223333:key/one", "arn:aws:kms:us-east-2:111122223333:alias/one":
+        check_reports(kms("one"), s3.put_object(**name, ServerSideEncryption="aws:kms", SSEKMSKeyId=key_id))
+    context = base64.b64encode(b'{"team": "a"}').decode()
+    put = s3.put_object(**name, **kms("s3"), SSEKMSEncryptionContext=context, BucketKeyEnabled=True)
+    head = s3.head_object(**name)
+    check_reports(kms("s3"), put, head)
+    assert put["SSEKMSEncryptionContext"] == context and put["BucketKeyEnabled"] and head["BucketKeyEnabled"]
+
+
+def invalid_requests_store_nothing():
+    name = new_object()
+    contexts = [base64.b64encode(text).decode() for text in (b"[1]", b'{"a": "%s"}' % (b"x" * 3064))]
+    invalid = [{"ServerSideEncryption": "aes256"}, {"ServerSideEncryption": "aws:kms"}, {"SSEKMSKeyId": "one"}, {**AES, "SSEKMSKeyId": "one"},
+               {**AES, "SSEKMSEncryptionContext": "e30="}, {**AES, **customer(bytes(32))}, {**kms("one"), **customer(bytes(32))},
+               *({**kms("one"), "SSEKMSEncryptionContext": context} for context in ["!", *contexts])]
+    for call in s3.put_object, s3.create_multipart_upload:
+        for options in invalid:
+            refused(400, "InvalidArgument", call, **name, **options)
+        for key in "missing", "", "a b/<", "k" * 65, "k" * 2049:
+            refused(400, "KMS.NotFoundException", call, **name, **kms(key))
+    assert "Contents" not in s3.list_objects_v2(Bucket=name["Bucket"]) and "Uploads" not in s3.list_multipart_uploads(Bucket=name["Bucket"])
+
+
+def bucket_default_applies_to_every_interface():
+    name = new_object()
+    bucket = name["Bucket"]
+    s3.put_object(**name, Body=b"older")
+    for algorithm, key, expected in ("AES256", None, AES), ("aws:kms", arn("one"), kms("one")):
+        assert set_default(bucket, algorithm, key, BucketKeyEnabled=True) == default_of(bucket)
+        check_reports(expected, s3.copy_object(**name, CopySource=name), s3.put_object(**name, Body=b"new"), s3.head_object(**name))
+        ashlar("fs", "put", "-", f"/s3/{bucket}/{algorithm}", stdin=b"file")
+        check_reports(expected, s3.get_object(Bucket=bucket, Key=algorithm))
+    assert s3.head_object(**name)["BucketKeyEnabled"]
+    check_reports(kms("one"), s3.put_object(**name, ServerSideEncryption="aws:kms"))
+    check_reports(kms("two"), s3.put_object(**name, **kms("two")))
+    check_reports(AES, s3.put_object(**name, Body=b"kept", **AES), s3.head_object(**name))
+    refused(400, "KMS.NotFoundException", set_default, bucket, "aws:kms", "missing")
+    refused(400, "InvalidArgument", set_default, bucket, "AES256", "one")
+    refused(400, "MalformedXML", set_default, bucket, "rubbish")
+    refused(400, "MalformedXML", s3.put_bucket_encryption, Bucket=bucket, ServerSideEncryptionConfiguration={"Rules": default_of(bucket) * 2})
+    refused(501, "NotImplemented", set_default, bucket, "AES256", BlockedEncryptionTypes={"EncryptionType": ["SSE-C"]})
+    s3.delete_bucket_encryption(Bucket=bucket)
+    refused(404, "ServerSideEncryptionConfigurationNotFoundError", default_of, bucket)
+    assert read(**name) == b"kept" and stored_key(name) == "one"
+    check_reports({}, s3.put_object(**name))
+
+
+def inherited_key_is_sse_s3():
+    ashlar("admin", "policy", "set", "key", "two", "--path", "/s3")
+    try:
+        user = new_user(4243)
+        name = new_object(user)
+        assert default_of(name["Bucket"]) == set_default(name["Bucket"], "AES256", client=user, BucketKeyEnabled=False)
+        user.delete_bucket_encryption(Bucket=name["Bucket"])
+        put = user.put_object(**name, Body=b"a")
+        check_reports(AES, put, user.head_object(**name))
+        assert put["ETag"] == md5_etag(b"a") and stored_key(name) == "two"
+    finally:
+        ashlar("admin", "policy", "unset", "key", "--path", "/s3")
+
+
+def users_choose_only_their_keys():
+    user = new_user(4242)
+    name = new_object(user)
+    bucket = name["Bucket"]
+    for options in AES, kms("one"):
+        check_reports(options, user.put_object(**name, Body=os.urandom(BLOCK), **options))
+    for call, extra in (user.put_object, {}), (user.create_multipart_upload, {}), (user.copy_object, {"CopySource": name}):
+        refused(403, "AccessDenied", call, **name, **extra, **kms("two"))
+    set_default(bucket, "aws:kms", "one", user)
+    refused(403, "AccessDenied", set_default, bucket, "aws:kms", "two", user)
+    set_default(bucket, "aws:kms", "two")
+    refused(403, "AccessDenied", user.delete_bucket_encryption, Bucket=bucket)
+    upload = start_upload(name, user)
+    part = user.upload_part(**upload, PartNumber=1, Body=b"part")
+    check_reports(kms("two"), user.complete_multipart_upload(**upload, MultipartUpload=listed(part)), user.put_object(**name, Body=bytes(BLOCK)))
+    assert read(user, **name) == bytes(BLOCK)
+    refused(403, "AccessDenied", set_default, new_object()["Bucket"], "AES256", client=user)
+
+
+def copy_onto_itself_changes_encryption():
+    name = new_object()
+    for body in b"small", os.urandom(BLOCK):
+        s3.put_object(**name, Body=body, Metadata={"a": "b"}, Tagging="t=1")
+        for options in AES, AES, kms("s3"), kms("one"), kms("one"), AES, kms("two"):
+            copy = s3.copy_object(**name, CopySource=name, **options)
+            got = s3.get_object(**name)
+            check_reports(options, copy, got)
+            assert (got["Body"].read(), got["Metadata"], got["TagCount"]) == (body, {"a": "b"}, 1)
+            assert (got["ETag"] == md5_etag(body)) == (options == AES)
+        refused(400, "InvalidRequest", s3.copy_object, **name, CopySource=name)
+        plain = {**name, "Key": "plain"}
+        check_reports({}, s3.copy_object(**plain, CopySource=name))
+        assert read(**plain) == body and (stored_key(name), stored_key(plain)) == ("two", None)
+
+
+def upload_keeps_its_key():
+    name, body = new_object(), os.urandom(PART)
+    s3.put_object(**name, Body=body, **kms("one"))
+    for options in kms("one"), AES:
+        target = new_object()
+        upload = start_upload(target, **options)
+        set_default(target["Bucket"], "aws:kms", "two")
+        parts = [s3.upload_part_copy(**upload, PartNumber=1, CopySource=name), s3.upload_part(**upload, PartNumber=2, Body=b"tail")]
+        completions = [s3.complete_multipart_upload(**upload, MultipartUpload=listed(*parts)) for _ in range(2)]
+        check_reports(options, *parts, *completions, s3.head_object(**target, PartNumber=2))
+        assert read(**target) == body + b"tail" and (parts[1]["ETag"] == md5_etag(b"tail")) == (options == AES)
+
+
+def versions_snapshots_and_renames_keep_content():
+    name, body = new_object(), os.urandom(BLOCK)
+    bucket = name["Bucket"]
+    ashlar("fs", "mkdir", f"/s3/{bucket}/zone")
+    ashlar("admin", "policy", "set", "key", "two", "--path", f"/s3/{bucket}/zone")
+    s3.put_object(**name, Body=body, Metadata={"a": "b"})
+    s3.rename_object(Bucket=bucket, Key="zone/moved", RenameSource=name["Key"])
+    moved = s3.get_object(Bucket=bucket, Key="zone/moved")
+    check_reports(kms("two"), moved)
+    assert (moved["Body"].read(), moved["Metadata"]) == (body, {"a": "b"}) and moved["ETag"] != md5_etag(body)
+    refused(404, "NoSuchKey", read, **name)
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    ashlar("object", "put", "--encryption-key", "one", "-", path_of(name), stdin=body)
+    version = s3.head_object(**name)["VersionId"]
+    ashlar("fs", "snapshot", "allow", f"/s3/{bucket}")
+    ashlar("fs", "snapshot", "create", f"/s3/{bucket}", "x")
+    s3.put_object(**name)
+    for source in {**name, "VersionId": version}, {**name, "Key": ".snapshot/x/object"}:
+        check_reports(kms("one"), s3.head_object(**source))
+        s3.copy_object(Bucket=bucket, Key="zone/copy", CopySource=source)
+        assert read(**source) == read(Bucket=bucket, Key="zone/copy") == body
+    ashlar("object", "restore", path_of(name))
+    assert read(**name) == body and stored_key(name) == "one"
+
+
+def policy_requires_a_key():
+    name = new_object()
+    deny(name["Bucket"], "s3:PutObject", {"Null": {f"s3:{SSE}": "true"}})
+    url = s3.generate_presigned_url("put_object", {**name, "ServerSideEncryption": ""})
+    assert urllib3.request("PUT", url, body=b"a", headers={SSE: ""}).status == 403
+    older = start_upload(name, **AES)
+    deny(name["Bucket"], "s3:PutObject", {"StringNotEquals": {f"s3:{SSE}": "aws:kms"}}, {"ArnNotEquals": {f"s3:{SSE}-aws-kms-key-id": arn("one")}})
+    refused(403, "AccessDenied", s3.upload_part, **older, PartNumber=1)
+    for options in {}, AES, kms("two"):
+        for call in s3.put_object, s3.create_multipart_upload:
+            refused(403, "AccessDenied", call, **name, **options)
+    upload = start_upload(name, ServerSideEncryption="aws:kms", SSEKMSKeyId="alias/one")
+    parts = listed(s3.upload_part(**upload, PartNumber=1, Body=b"part"))
+    for _ in range(2):
+        s3.complete_multipart_upload(**upload, MultipartUpload=parts)
+    headers = {SSE: "aws:kms", f"{SSE}-aws-kms-key-id": arn("one")}
+    assert (post(name, b"form", {}).status, post(name, b"form", {}, headers).status) == (403, 400)
+    url = s3.generate_presigned_url("put_object", {**name, **kms("one")})
+    for response in post(name, b"form", headers), urllib3.request("PUT", url, body=b"url", headers=headers):
+        assert {header: response.headers.get(header) for header in headers} == headers, response.data
+    assert urllib3.request("GET", s3.generate_presigned_url("get_object", name)).data == b"url"
+
+
+def unusable_key_blocks_only_its_content():
+    ashlar("admin", "encryption", "create", "brief")
+    name = new_object()
+    bucket = name["Bucket"]
+    for key in "object", "replaced", "deleted":
+        s3.put_object(Bucket=bucket, Key=key, Body=b"content", **kms("brief"))
+    upload = start_upload({**name, "Key": "upload"}, **kms("brief"))
+    deny(bucket, "s3:GetObject", {"StringEquals": {"s3:ExistingObjectTag/a": "b"}})
+    ashlar("admin", "encryption", "disable", "brief")
+    calls = [(s3.get_object, name), (s3.put_object, {**name, **kms("brief")}), (s3.upload_part, {**upload, "PartNumber": 1}),
+             (s3.copy_object, {**name, "Key": "copy", "CopySource": name})]
+    for call, parameters in calls:
+        refused(400, "KMS.DisabledException", call, **parameters)
+    s3.put_object(Bucket=bucket, Key="replaced")
+    s3.delete_object(Bucket=bucket, Key="deleted")
+    assert [item["Size"] for item in s3.list_objects_v2(Bucket=bucket)["Contents"]] == [7, 0]
+    assert len(s3.list_multipart_uploads(Bucket=bucket)["Uploads"]) == 1
+    s3.abort_multipart_upload(**upload)
+    ashlar("admin", "encryption", "enable", "brief")
+    assert read(**name) == b"content"
+    ashlar("admin", "encryption", "disable", "brief")
+    ashlar("admin", "encryption", "destroy", "brief", "--yes")
+    refused(400, "KMS.KMSInvalidStateException", read, **name)
+    s3.delete_object(**name)
+
+
+CLAIMS = [content_and_digests_are_not_stored, objects_report_their_encryption, key_ids_have_several_forms, invalid_requests_store_nothing,
+          bucket_default_applies_to_every_interface, inherited_key_is_sse_s3, users_choose_only_their_keys, copy_onto_itself_changes_encryption,
+          upload_keeps_its_key, versions_snapshots_and_renames_keep_content, policy_requires_a_key, unusable_key_blocks_only_its_content]
+
+if __name__ == "__main__":
+    ashlar("admin", "encryption", "create", "one", "--allow-user", "4242")
+    ashlar("admin", "encryption", "create", "two")
+    claims.run(CLAIMS)
