@@ -32,7 +32,7 @@ impl CopyTask {
             storage: proto::storage_id(&task.storage, "CopyReplica.storage")?,
             block,
             generation,
-            range: PullRange { block, generation, offset: 0, length, sources, token },
+            range: PullRange { block, generation, offset: 0, length, sources, token, key: None },
             rate: task.rate,
         })
     }

@@ -1,6 +1,10 @@
 //! Builds a replica of a new block from ranges of other blocks. Compaction uses this to merge the short extents of a
-//! file.
+//! file, and to change their encryption.
+//!
+//! Keys and plaintext stay in memory. Every replica and every repetition of an order encrypts the same bytes at the same
+//! offsets, so the key stream of the new block is used for only one plaintext.
 
+use encryption::DataKey;
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
@@ -21,6 +25,7 @@ pub(crate) struct GatherTask {
     length: ByteSize,
     parts: Vec<PullRange>,
     rate: u64,
+    key: Option<DataKey>,
 }
 
 /// The outcome of a gather task.
@@ -40,9 +45,17 @@ impl GatherTask {
         let parts = task.pieces.iter().map(parse_piece).collect::<Result<Vec<_>, _>>()?;
         let length = parts.iter().try_fold(0_u64, |sum, part| sum.checked_add(part.length.get()));
         let length = length.map(ByteSize::new).filter(|length| *length <= transfer::message::MAX_BLOCK);
+        let block = proto::block_id(task.block, "GatherReplica.block")?;
+        if parts.iter().any(|part| part.block == block) {
+            return Err(WireError { field: "GatherPiece.block", problem: "is the new block" });
+        }
+        let key = proto::block_key(task.key.as_ref())?;
+        if key.is_none() && parts.iter().any(|part| part.key.is_some()) {
+            return Err(WireError { field: "GatherReplica.key", problem: "is missing, although a piece is encrypted" });
+        }
         Ok(Self {
             storage: proto::storage_id(&task.storage, "GatherReplica.storage")?,
-            block: proto::block_id(task.block, "GatherReplica.block")?,
+            block,
             generation: GenStamp::new(task.generation),
             length: length.ok_or(WireError {
                 field: "GatherReplica.pieces",
@@ -50,6 +63,7 @@ impl GatherTask {
             })?,
             parts,
             rate: task.rate,
+            key,
         })
     }
 }
@@ -69,18 +83,19 @@ fn parse_piece(piece: &v1::GatherPiece) -> Result<PullRange, WireError> {
         length: ByteSize::new(piece.length),
         sources: piece.sources.iter().map(ReplicaSource::read).collect::<Result<_, _>>()?,
         token: proto::token(piece.token.clone()),
+        key: proto::block_key(piece.key.as_ref())?,
     })
 }
 
 /// Builds the replica. Fails with `Code::Exists` if an intact one exists already.
 pub(crate) async fn run(node: &NodeContext, gather: &GatherTask) -> GatherOutcome {
-    let GatherTask { storage, block, generation, length, parts, rate } = gather;
+    let GatherTask { storage, block, generation, length, parts, rate, key } = gather;
     let without_bad_sources = |result| GatherOutcome { result, bad: Vec::new() };
     let Some(volume) = node.volumes.get(storage) else {
         return without_bad_sources(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
     };
     let mut builder = match ReplicaBuilder::begin(volume, *block, *generation, *length).await {
-        Ok(BuildStart::Started(builder)) => builder,
+        Ok(BuildStart::Started(builder)) => builder.with_key(key.clone()),
         // The leader may have received the result of an earlier attempt, so the replica may be in use.
         Ok(BuildStart::AlreadyExists) => {
             return without_bad_sources(Err((
@@ -114,12 +129,12 @@ mod tests {
 
     fn task(pieces: Vec<v1::GatherPiece>) -> v1::GatherReplica {
         let block = Some(BlockId::new(InodeId::new(9), 0).into());
-        v1::GatherReplica { storage: vec![7; 16], block, generation: 1, pieces, rate: 0 }
+        v1::GatherReplica { storage: vec![7; 16], block, generation: 1, pieces, rate: 0, key: None }
     }
 
     fn piece(offset: u64, length: u64) -> v1::GatherPiece {
         let block = Some(BlockId::new(InodeId::new(5), 0).into());
-        v1::GatherPiece { block, generation: 1, offset, length, sources: Vec::new(), token: None }
+        v1::GatherPiece { block, generation: 1, offset, length, sources: Vec::new(), token: None, key: None }
     }
 
     #[test]
@@ -135,6 +150,7 @@ mod tests {
             vec![piece(0, max_length), piece(0, 1)],
             vec![piece(0, 1); MAX_PARTS + 1],
             vec![v1::GatherPiece { block: None, ..piece(0, 1) }],
+            vec![v1::GatherPiece { block: task(Vec::new()).block, ..piece(0, 1) }],
         ] {
             assert!(read(invalid_pieces.clone()).is_err(), "{:?}", invalid_pieces.first());
         }

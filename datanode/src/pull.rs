@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::BytesMut;
+use encryption::DataKey;
 use tokio::time::timeout;
 use transfer::{Control, DamagedChunks, Failed, Frame, Read, ReadError, ReadMachine};
 use types::token::Token;
@@ -30,6 +32,8 @@ pub(crate) struct PullRange {
     pub(crate) length: ByteSize,
     pub(crate) sources: Vec<ReplicaSource>,
     pub(crate) token: Token,
+    /// The key with which the range is decrypted, or `None` to append it as it is stored.
+    pub(crate) key: Option<DataKey>,
 }
 
 /// The result of a pull, and the sources whose replica was damaged, short or missing.
@@ -135,7 +139,7 @@ async fn pull_from(
     let mut reader = ReadMachine::new(request.clone());
     if let Some(volume) = local_volume(node, range, &source) {
         for frame in read_local(volume, request).await? {
-            *bytes_pulled += append(node, range, rate, &mut reader, frame, builder).await?;
+            *bytes_pulled += append(node, (range, *bytes_pulled), rate, &mut reader, frame, builder).await?;
         }
         return Ok(());
     }
@@ -143,7 +147,7 @@ async fn pull_from(
     connection.writer.send(&reader.request()).await?;
     while !reader.is_done() {
         let frame = next_frame(&mut connection).await?;
-        *bytes_pulled += append(node, range, rate, &mut reader, frame, builder).await?;
+        *bytes_pulled += append(node, (range, *bytes_pulled), rate, &mut reader, frame, builder).await?;
     }
     node.peers.release(source.peer, connection);
     Ok(())
@@ -152,14 +156,19 @@ async fn pull_from(
 /// Verifies a frame, appends its data, and returns the number of bytes appended.
 async fn append(
     node: &NodeContext,
-    range: &PullRange,
+    (range, bytes_pulled): (&PullRange, u64),
     rate: u64,
     reader: &mut ReadMachine,
     frame: Frame,
     builder: &mut ReplicaBuilder,
 ) -> Result<u64, PullError> {
     let piece = if let Frame::Piece(piece) = &frame { Some((piece.words.clone(), piece.data.len())) } else { None };
-    let Some(bytes) = reader.handle(frame)? else { return Ok(0) };
+    let Some(mut bytes) = reader.handle(frame)? else { return Ok(0) };
+    if let Some(key) = &range.key {
+        let mut plaintext = BytesMut::from(bytes);
+        key.decrypt(range.offset + bytes_pulled, &mut plaintext);
+        bytes = plaintext.freeze();
+    }
     let length = bytes.len() as u64;
     node.pace.wait(length, rate).await;
     node.throttle(length).await;

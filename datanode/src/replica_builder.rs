@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use encryption::{DataKey, Encryptor};
 use transfer::frame::MAX_DATA;
 use transfer::{DurabilityLevel, Flags, Packet};
 use types::checksum::{CHUNK, append_words};
@@ -24,6 +25,7 @@ pub(crate) struct ReplicaBuilder {
     /// The appended bytes that have not been written yet.
     buffered: BytesMut,
     checksum: crc32fast::Hasher,
+    encryptor: Option<Encryptor>,
 }
 
 /// The outcome of starting a replica: its builder, or the fact that an intact replica exists.
@@ -65,7 +67,21 @@ impl ReplicaBuilder {
         let volume = Arc::clone(volume);
         let buffered = BytesMut::new();
         let checksum = crc32fast::Hasher::new();
-        Ok(BuildStart::Started(Self { volume, block, generation, length, written: 0, buffered, checksum }))
+        Ok(BuildStart::Started(Self {
+            volume,
+            block,
+            generation,
+            length,
+            written: 0,
+            buffered,
+            checksum,
+            encryptor: None,
+        }))
+    }
+
+    /// Encrypts all appended bytes, if there is a key.
+    pub(crate) fn with_key(self, key: Option<DataKey>) -> Self {
+        Self { encryptor: key.map(DataKey::into_encryptor), ..self }
     }
 
     pub(crate) const fn block(&self) -> BlockId {
@@ -88,7 +104,7 @@ impl ReplicaBuilder {
     /// Appends a verified piece of another replica of the same block, with the writer's checksums. New ones would hide damage that happens in the
     /// memory of this machine.
     pub(crate) async fn append_with_checksums(&mut self, data: Bytes, checksums: Bytes) -> Result<(), (Code, String)> {
-        assert!(self.buffered.is_empty(), "a replica is either copied or gathered");
+        assert!(self.buffered.is_empty() && self.encryptor.is_none(), "a replica is either copied or gathered");
         let offset = BlockOffset::new(self.written);
         self.store(Packet { sequence: 0, offset, flags: Flags::NONE, words: checksums, data }).await
     }
@@ -120,7 +136,12 @@ impl ReplicaBuilder {
         let _ = on_disk(&self.volume, move |volume| volume.delete(block, generation)).await;
     }
 
-    async fn write(&mut self, data: Bytes) -> Result<(), (Code, String)> {
+    async fn write(&mut self, mut data: Bytes) -> Result<(), (Code, String)> {
+        if let Some(encryptor) = &mut self.encryptor {
+            let mut ciphertext = BytesMut::from(data);
+            encryptor.encrypt(&mut ciphertext);
+            data = ciphertext.freeze();
+        }
         self.store(packet(self.block, self.written, data)).await
     }
 

@@ -335,6 +335,7 @@ fn gather(sources: &[&TestDatanode], target: &TestDatanode, pieces: &[(u32, u64,
         length: *length,
         sources: sources.iter().map(location).collect(),
         token: Some((&token(block(*number), GenStamp::FIRST, Right::Copy)).into()),
+        key: None,
     };
     let task = v1::GatherReplica {
         storage: target.storage.as_bytes().to_vec(),
@@ -342,6 +343,7 @@ fn gather(sources: &[&TestDatanode], target: &TestDatanode, pieces: &[(u32, u64,
         generation: 1,
         pieces: pieces.iter().map(piece).collect(),
         rate: 0,
+        key: None,
     };
     v1::Task { kind: Some(v1::task::Kind::Gather(task)) }
 }
@@ -354,6 +356,47 @@ async fn run_gather(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task
     namenode.with_state(|leader| leader.tasks.entry(id).or_default().push(task));
     until("the task result is reported", || namenode.with_state(|leader| !leader.results.is_empty())).await;
     namenode.with_state(|leader| leader.results.remove(0))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gather_changes_keys_and_never_stores_plaintext() {
+    let namenode = FakeNamenode::start().await;
+    let nodes = start_three(&namenode).await;
+    let [intact_node, damaged_node, target] = &nodes;
+    let [old_key, new_key] = [1, 2].map(|byte| encryption::DataKey::from_bytes([byte; 32]));
+    let content = content(1_500_000);
+    let mut ciphertext = content.to_vec();
+    old_key.clone().into_encryptor().encrypt(&mut ciphertext);
+    let ciphertext = bytes::Bytes::from(ciphertext);
+    write(block(1), DurabilityLevel::Close, vec![intact_node.hop(), damaged_node.hop()], &ciphertext).await;
+    write(block(2), DurabilityLevel::Close, vec![intact_node.hop()], &content).await;
+    // The second source continues in the middle of the encrypted piece.
+    let file = File::options().write(true).open(&damaged_node.complete_replicas()[0]).expect("opens");
+    let data_offset = file.metadata().expect("reads the metadata").len() - content.len() as u64;
+    file.write_all_at(&[!ciphertext[1_400_000]], data_offset + 1_400_000).expect("writes");
+    let order = |source_key: v1::BlockKey, key: Option<v1::BlockKey>| {
+        let mut task = gather(&[damaged_node, intact_node], target, &[(2, 3, 5), (1, 7, 1_499_990)]);
+        let Some(v1::task::Kind::Gather(gather)) = &mut task.kind else { unreachable!() };
+        gather.pieces[1].key = Some(source_key);
+        gather.key = key;
+        task
+    };
+
+    let short_key = || v1::BlockKey { aes_256_ctr: vec![1; 31] };
+    for invalid in [
+        order(old_key.clone().into(), None),
+        order(old_key.clone().into(), Some(short_key())),
+        order(short_key(), Some(new_key.clone().into())),
+    ] {
+        let error = run_gather(&namenode, target, invalid).await.error;
+        assert_eq!(error.map(|error| error.typed_code()), Some(Code::InvalidArgument));
+    }
+    let result = run_gather(&namenode, target, order(old_key.into(), Some(new_key.clone().into()))).await;
+    assert_eq!(result.error, None);
+    assert!(!format!("{result:?}").contains("BlockKey"), "a key was echoed");
+    let mut stored = read(target, block(9), 1, 0, 1_499_995).await.expect("reads");
+    new_key.decrypt(0, &mut stored);
+    assert!(stored == [&content[3..8], &content[7..1_499_997]].concat());
 }
 
 #[tokio::test(flavor = "multi_thread")]
