@@ -1,5 +1,6 @@
 //! Consistency checks of a whole state.
 
+pub mod file_encryption;
 pub mod fsck;
 #[cfg(any(test, feature = "invariants"))]
 pub mod invariants;

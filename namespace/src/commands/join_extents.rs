@@ -55,13 +55,13 @@ impl Operation for JoinExtents {
         let requirements = file.requirements();
         let max_length = file.block_size;
         let length = file.length.get();
-        // Uses the earlier time, because the mtime can be set to the future and an attribute change advances the ctime.
-        let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
+        let is_in_backup = BackupsRow::load(&txn.rows)?.covers_file(file, txn.now);
         let commit_requirements = pending::CommitRequirements {
             requirements,
             class: file.class,
             min_replicas: self.min_replicas,
             max_length,
+            key: file.key,
         };
         pending::commit(txn, &self.block, &commit_requirements)?;
         self.inherit_from_sources(txn)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 use types::Timestamp;
 
+use crate::model::inode::FileBody;
 use crate::model::key;
 use crate::model::rows::Rows;
 use crate::model::view::{View, ViewError};
@@ -32,8 +33,10 @@ impl BackupsRow {
         Ok(view.row(key::BACKUPS)?.unwrap_or_default())
     }
 
-    /// Returns whether a recent backup may have the content that a file has had since `modified`.
-    pub(crate) fn covers(self, modified: Timestamp, now: Timestamp) -> bool {
+    /// Returns whether a recent backup may have the present content of a file.
+    pub(crate) fn covers_file(self, file: &FileBody, now: Timestamp) -> bool {
+        // Uses the earlier time, because the mtime can be set to the future and an attribute change advances the ctime.
+        let modified = file.mtime.min(file.ctime);
         self.attempted > Timestamp::EPOCH && modified <= self.attempted && now.since(self.attempted) < MAX_RETENTION
     }
 }

@@ -42,6 +42,10 @@ pub(crate) fn preserved(directory: InodeId, key: &[u8], snapshot: SnapshotId) ->
     tagged(b'O', &[&directory.get().to_be_bytes(), key, &[0], &snapshot.get().to_be_bytes()])
 }
 
+pub(crate) fn all_preserved() -> KeyRange {
+    KeyRange::with_prefix(vec![b'O'])
+}
+
 /// Returns the range of the preserved rows of one key, from a snapshot on.
 pub(crate) fn preserved_since(directory: InodeId, key: &[u8], snapshot: SnapshotId) -> KeyRange {
     KeyRange {

@@ -41,7 +41,7 @@ pub(super) fn check_deletion<V: View>(
 }
 
 /// Returns whether a lock prevents a deletion that does not bypass it.
-pub(super) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
+pub(crate) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
     lock.legal_hold == Some(true) || lock.retention.is_some_and(|retention| retention.until > now)
 }
 

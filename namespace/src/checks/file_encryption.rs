@@ -1,0 +1,89 @@
+//! Finds plaintext below an encryption key, and files whose keys cannot be used.
+
+use encryption::SecretSource;
+use types::{InodeId, SnapshotId};
+
+use crate::model::named_key::NamedKeyRow;
+use crate::model::{EncryptionError, PathRef, QueryError, Rows, View, ViewError, path};
+use crate::queries::{FileCiphers, FileWalk, WalkedFile};
+use crate::rules::access::AccessContext;
+use crate::rules::snapshots::{self, view::SnapshotView};
+
+/// A problem with the encryption of a file, with the name of the key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum EncryptionDefect {
+    /// The file has plaintext or would get some, although the key applies to it.
+    Plaintext(String),
+    KeyDisabled(String),
+    KeyDestroyed(String),
+    KeyUnavailable(String),
+}
+
+/// A check in progress. All its steps must read the same state.
+#[derive(Debug)]
+pub struct EncryptionCheck {
+    walk: FileWalk,
+    /// The directory and id of the snapshot being checked, or `None` for the live tree.
+    snapshot: Option<(InodeId, SnapshotId)>,
+}
+
+impl EncryptionCheck {
+    /// Starts a check of the subtree at `place`, unless the cluster has no keys.
+    pub fn new(view: &impl View, place: &PathRef) -> Result<Option<Self>, QueryError> {
+        if view.system()?.is_none_or(|system| system.encryption_keys.is_none()) {
+            return Ok(None);
+        }
+        let Some((id, inner_path)) = snapshots::split_path(view, place)? else {
+            return Ok(Some(Self { walk: FileWalk::new(view, place)?, snapshot: None }));
+        };
+        let snapshot = SnapshotView::open(view, AccessContext::SYSTEM, inner_path.base, id)?;
+        let walk = FileWalk::shown_as(&snapshot, &inner_path, path::show(place).into_bytes())?;
+        Ok(Some(Self { walk, snapshot: Some((inner_path.base, id)) }))
+    }
+
+    pub const fn is_done(&self) -> bool {
+        self.walk.is_done()
+    }
+
+    /// Checks the next files. A page with a damaged row is skipped, because the check of the invariants reports it.
+    pub fn step(
+        &mut self,
+        view: &impl View,
+        secrets: &dyn SecretSource,
+    ) -> Result<Vec<(WalkedFile, EncryptionDefect)>, QueryError> {
+        let defects = match self.snapshot {
+            Some((directory, id)) => {
+                self.check_page(&SnapshotView::open(view, AccessContext::SYSTEM, directory, id)?, view, secrets)
+            }
+            None => self.check_page(view, view, secrets),
+        };
+        if matches!(defects, Err(ViewError::Row { .. })) { Ok(Vec::new()) } else { Ok(defects?) }
+    }
+
+    fn check_page(
+        &mut self,
+        tree: &impl View,
+        present: &impl View,
+        secrets: &dyn SecretSource,
+    ) -> Result<Vec<(WalkedFile, EncryptionDefect)>, ViewError> {
+        let mut defects = Vec::new();
+        for file in self.walk.step(tree)? {
+            let Some(ciphers) = FileCiphers::load(tree, file.inode)? else { continue };
+            if let Some(unusable) = ciphers.unusable_key(present, secrets)? {
+                let defect = match unusable {
+                    EncryptionError::Disabled { name } => EncryptionDefect::KeyDisabled(name),
+                    EncryptionError::Destroyed { name } => EncryptionDefect::KeyDestroyed(name),
+                    EncryptionError::Unavailable { name } => EncryptionDefect::KeyUnavailable(name),
+                    other => unreachable!("not a state of a key: {other}"),
+                };
+                defects.push((file.clone(), defect));
+            }
+            if let Some(key) = file.directory_key.or(ciphers.key)
+                && (ciphers.has_plaintext || ciphers.key.is_none())
+            {
+                defects.push((file, EncryptionDefect::Plaintext(NamedKeyRow::load(present, key)?.name)));
+            }
+        }
+        Ok(defects)
+    }
+}

@@ -1,0 +1,143 @@
+//! The keys under which the content of a file is stored, and whether they can be used.
+
+use std::collections::BTreeSet;
+
+use encryption::{Cipher, KeyId, SecretSource};
+use types::{ByteSize, InodeId};
+
+use crate::model::limits::MAX_JOINED;
+use crate::model::named_key::NamedKeyRow;
+use crate::model::{EncryptionError, InodeBody, InodeRow, JoinedExtent, QueryError, Rows, View, ViewError};
+use crate::queries::blocks::extents_of_file;
+use crate::rules::home::InodeLocation;
+use crate::rules::{extents, key_access, open_for_writing, resolve};
+
+/// The number of extents in one read.
+const EXTENT_PAGE: usize = 256;
+
+/// A named key and one of its versions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct VersionedKey {
+    pub key: KeyId,
+    pub version: u32,
+}
+
+impl From<Cipher> for VersionedKey {
+    fn from(Cipher { key, version, .. }: Cipher) -> Self {
+        Self { key, version }
+    }
+}
+
+impl VersionedKey {
+    /// Returns the active version of the key of a name that a client has sent, if it can be used.
+    pub fn named(view: &impl View, secrets: &dyn SecretSource, name: &str) -> Result<Self, QueryError> {
+        Ok(Self::usable(view, secrets, key_access::find(view, name)?.id, None)??)
+    }
+
+    /// Returns a version of a key if it can be used. `None` selects the active version.
+    pub fn usable(
+        view: &impl View,
+        secrets: &dyn SecretSource,
+        key: KeyId,
+        version: Option<u32>,
+    ) -> Result<Result<Self, EncryptionError>, ViewError> {
+        let row = NamedKeyRow::load(view, key)?;
+        let version = version.or(row.active_version).filter(|version| secrets.secret(key, *version).is_some());
+        let available = version.map(|version| Self { key, version });
+        Ok(key_access::check_enabled(&row).and(available.ok_or(EncryptionError::Unavailable { name: row.name })))
+    }
+}
+
+/// The encryption of the blocks, the inline content and the object properties of a file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FileCiphers {
+    /// The key for new content.
+    pub key: Option<KeyId>,
+    pub versions: BTreeSet<VersionedKey>,
+    pub has_plaintext: bool,
+    pub is_open_for_writing: bool,
+    pub block_size: ByteSize,
+}
+
+impl FileCiphers {
+    /// Reads all extents of a file. Returns `None` if the inode is not a regular file in the tree.
+    pub fn load(view: &impl View, inode: InodeId) -> Result<Option<Self>, ViewError> {
+        if resolve::path_to(view, inode)?.is_none() {
+            return Ok(None);
+        }
+        InodeLocation::find(view, inode)?.map_or(Ok(None), |(_, row)| Self::of_row(view, &row))
+    }
+
+    pub(crate) fn of_row(view: &impl View, row: &InodeRow) -> Result<Option<Self>, ViewError> {
+        let InodeBody::File(file) = &row.body else { return Ok(None) };
+        let mut ciphers = Self {
+            key: file.key,
+            versions: row.inline_ciphers().map(VersionedKey::from).collect(),
+            has_plaintext: row.has_inline_plaintext(),
+            is_open_for_writing: open_for_writing::writing_session(view, row)?.is_some(),
+            block_size: file.block_size,
+        };
+        let mut after = None;
+        loop {
+            let page = extents_of_file(view, row.inode, after, EXTENT_PAGE)?;
+            for (_, extent) in &page {
+                let Some(block) = view.block(extent.block)? else { continue };
+                ciphers.has_plaintext |= block.cipher.is_none();
+                ciphers.versions.extend(block.cipher.map(VersionedKey::from));
+            }
+            let Some((inode, last)) = page.get(EXTENT_PAGE - 1) else { return Ok(Some(ciphers)) };
+            after = Some((*inode, last.offset));
+        }
+    }
+
+    /// Returns whether the file and all its content are under one version of a key.
+    pub fn is_entirely_under(&self, target: VersionedKey) -> bool {
+        self.key == Some(target.key) && !self.has_plaintext && self.versions.iter().all(|version| *version == target)
+    }
+
+    /// Returns the refusal of a key that keeps the file, or a part of it, from being read.
+    pub fn unusable_key(
+        &self,
+        view: &impl View,
+        secrets: &dyn SecretSource,
+    ) -> Result<Option<EncryptionError>, ViewError> {
+        let of_content = self.versions.iter().map(|used| (used.key, Some(used.version)));
+        for (key, version) in of_content.chain(self.key.map(|key| (key, None))) {
+            if let Err(unusable) = VersionedKey::usable(view, secrets, key, version)? {
+                return Ok(Some(unusable));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Returns the next extents of a file that are not under `target`, as far as they fit one block, and the offset from
+/// which to continue. Only an extent that is longer than a block is split.
+pub fn outdated_extents(
+    view: &impl View,
+    (inode, from): (InodeId, u64),
+    target: VersionedKey,
+    block_size: ByteSize,
+) -> Result<(Vec<JoinedExtent>, Option<u64>), ViewError> {
+    let mut pieces = Vec::new();
+    let mut room = block_size.get();
+    for (index, (offset, extent)) in
+        extents::within(view, inode, (from, u64::MAX), MAX_JOINED + 1)?.into_iter().enumerate()
+    {
+        if index == MAX_JOINED || (extent.length.get() > room && !pieces.is_empty()) {
+            return Ok((pieces, Some(offset)));
+        }
+        let current = view.block(extent.block)?.and_then(|row| row.cipher).map(VersionedKey::from);
+        // An empty extent is the open block of a writer.
+        if current == Some(target) || extent.length == ByteSize::ZERO {
+            continue;
+        }
+        let length = extent.length.min(block_size);
+        pieces.push(JoinedExtent { offset, length, block: extent.block, block_offset: extent.block_offset });
+        if length < extent.length {
+            return Ok((pieces, Some(offset + length.get())));
+        }
+        room -= length.get();
+    }
+    Ok((pieces, None))
+}
