@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
+use encryption::Cipher;
 use namespace::background_task::{self, BackgroundTask};
-use namespace::command::{Command, CommandOrigin, Reply, Request};
+use namespace::command::{Command, CommandOrigin, Reply, Request, RequestEncryption};
 use namespace::repair::Urgency;
 use namespace::stripes::StripeFacts;
 use namespace::view::ViewError;
@@ -122,7 +123,7 @@ impl LeaderContext {
 
     /// Proposes commands and waits for their results. Returns an empty list if the proposal was refused or timed out.
     pub(super) fn propose(&self, commands: Vec<Command>) -> Vec<Result<Reply, namespace::Error>> {
-        self.propose_as(None, commands)
+        self.propose_as(None, None, commands)
     }
 
     /// Proposes any number of commands in batches. Stops at the first batch that fails as a whole, and returns the
@@ -132,12 +133,13 @@ impl LeaderContext {
         batches.take_while(|results| !results.is_empty()).flatten().collect()
     }
 
-    /// Like [`Self::propose`], but as an operation of a session.
+    /// Like [`Self::propose`], but as an operation of a session. A cipher must be given for only one command.
     ///
     /// All proposals of tasks pass through here, so none can give up redundancy without the check of the margins (invariant 6).
     pub(super) fn propose_as(
         &self,
         origin: Option<CommandOrigin>,
+        cipher: Option<Cipher>,
         commands: Vec<Command>,
     ) -> Vec<Result<Reply, namespace::Error>> {
         if commands.is_empty() {
@@ -153,7 +155,14 @@ impl LeaderContext {
         let requests = commands
             .into_iter()
             .map(with_margin_check)
-            .map(|command| Request { time, origin, command, principal: None, relay: None })
+            .map(|command| Request {
+                time,
+                origin,
+                command,
+                principal: None,
+                relay: None,
+                encryption: cipher.map(RequestEncryption::Cipher),
+            })
             .collect();
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match receiver.recv_timeout(PROPOSAL_TIMEOUT) {

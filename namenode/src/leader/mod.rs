@@ -25,6 +25,7 @@ mod orders;
 mod recalls;
 mod redundancy;
 mod restore_status;
+mod rewrites;
 mod session;
 mod status;
 mod stripe_status;

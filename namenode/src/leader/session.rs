@@ -1,5 +1,6 @@
 //! A session of the leader itself, for tasks that allocate blocks. When it ends, the blocks that were not committed are freed.
 
+use encryption::Cipher;
 use namespace::command::{
     AllocateBlocks, CloseSession, Command, CommandOrigin, NewBlock, OpenSession, ReleaseBlocks, Reply,
 };
@@ -22,12 +23,13 @@ impl LeaderSession {
         Self { client, last: None }
     }
 
-    /// Allocates a block for each list of targets. Opens the session if necessary.
+    /// Allocates a block for each list of targets, in plaintext unless there is a cipher. Opens the session if necessary.
     pub(super) fn allocate(
         &mut self,
         ctx: &LeaderContext,
         replication: u8,
         targets: Vec<Vec<BlockLocation>>,
+        cipher: Option<Cipher>,
     ) -> Option<Vec<NewBlock>> {
         if self.last.is_none() {
             let open = OpenSession { client: self.client.to_owned(), owner: None };
@@ -38,7 +40,7 @@ impl LeaderSession {
                 other => debug!(?other, client = self.client, "cannot open a session"),
             }
         }
-        match self.propose(ctx, AllocateBlocks { wanted: replication, targets }.into()) {
+        match self.propose_with(ctx, cipher, AllocateBlocks { wanted: replication, targets }.into()) {
             Ok(Reply::Blocks { blocks }) => Some(blocks),
             other => {
                 debug!(?other, client = self.client, "cannot allocate blocks");
@@ -56,9 +58,13 @@ impl LeaderSession {
 
     /// Proposes a command. If no reply arrives, it may still have been applied, so the session is abandoned.
     pub(super) fn propose(&mut self, ctx: &LeaderContext, command: Command) -> Result<Reply, String> {
+        self.propose_with(ctx, None, command)
+    }
+
+    fn propose_with(&mut self, ctx: &LeaderContext, cipher: Option<Cipher>, command: Command) -> Result<Reply, String> {
         let last = self.last.as_mut().ok_or("the session has ended")?;
         last.sequence = last.sequence.next();
-        let reply = ctx.propose_as(Some(*last), vec![command]).pop();
+        let reply = ctx.propose_as(Some(*last), cipher, vec![command]).pop();
         if matches!(&reply, None | Some(Err(namespace::Error::SessionExpired { .. }))) {
             self.abandon();
         }

@@ -19,6 +19,7 @@ use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
 use super::redundancy::RedundancyStatus;
 use super::restore_status::RestoreStatus;
+use super::rewrites::RewriteQueue;
 use super::stripe_status::StripeStatus;
 use super::successions::Successions;
 use super::unanswered_recalls::UnansweredRecalls;
@@ -46,6 +47,7 @@ pub(crate) struct LeaderStatus {
     pub(crate) lock_recalls: LockRecalls,
     pub(crate) unanswered_recalls: UnansweredRecalls,
     pub(crate) restore: RestoreStatus,
+    pub(crate) rewrites: RewriteQueue,
 }
 
 impl LeaderStatus {
@@ -114,6 +116,7 @@ impl LeaderStatus {
         self.lock_recalls.clear();
         self.unanswered_recalls.clear();
         self.restore.clear();
+        self.rewrites.clear();
     }
 }
 

@@ -248,7 +248,7 @@ impl Coding {
                 return Ok(false);
             }
         };
-        let Some(blocks) = self.session.allocate(ctx, 1, homes.iter().map(|home| vec![*home]).collect()) else {
+        let Some(blocks) = self.session.allocate(ctx, 1, homes.iter().map(|home| vec![*home]).collect(), None) else {
             return Ok(false);
         };
         let StripePlan { code, column_length, .. } = *plan;
