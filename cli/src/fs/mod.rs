@@ -8,6 +8,7 @@ mod chown;
 mod cp;
 mod df;
 mod du;
+mod encrypt;
 mod get;
 mod ln;
 mod ls;
@@ -98,6 +99,8 @@ enum FsCommand {
     Setrep(setrep::SetrepArgs),
     /// Change the storage class of files
     Setclass(setclass::SetclassArgs),
+    /// Encrypt existing files, or move them to another key
+    Encrypt(encrypt::EncryptArgs),
     /// Update timestamps, and create missing files
     Touch(touch::TouchArgs),
     /// Shrink or extend files
@@ -135,6 +138,7 @@ pub(crate) async fn run(args: FsArgs) -> Result<(), CliError> {
         FsCommand::Chown(args) => chown::run(client, args).await,
         FsCommand::Setrep(args) => setrep::run(client, &cluster, args).await,
         FsCommand::Setclass(args) => setclass::run(client, &config, args).await,
+        FsCommand::Encrypt(args) => encrypt::run(client, &config, args).await,
         FsCommand::Touch(args) => touch::run(client, args).await,
         FsCommand::Truncate(args) => truncate::run(client, args).await,
         FsCommand::Recover(args) => recover::run(client, args).await,

@@ -1,0 +1,217 @@
+//! Brings a group of files under their keys. Each round examines the files, sets their keys, and rewrites their blocks.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use encryption::KeyId;
+use namespace::compaction::ExtentRun;
+use namespace::query::{self, FileCiphers, VersionedKey, WalkedFile};
+use namespace::request_encryption::set_file_key;
+use namespace::view::ViewError;
+use namespace::{Error, QueryError};
+use proto::v1;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tonic::Status;
+use types::ByteSize;
+
+use super::report::ProgressReporter;
+use crate::rpc::ServiceContext;
+use crate::rpc::streaming::{POLL_INTERVAL, query_status};
+use crate::salt::random_salt;
+
+/// The number of rounds after which a file is skipped.
+const MAX_ROUNDS: u32 = 5;
+/// How long rounds that wait for a delegation are not counted.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(120);
+/// The maximum number of commands in one proposal. Each may contain an inline file and a list of parts.
+const PROPOSAL_SIZE: usize = 16;
+/// The maximum number of runs that the compaction task has been given.
+const MAX_REQUESTED_RUNS: usize = 256;
+
+pub(super) struct FileGroup<'a> {
+    service: &'a ServiceContext,
+    /// The key that the operator has named.
+    key: Option<KeyId>,
+    files: Vec<UnfinishedFile>,
+}
+
+struct UnfinishedFile {
+    file: WalkedFile,
+    rounds: u32,
+    first_recall: Option<Instant>,
+    /// The reason why the current round has failed.
+    failure: Option<String>,
+}
+
+/// A file that needs another round.
+struct FileRound {
+    state: UnfinishedFile,
+    target: VersionedKey,
+    block_size: ByteSize,
+}
+
+enum FileVerdict {
+    Removed,
+    Keyless,
+    Encrypted,
+    Skipped(String),
+    Outdated(VersionedKey, ByteSize),
+}
+
+struct RequestedRun {
+    /// The index of the file in its round.
+    file: usize,
+    run: ExtentRun,
+    result: oneshot::Receiver<Result<(), String>>,
+}
+
+impl<'a> FileGroup<'a> {
+    pub(super) fn new(service: &'a ServiceContext, key: Option<KeyId>, mut files: Vec<WalkedFile>) -> Self {
+        files.sort_by_key(|file| file.inode);
+        files.dedup_by_key(|file| file.inode);
+        let files = files.into_iter().map(|file| UnfinishedFile { file, rounds: 0, first_recall: None, failure: None });
+        Self { service, key, files: files.collect() }
+    }
+
+    pub(super) fn encrypt(mut self, reporter: &mut ProgressReporter<'_>) -> Result<(), Status> {
+        while !self.files.is_empty() {
+            let mut round = self.begin_round(reporter)?;
+            for files in round.chunks_mut(PROPOSAL_SIZE) {
+                self.set_keys(files)?;
+                reporter.poll()?;
+            }
+            self.rewrite_blocks(&mut round, reporter)?;
+            self.files = round.into_iter().map(|file| file.state).collect();
+            if self.files.iter().any(|file| file.failure.is_some()) {
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports the files that are done or skipped, and returns the others.
+    fn begin_round(&mut self, reporter: &mut ProgressReporter<'_>) -> Result<Vec<FileRound>, Status> {
+        let mut round = Vec::new();
+        for state in std::mem::take(&mut self.files) {
+            let progress = &mut reporter.unsent;
+            match self.examine(&state).map_err(query_status)? {
+                FileVerdict::Removed => {}
+                FileVerdict::Keyless => progress.keyless_files += 1,
+                FileVerdict::Encrypted if state.rounds == 0 => progress.current_files += 1,
+                FileVerdict::Encrypted => progress.changed_files += 1,
+                FileVerdict::Skipped(reason) => {
+                    progress.skipped.push(v1::SkippedFile { path: state.file.path, reason })
+                }
+                FileVerdict::Outdated(target, block_size) => {
+                    let state = UnfinishedFile { rounds: state.rounds + 1, failure: None, ..state };
+                    round.push(FileRound { state, target, block_size });
+                }
+            }
+            reporter.poll()?;
+        }
+        Ok(round)
+    }
+
+    fn examine(&self, UnfinishedFile { file, rounds, failure, .. }: &UnfinishedFile) -> Result<FileVerdict, ViewError> {
+        let guard = self.service.state.store.state();
+        let state = guard.snapshot();
+        let secrets = &*self.service.datanodes.keyring;
+        let Some(ciphers) = FileCiphers::load(&state, file.inode)? else { return Ok(FileVerdict::Removed) };
+        let Some(key) = self.key.or(file.directory_key).or(ciphers.key) else { return Ok(FileVerdict::Keyless) };
+        // A file under a disabled key must not get another one, which would make it accessible.
+        let target = match (VersionedKey::usable(&state, secrets, key, None)?, ciphers.unusable_key(&state, secrets)?) {
+            (Ok(target), None) => target,
+            (Err(unusable), _) | (_, Some(unusable)) => return Ok(FileVerdict::Skipped(unusable.to_string())),
+        };
+        Ok(if ciphers.is_entirely_under(target) {
+            FileVerdict::Encrypted
+        } else if ciphers.is_open_for_writing {
+            FileVerdict::Skipped("it is open for writing".to_owned())
+        } else if *rounds == MAX_ROUNDS {
+            FileVerdict::Skipped(failure.clone().unwrap_or_else(|| "it keeps changing".to_owned()))
+        } else {
+            FileVerdict::Outdated(target, ciphers.block_size)
+        })
+    }
+
+    /// Changes the keys of files, and encrypts their inline content and properties.
+    fn set_keys(&self, files: &mut [FileRound]) -> Result<(), Status> {
+        let service = self.service;
+        let mut commands = Vec::new();
+        let mut changing = Vec::new();
+        for FileRound { state, target, .. } in files {
+            let guard = service.state.store.state();
+            let secrets = &*service.datanodes.keyring;
+            match set_file_key(&guard.snapshot(), secrets, state.file.inode, target.key, random_salt()) {
+                Ok(None) => {}
+                Ok(Some(command)) => {
+                    commands.push(command);
+                    changing.push(state);
+                }
+                Err(QueryError::Refused(error)) => state.failure = Some(error.to_string()),
+                Err(error) => return Err(query_status(error)),
+            }
+        }
+        if commands.is_empty() {
+            return Ok(());
+        }
+        let Ok(results) = Handle::current().block_on(service.propose(commands)) else {
+            changing.into_iter().for_each(|state| state.failure = Some("the cluster is busy".to_owned()));
+            return Ok(());
+        };
+        for (state, outcome) in changing.into_iter().zip(results.outcomes) {
+            if let Err(Error::Delegated { delegations }) = &outcome {
+                service.leader.recalls.recall(delegations, service.clients.sessions.clock.now());
+                if state.first_recall.get_or_insert_with(Instant::now).elapsed() < RECALL_TIMEOUT {
+                    state.rounds -= 1;
+                }
+            }
+            state.failure = outcome.err().map(|error| error.to_string());
+        }
+        Ok(())
+    }
+
+    fn rewrite_blocks(&self, files: &mut [FileRound], reporter: &mut ProgressReporter<'_>) -> Result<(), Status> {
+        let mut requested = VecDeque::new();
+        for file in 0..files.len() {
+            let FileRound { ref state, target, block_size } = files[file];
+            let inode = state.file.inode;
+            let mut position = state.failure.is_none().then_some(0);
+            while let Some(from) = position {
+                let store = &self.service.state.store;
+                let outdated = query::outdated_extents(&store.state().snapshot(), (inode, from), target, block_size);
+                let (pieces, next) = outdated.map_err(query_status)?;
+                position = next;
+                if !pieces.is_empty() {
+                    let run = ExtentRun { inode, pieces };
+                    let result = self.service.leader.rewrites.request(run.clone());
+                    requested.push_back(RequestedRun { file, run, result });
+                }
+                if requested.len() == MAX_REQUESTED_RUNS
+                    && let Some(oldest) = requested.pop_front()
+                {
+                    oldest.wait(files, reporter)?;
+                }
+                reporter.poll()?;
+            }
+        }
+        requested.into_iter().try_for_each(|run| run.wait(files, reporter))
+    }
+}
+
+impl RequestedRun {
+    fn wait(mut self, files: &mut [FileRound], reporter: &mut ProgressReporter<'_>) -> Result<(), Status> {
+        let result = loop {
+            reporter.poll()?;
+            if let Ok(result) = Handle::current().block_on(tokio::time::timeout(POLL_INTERVAL, &mut self.result)) {
+                break result.unwrap_or_else(|_| Err("compaction was interrupted".to_owned()));
+            }
+        };
+        match result {
+            Ok(()) => reporter.record_rewrite(&self.run)?,
+            Err(reason) => files[self.file].state.failure = Some(reason),
+        }
+        Ok(())
+    }
+}
