@@ -1,5 +1,7 @@
 //! `ashlar admin fsck`: checks the namespace and the replicas of a tree.
 
+mod encryption;
+
 use std::io::IsTerminal as _;
 
 use client::{
@@ -59,6 +61,7 @@ struct ProblemCounts {
     degraded: u64,
     corrupt_replicas: u64,
     unverified_replicas: u64,
+    files_without_usable_key: u64,
 }
 
 impl ProblemCounts {
@@ -85,7 +88,15 @@ impl ProblemCounts {
         if self.is_healthy() {
             return "healthy".to_owned();
         }
-        let Self { broken, missing, under_replicated, degraded, corrupt_replicas, unverified_replicas } = self;
+        let Self {
+            broken,
+            missing,
+            under_replicated,
+            degraded,
+            corrupt_replicas,
+            unverified_replicas,
+            files_without_usable_key,
+        } = self;
         let parts = [
             (broken, "broken invariant", "broken invariants"),
             (missing, "missing block", "missing blocks"),
@@ -93,6 +104,7 @@ impl ProblemCounts {
             (degraded, "degraded block", "degraded blocks"),
             (corrupt_replicas, "damaged copy", "damaged copies"),
             (unverified_replicas, "copy that could not be read", "copies that could not be read"),
+            (files_without_usable_key, "file without a usable key", "files without a usable key"),
         ];
         let parts = parts.into_iter().filter(|(number, ..)| *number > 0);
         parts.map(|(number, one, many)| count(number, one, many)).collect::<Vec<_>>().join(", ")
@@ -103,10 +115,11 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> 
     let mut out = CommandOutput::stdout();
     let sizes = SizeFormat::exact(args.bytes);
     let mut tally = ProblemCounts::default();
+    let mut encryption_counts = encryption::EncryptionCounts::default();
     let mut scanned = Looked::default();
     let mut array = args.json.then(JsonArray::default);
     let bar = spinner();
-    let mut fsck = Admin::unconnected(&config).fsck(&args.path.path, args.blocks, args.verify).await?;
+    let mut fsck = Admin::unconnected(&config).fsck_with_encryption(&args.path.path, args.blocks, args.verify).await?;
     while let Some((findings, progress)) = fsck.next_detailed().await? {
         scanned = progress;
         for DetailedFinding { finding, stripe, margin, is_exposed, .. } in &findings {
@@ -118,20 +131,39 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> 
                 None => out.line(escape_name(&line(finding, protection, sizes), terminal)),
             })?;
         }
+        for finding in fsck.encryption_findings() {
+            encryption_counts.add(finding);
+            let terminal = out.is_terminal();
+            bar.suspend(|| match &mut array {
+                Some(array) => array.push(&mut out, &encryption::to_json(finding)),
+                None => out.line(escape_name(&encryption::line(finding), terminal)),
+            })?;
+        }
         bar.set_message(format_scanned(scanned, sizes));
         bar.tick();
         out.flush()?;
     }
     bar.finish_and_clear();
+    tally.files_without_usable_key = encryption_counts.unreadable_files();
     match array {
         Some(mut array) => {
             let Looked { files, directories, blocks, bytes } = scanned;
-            let summary = FsckSummaryJson { healthy: tally.is_healthy(), files, directories, blocks, bytes, tally };
+            let plaintext_files = encryption_counts.plaintext_files();
+            let summary = FsckSummaryJson {
+                healthy: tally.is_healthy(),
+                files,
+                directories,
+                blocks,
+                bytes,
+                plaintext_files,
+                tally,
+            };
             array.push(&mut out, &SummaryEntryJson { summary })?;
             array.end(&mut out)?;
         }
         None => {
             out.line(format!("checked {}", format_scanned(scanned, sizes)))?;
+            encryption_counts.remedies().try_for_each(|remedy| out.line(remedy))?;
             out.line(tally.line())?;
             if tally.missing > 0
                 && let Some(backup) = restored_backup(&config).await
@@ -270,6 +302,7 @@ struct FsckSummaryJson {
     directories: u64,
     blocks: u64,
     bytes: u64,
+    plaintext_files: u64,
     #[serde(flatten)]
     tally: ProblemCounts,
 }

@@ -1,5 +1,7 @@
 //! Runs a file system check on the leader and streams its findings.
 
+pub(crate) mod encryption;
+
 use std::time::Duration;
 
 use proto::v1;
@@ -7,6 +9,7 @@ use serde::Serialize;
 use tonic::Streaming;
 use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId, Path, StripeId};
 
+use self::encryption::EncryptionFinding;
 use crate::admin::Admin;
 use crate::admin::protection::{self, Margin};
 use crate::model::error::protocol_fault;
@@ -154,11 +157,12 @@ pub struct Fsck {
     path: Path,
     stream: Streaming<v1::FsckBatch>,
     done: bool,
+    encryption: Vec<EncryptionFinding>,
 }
 
 impl Fsck {
     pub(crate) const fn new(path: Path, stream: Streaming<v1::FsckBatch>) -> Self {
-        Self { path, stream, done: false }
+        Self { path, stream, done: false, encryption: Vec::new() }
     }
 
     /// Returns the findings since the last call and the current progress, or `None` when the check is complete.
@@ -196,8 +200,14 @@ impl Fsck {
         batch.map(Some).map_err(|fault| Error::new("check", &self.path, fault))
     }
 
+    /// Returns the findings about encryption in the latest batch of [`Admin::fsck_with_encryption`].
+    pub fn encryption_findings(&self) -> &[EncryptionFinding] {
+        &self.encryption
+    }
+
     fn decode_batch(&mut self, batch: v1::FsckBatch) -> Result<(Vec<DetailedFinding>, Looked), Fault> {
         self.done = batch.done;
+        self.encryption = batch.encryption.into_iter().map(encryption::decode).collect::<Result<_, _>>()?;
         let v1::FsckLooked { files, directories, blocks, bytes } = batch.looked.unwrap_or_default();
         let findings = batch.told.into_iter().map(decode_finding).collect::<Result<_, _>>()?;
         Ok((findings, Looked { files, directories, blocks, bytes }))
@@ -247,7 +257,15 @@ impl Admin {
     /// With `blocks`, every block is reported, not only the unhealthy ones. With `verify`, datanodes read every
     /// replica, and any damage they find is repaired. The check changes nothing else and sees one consistent state.
     pub async fn fsck(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
-        let request = v1::FsckRequest { path: path.to_bytes(), blocks, verify };
+        self.start_fsck(path, v1::FsckRequest { path: path.to_bytes(), blocks, verify, encryption: false }).await
+    }
+
+    /// Starts a check like [`Self::fsck`] that also returns [`Fsck::encryption_findings`].
+    pub async fn fsck_with_encryption(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
+        self.start_fsck(path, v1::FsckRequest { path: path.to_bytes(), blocks, verify, encryption: true }).await
+    }
+
+    async fn start_fsck(&self, path: &Path, request: v1::FsckRequest) -> Result<Fsck, Error> {
         let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.fsck(request).await }

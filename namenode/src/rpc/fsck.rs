@@ -3,20 +3,20 @@
 //! The walk keeps the store open. It therefore stops when this member loses leadership, since a follower's state may be
 //! replaced, and when the client stops reading.
 
+mod encryption;
 mod outside;
 mod protection;
 mod verifier;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
+use namespace::AccessContext;
 use namespace::command::PathRef;
 use namespace::fsck::{FindingKind, Fsck, FsckProgress, PathFinding};
 use namespace::replica_index::IndexCheck;
 use namespace::row::BlockState;
-use namespace::{AccessContext, QueryError};
 use proto::v1;
-use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -24,6 +24,7 @@ use tracing::debug;
 use types::InodeId;
 
 use super::ServiceContext;
+use super::streaming::{PROGRESS_INTERVAL, QUEUE_CAPACITY, query_status, require_leader, send};
 use outside::OutsideBlocks;
 use protection::{BlockProtection, ProtectionCache, is_unreferenced};
 use verifier::{BlockVerdict, BlockVerifier};
@@ -32,14 +33,6 @@ use verifier::{BlockVerdict, BlockVerifier};
 const ROWS_PER_STEP: usize = 1000;
 /// The maximum number of findings in one message.
 const MAX_FINDINGS: usize = 500;
-/// The maximum number of messages queued for the client.
-const QUEUE_CAPACITY: usize = 4;
-/// How long the client may leave messages unread before the check is aborted.
-const SEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// The interval of leadership checks while the walk is blocked.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The interval of progress messages when there are no findings.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 type BatchSender = mpsc::Sender<Result<v1::FsckBatch, Status>>;
 
@@ -63,14 +56,6 @@ pub(super) fn start(
     Ok(ReceiverStream::new(stream))
 }
 
-fn require_leader(service: &ServiceContext) -> Result<(), Status> {
-    if service.state.raft.leadership().serving && !service.lifetime.stop.is_cancelled() {
-        Ok(())
-    } else {
-        Err(Status::failed_precondition("this member is not the leader; run the check again"))
-    }
-}
-
 fn walk(
     service: &ServiceContext,
     request: &v1::FsckRequest,
@@ -82,10 +67,10 @@ fn walk(
     let state = guard.snapshot();
     let facts = service.datanodes.health_facts();
     let place = PathRef { base: InodeId::ROOT, path: request.path.clone() };
-    let mut fsck = Fsck::new(&state, AccessContext::SYSTEM, &place).map_err(|error| match error {
-        QueryError::Refused(error) => Status::invalid_argument(error.to_string()),
-        QueryError::View(error) => data_loss(error),
-    })?;
+    let mut fsck = Fsck::new(&state, AccessContext::SYSTEM, &place).map_err(query_status)?;
+    if request.encryption {
+        encryption::check(service, &state, &place, batches)?;
+    }
     let mut unsent_findings = Vec::new();
     let mut last_sent = Instant::now();
     let mut verifier = BlockVerifier::new();
@@ -156,22 +141,11 @@ fn walk(
 
 fn batch(findings: Vec<v1::FsckTold>, progress: FsckProgress, done: bool) -> v1::FsckBatch {
     let FsckProgress { files, directories, blocks, bytes } = progress;
-    v1::FsckBatch { told: findings, looked: Some(v1::FsckLooked { files, directories, blocks, bytes }), done }
-}
-
-fn send(service: &ServiceContext, batches: &BatchSender, batch: v1::FsckBatch) -> Result<(), Status> {
-    let deadline = Instant::now() + SEND_TIMEOUT;
-    let mut batch = Ok(batch);
-    loop {
-        match Handle::current().block_on(batches.send_timeout(batch, POLL_INTERVAL)) {
-            Ok(()) => return Ok(()),
-            Err(mpsc::error::SendTimeoutError::Closed(_)) => return Err(Status::cancelled("the client disconnected")),
-            Err(mpsc::error::SendTimeoutError::Timeout(unsent)) => batch = unsent,
-        }
-        require_leader(service)?;
-        if Instant::now() >= deadline {
-            return Err(Status::deadline_exceeded("the client is not reading the results"));
-        }
+    v1::FsckBatch {
+        told: findings,
+        looked: Some(v1::FsckLooked { files, directories, blocks, bytes }),
+        done,
+        encryption: Vec::new(),
     }
 }
 

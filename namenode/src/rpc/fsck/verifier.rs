@@ -12,8 +12,9 @@ use namespace::row::{BlockLocation, BlockRow};
 use tonic::Status;
 use types::{BlockId, ErrorKind};
 
-use super::{BatchSender, POLL_INTERVAL, PROGRESS_INTERVAL, ServiceContext, batch, require_leader, send};
+use super::{BatchSender, ServiceContext, batch};
 use crate::leader::VerificationResult;
+use crate::rpc::streaming::{POLL_INTERVAL, PROGRESS_INTERVAL, require_leader, send};
 
 /// The number of outstanding verifications at which no more are started.
 const MAX_IN_FLIGHT: usize = 1000;
