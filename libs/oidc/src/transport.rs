@@ -1,4 +1,4 @@
-//! The HTTP client for requests to a provider.
+//! The HTTP client for requests to a provider or a key service.
 
 use std::error::Error;
 use std::net::IpAddr;
@@ -21,7 +21,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 use url::{Host, Url};
 
-/// The timeout of a request, from the lookup of the host to the end of the body.
+/// The default timeout of a request, from the lookup of the host to the end of the body.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of a response, and of a file with keys or certificates.
 pub(crate) const MAX_DOCUMENT: usize = 512 * 1024;
@@ -30,17 +30,18 @@ const MAX_URL: usize = 2048;
 /// A request that got no usable response.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct TransportError(pub(crate) String);
+pub struct TransportError(pub(crate) String);
 
 /// An HTTP client that follows no redirect and keeps no connection.
 #[derive(Debug, Clone)]
-pub(crate) struct Transport {
+pub struct Transport {
     client: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
+    timeout: Duration,
 }
 
 impl Transport {
     /// Creates a client that trusts the authorities in `ca_pem`, or else those of the system.
-    pub(crate) fn new(issuer: &str, ca_pem: Option<&str>) -> Result<Self, String> {
+    pub fn new(issuer: &str, ca_pem: Option<&str>) -> Result<Self, String> {
         let mut roots = RootCertStore::empty();
         if let Some(pem) = ca_pem {
             for certificate in parse_certificates(pem)? {
@@ -56,7 +57,13 @@ impl Transport {
             .with_no_client_auth();
         let connector = HttpsConnectorBuilder::new().with_tls_config(config).https_or_http().enable_http1().build();
         // Requests are rare, and a pooled connection would be stale, or shared with a forked process.
-        Ok(Self { client: Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector) })
+        let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
+        Ok(Self { client, timeout: TIMEOUT })
+    }
+
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Fetches a JSON document. Any status but 200 is an error.
@@ -70,10 +77,10 @@ impl Transport {
     }
 
     /// Sends a request. A redirect, and a status that reports an outage, are errors.
-    pub(crate) async fn send(&self, request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, TransportError> {
+    pub async fn send(&self, request: Request<Vec<u8>>) -> Result<Response<Vec<u8>>, TransportError> {
         let url = request.uri().to_string();
-        let response = tokio::time::timeout(TIMEOUT, self.exchange(request)).await;
-        let response = response.unwrap_or_else(|_| Err(format!("no answer within {} s", TIMEOUT.as_secs())));
+        let response = tokio::time::timeout(self.timeout, self.exchange(request)).await;
+        let response = response.unwrap_or_else(|_| Err(format!("no answer within {} s", self.timeout.as_secs_f32())));
         response.map_err(|cause| TransportError(format!("{url}: {cause}")))
     }
 
@@ -124,7 +131,7 @@ pub(crate) fn check_issuer(issuer: &str) -> Result<(), String> {
 /// Parses a URL of a provider. Plain HTTP is accepted only on loopback, and only if the issuer uses it.
 ///
 /// The error is a predicate that lacks its subject.
-pub(crate) fn parse_url(text: &str, issuer: &str) -> Result<Url, String> {
+pub fn parse_url(text: &str, issuer: &str) -> Result<Url, String> {
     if text.len() > MAX_URL || text.contains(|character: char| character.is_whitespace() || character.is_control()) {
         return Err(format!("must be a URL of at most {MAX_URL} bytes, without spaces"));
     }

@@ -1,0 +1,123 @@
+//! The current and the previous master keys of a namenode.
+
+use std::path::Path;
+
+use encryption::KeySecret;
+
+use crate::binding::KeyBinding;
+use crate::error::{MasterKeyError, WrapFailure};
+use crate::key_file::FileMasterKey;
+use crate::settings::EncryptionSettings;
+use crate::vault::{self, VaultMasterKey};
+
+/// The maximum number of secrets in one call. It keeps the response of a key service within its size limit.
+pub const MAX_BATCH: usize = 256;
+
+/// The configured master keys. The default has none.
+#[derive(Debug, Default)]
+pub struct MasterKeys {
+    /// Whether the current key is the first of `vaults` rather than the first of `files`.
+    wraps_with_vault: bool,
+    files: Vec<FileMasterKey>,
+    vaults: Vec<VaultMasterKey>,
+}
+
+impl MasterKeys {
+    /// Reads the key files. It contacts no key service.
+    pub fn open(settings: &EncryptionSettings) -> Result<Self, String> {
+        settings.check()?;
+        let in_section = |error| format!("encryption: {error}");
+        let files = settings.keys().filter_map(|key| key.master_key_file).map(|path| FileMasterKey::open(&path));
+        let vaults = settings.keys().filter_map(|key| key.vault).map(VaultMasterKey::open);
+        Ok(Self {
+            wraps_with_vault: settings.vault.is_some(),
+            files: files.collect::<Result<_, _>>().map_err(in_section)?,
+            vaults: vaults.collect::<Result<_, _>>().map_err(in_section)?,
+        })
+    }
+
+    /// Returns the problems of the files that the settings name, including those of tokens.
+    pub fn check_files(settings: &EncryptionSettings) -> Vec<String> {
+        let tokens = settings.keys().filter_map(|key| vault::read_token(&key.vault?.token_file).err());
+        Self::open(settings).err().into_iter().chain(tokens).collect()
+    }
+
+    /// Returns the name of the master key that wraps.
+    pub fn current(&self) -> Result<&str, MasterKeyError> {
+        if self.wraps_with_vault {
+            return Ok(&self.vaults[0].name);
+        }
+        self.files.first().map(|file| file.name.as_str()).ok_or(MasterKeyError::NotConfigured)
+    }
+
+    pub fn file_paths(&self) -> impl Iterator<Item = &Path> {
+        self.files.iter().map(|file| file.path.as_path())
+    }
+
+    /// Describes each key file that has become unusable, or holds another key than when it was opened.
+    pub async fn changed_files(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for file in &self.files {
+            problems.extend(file.check_unchanged().await.err());
+        }
+        problems
+    }
+
+    /// Wraps up to [`MAX_BATCH`] secrets with the current master key.
+    pub async fn wrap(&self, secrets: &[(KeyBinding, KeySecret)]) -> Result<Vec<Vec<u8>>, MasterKeyError> {
+        let name = self.current()?;
+        if self.wraps_with_vault {
+            return self.vaults[0].wrap(secrets).await.map_err(|failure| failure.named(name));
+        }
+        let file = &self.files[0];
+        // The key might otherwise exist only in the memory of this process.
+        file.check_unchanged().await.map_err(|cause| WrapFailure::Refused(cause).named(name))?;
+        secrets
+            .iter()
+            .map(|(binding, secret)| file.wrap(binding, secret).map_err(|failure| failure.named(name)))
+            .collect()
+    }
+
+    /// Unwraps a secret without IO. Returns `None` if the master key of this name is in a key service.
+    pub fn unwrap_locally(
+        &self,
+        name: &str,
+        binding: &KeyBinding,
+        wrapped: &[u8],
+    ) -> Option<Result<KeySecret, MasterKeyError>> {
+        self.vaults.iter().all(|vault| vault.name != name).then(|| self.unwrap_with_file(name, binding, wrapped))
+    }
+
+    /// Unwraps up to [`MAX_BATCH`] secrets with the master key of this name, and returns a result for each.
+    pub async fn unwrap(
+        &self,
+        name: &str,
+        wrapped: &[(KeyBinding, Vec<u8>)],
+    ) -> Vec<Result<KeySecret, MasterKeyError>> {
+        let mut results: Vec<_> =
+            wrapped.iter().map(|(binding, bytes)| self.unwrap_with_file(name, binding, bytes)).collect();
+        // During a move between servers, two keys can have one name. A secret is refused only if both refuse it.
+        for vault in &self.vaults {
+            if vault.name != name || results.iter().all(Result::is_ok) {
+                continue;
+            }
+            let answers = vault.unwrap(wrapped).await;
+            for (result, answer) in results.iter_mut().zip(answers) {
+                if answer.is_ok() || result.as_ref().is_err_and(|error| !error.is_outage()) {
+                    *result = answer.map_err(|failure| failure.named(name));
+                }
+            }
+        }
+        results
+    }
+
+    fn unwrap_with_file(&self, name: &str, binding: &KeyBinding, wrapped: &[u8]) -> Result<KeySecret, MasterKeyError> {
+        if let Some(file) = self.files.iter().find(|file| file.name == name) {
+            return file.unwrap(binding, wrapped).map_err(|failure| failure.named(name));
+        }
+        let files = self.files.iter().map(|file| format!("{} in {}", file.name, file.path.display()));
+        let names: Vec<_> = files.chain(self.vaults.iter().map(|vault| vault.name.clone())).collect();
+        let configured = if names.is_empty() { "none".to_owned() } else { names.join(" and ") };
+        Err(MasterKeyError::Missing { needed: name.to_owned(), configured })
+    }
+}

@@ -1,0 +1,160 @@
+//! A master key in the transit engine of Vault or OpenBao.
+//!
+//! The plaintext is the secret followed by its binding, because not all types of transit keys support associated data.
+
+use std::path::Path;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use encryption::{KEY_LENGTH, KeySecret};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, Request, StatusCode};
+use oidc::transport::Transport;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use crate::binding::KeyBinding;
+use crate::error::WrapFailure;
+use crate::settings::VaultSettings;
+
+/// The maximum length of a wrapped secret, in bytes. A key of RSA-4096 produces about 700.
+const MAX_CIPHERTEXT: usize = 1024;
+/// The maximum number of characters that an error quotes from the server.
+const MAX_MESSAGE: usize = 200;
+
+#[derive(Debug)]
+pub(crate) struct VaultMasterKey {
+    /// `vault:` and the path of the key. It lacks the address, which may change, and differ between namenodes.
+    pub(crate) name: String,
+    settings: VaultSettings,
+    transport: Transport,
+}
+
+#[derive(Deserialize)]
+struct TransitResponse {
+    data: Option<TransitBatch>,
+    errors: Option<Vec<String>>,
+}
+
+#[derive(Deserialize)]
+struct TransitBatch {
+    batch_results: Vec<TransitItem>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TransitItem {
+    #[serde(alias = "ciphertext", alias = "plaintext")]
+    output: String,
+    error: String,
+}
+
+/// The output for each item of a request.
+type TransitOutputs = Vec<Result<Zeroizing<String>, WrapFailure>>;
+
+impl VaultMasterKey {
+    /// Reads only `ca_file`. An agent may write the token later.
+    pub(crate) fn open(mut settings: VaultSettings) -> Result<Self, String> {
+        for path in settings.namespace.iter_mut().chain([&mut settings.mount, &mut settings.address]) {
+            *path = path.trim_matches('/').to_owned();
+        }
+        let transport = match &settings.ca_file {
+            Some(path) => std::fs::read_to_string(path)
+                .map_err(|error| error.to_string())
+                .and_then(|pem| Transport::new(&settings.address, Some(&pem)))
+                .map_err(|error| format!("ca_file {}: {error}", path.display()))?,
+            None => Transport::new(&settings.address, None)?,
+        };
+        let namespace = settings.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
+        let name = format!("vault:{namespace}{}/{}", settings.mount, settings.key);
+        Ok(Self { name, transport: transport.with_timeout(settings.timeout), settings })
+    }
+
+    pub(crate) async fn wrap(&self, secrets: &[(KeyBinding, KeySecret)]) -> Result<Vec<Vec<u8>>, WrapFailure> {
+        let item = |(binding, secret): &(KeyBinding, KeySecret)| {
+            let plaintext = Zeroizing::new([secret.as_bytes().as_slice(), &binding.encode()].concat());
+            json!({ "plaintext": STANDARD.encode(&*plaintext) })
+        };
+        let outputs = self.call("encrypt", secrets.iter().map(item).collect()).await?;
+        outputs.into_iter().map(|output| Ok(output?.as_bytes().to_vec())).collect()
+    }
+
+    pub(crate) async fn unwrap(&self, wrapped: &[(KeyBinding, Vec<u8>)]) -> Vec<Result<KeySecret, WrapFailure>> {
+        let items = wrapped.iter().map(|(_, bytes)| json!({ "ciphertext": String::from_utf8_lossy(bytes) })).collect();
+        match self.call("decrypt", items).await {
+            Ok(outputs) => outputs
+                .into_iter()
+                .zip(wrapped)
+                .map(|(output, (binding, _))| extract_secret(&output?, binding))
+                .collect(),
+            Err(failure) => vec![Err(failure); wrapped.len()],
+        }
+    }
+
+    async fn call(&self, operation: &str, items: Vec<Value>) -> Result<TransitOutputs, WrapFailure> {
+        let VaultSettings { address, mount, key, namespace, token_file, .. } = &self.settings;
+        let path = token_file.clone();
+        let token = tokio::task::spawn_blocking(move || read_token(&path)).await.map_err(outage)?.map_err(outage)?;
+        let mut header = HeaderValue::from_str(&token).map_err(outage)?;
+        header.set_sensitive(true);
+        let mut request = Request::post(format!("{address}/v1/{mount}/{operation}/{key}"))
+            .header(CONTENT_TYPE, "application/json")
+            .header("x-vault-request", "true")
+            .header("x-vault-token", header);
+        if let Some(namespace) = namespace {
+            request = request.header("x-vault-namespace", namespace);
+        }
+        let request = request.body(json!({ "batch_input": items }).to_string().into_bytes()).map_err(outage)?;
+        let (head, body) = self.transport.send(request).await.map_err(outage)?.into_parts();
+        parse_response(head.status, &Zeroizing::new(body), items.len(), &token)
+    }
+}
+
+pub(crate) fn read_token(path: &Path) -> Result<Zeroizing<String>, String> {
+    let text = tls::key_file::read_text(path).map_err(|error| format!("token_file: {error}"))?;
+    let token = text.trim();
+    if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!("token_file {}: expected only a token", path.display()));
+    }
+    Ok(Zeroizing::new(token.to_owned()))
+}
+
+/// Interprets the response to a request with `count` items. The error page of a proxy is an outage, whatever its status.
+pub(crate) fn parse_response(
+    status: StatusCode,
+    body: &[u8],
+    count: usize,
+    token: &str,
+) -> Result<TransitOutputs, WrapFailure> {
+    let unexpected = || outage(format_args!("HTTP status {status}, without an answer of the transit engine"));
+    let refusal = |message: &str| {
+        let message = message.replace(token, "TOKEN").split_whitespace().collect::<Vec<_>>().join(" ");
+        let message: String = message.chars().filter(|character| !character.is_control()).take(MAX_MESSAGE).collect();
+        WrapFailure::Refused(format!("HTTP status {status}: {message}"))
+    };
+    let output = |TransitItem { output, error }| match output.len() {
+        _ if !error.is_empty() => Err(refusal(&error)),
+        1..=MAX_CIPHERTEXT => Ok(Zeroizing::new(output)),
+        _ => Err(unexpected()),
+    };
+    match (status.as_u16(), serde_json::from_slice(body)) {
+        (200 | 400, Ok(TransitResponse { data: Some(batch), .. })) if batch.batch_results.len() == count => {
+            Ok(batch.batch_results.into_iter().map(output).collect())
+        }
+        (400 | 403 | 404, Ok(TransitResponse { errors: Some(errors), .. })) => Err(refusal(&errors.join("; "))),
+        _ => Err(unexpected()),
+    }
+}
+
+pub(crate) fn extract_secret(plaintext: &str, binding: &KeyBinding) -> Result<KeySecret, WrapFailure> {
+    let bytes = Zeroizing::new(STANDARD.decode(plaintext).map_err(|_| outage("the plaintext is not base64"))?);
+    match bytes.split_first_chunk::<KEY_LENGTH>() {
+        Some((secret, rest)) if rest == binding.encode() => Ok(KeySecret::from_bytes(*secret)),
+        _ => Err(WrapFailure::foreign_secret()),
+    }
+}
+
+fn outage(cause: impl std::fmt::Display) -> WrapFailure {
+    WrapFailure::Outage(cause.to_string())
+}
