@@ -1,8 +1,10 @@
 //! Asserts the invariants of the stored rows, independently of the commands that wrote them. For tests and simulations.
 
+mod ciphers;
 mod classes;
 mod decoded_rows;
 mod journals;
+mod named_keys;
 mod protection;
 mod sign_on;
 mod stripes;
@@ -47,6 +49,7 @@ pub fn check(state: &MemoryView) {
     let mut non_file_blocks = journals::check(state);
     non_file_blocks.extend(stripes::check(state, &rows.blocks));
     check_blocks(&rows, &non_file_blocks);
+    ciphers::check(state, &rows);
     classes::check(state, &rows);
     check_handles(&rows);
     check_locks(&rows);
@@ -56,6 +59,7 @@ pub fn check(state: &MemoryView) {
     check_users(&rows);
     check_identities(&rows);
     sign_on::check(state, &rows);
+    named_keys::check(state, system);
     check_delegations(&rows, system);
     protection::check(state);
     check_fsck(state);

@@ -10,6 +10,7 @@ use crate::model::codec::{self, EMPTY};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::incident::IncidentsRow;
 use crate::model::key;
+use crate::model::named_key::{KeyVersionRow, NamedKeyRow};
 use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow};
 use crate::model::stripe::StripeRow;
 use crate::model::upload::AbortedUploadRow;
@@ -141,6 +142,12 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::text_of(key)?;
             rewrite::<GroupRow>
         }
+        Some(b'$') if key.starts_with(b"$k") => rewrite::<NamedKeyRow>,
+        Some(b'$') if key.starts_with(b"$n") => rewrite::<encryption::KeyId>,
+        Some(b'$') if key.starts_with(b"$v") => {
+            key::key_version_of(key)?;
+            rewrite::<KeyVersionRow>
+        }
         Some(b'2') => rewrite::<ClassTable>,
         Some(b'%') => rewrite::<LifecycleRow>,
         Some(b'r') if value != EMPTY => {
@@ -159,6 +166,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
                 b'9' => drop(key::indexed_replica_of(key)?),
                 b'6' => drop(key::login_of_expiry(key)?),
                 b'+' => drop(key::indexed_key(key)?),
+                b'$' if key.starts_with(b"$d") => drop(key::number_of(&key[1..])?),
                 b'v' | b'z' => {}
                 _ => return Err(ViewError::Row { key: key::show(key), reason: "unknown row key".to_owned() }),
             }

@@ -1,17 +1,26 @@
 //! Named encryption keys, which directories and files refer to.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use encryption::KeyId;
 use minicbor::{Decode, Encode};
 use types::{ClusterLevel, Timestamp};
 
-use crate::model::key;
+use crate::model::error::NamedKeyError;
 use crate::model::rows::Rows;
-use crate::model::view::{View, ViewError};
+use crate::model::view::{RowWrite, View, ViewError};
+use crate::model::{codec, key};
 
 /// The cluster level that introduces encryption.
 pub const SINCE: ClusterLevel = ClusterLevel::new(4);
 /// The maximum length of the name of a key, in bytes.
 pub const MAX_NAME: usize = 64;
+/// The maximum number of keys, including destroyed ones. Every namenode keeps all of them in memory.
+pub const MAX_KEYS: u32 = 4096;
+/// The maximum number of versions of one key.
+pub const MAX_VERSIONS: u32 = 1000;
+/// The maximum number of users and groups that may choose one key.
+pub const MAX_CHOOSERS: usize = 64;
 
 /// A named key without its wrapped versions. Each request for encrypted content reads this row, which is never removed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -22,7 +31,7 @@ pub struct NamedKeyRow {
     pub name: String,
     #[n(2)]
     pub state: NamedKeyState,
-    /// The version for new content, or `None` until the namenodes have unwrapped the first one.
+    /// The version for new content, which is the newest one, or `None` if the key is destroyed.
     #[n(3)]
     pub active_version: Option<u32>,
     #[n(4)]
@@ -65,5 +74,106 @@ impl NamedKeyRow {
     /// Returns the key of this name, if there is one.
     pub fn find(view: &impl View, name: &str) -> Result<Option<Self>, ViewError> {
         view.row(&key::named_key_id(name))?.map(|id| Self::load(view, id)).transpose()
+    }
+}
+
+impl KeyChoosers {
+    /// Fails if there are more than [`MAX_CHOOSERS`].
+    pub fn check(&self) -> Result<(), NamedKeyError> {
+        if self.uids.len() + self.gids.len() > MAX_CHOOSERS {
+            return Err(NamedKeyError::TooManyChoosers { limit: MAX_CHOOSERS as u32 });
+        }
+        Ok(())
+    }
+}
+
+/// Checks that a text can be the name of a key.
+pub fn check_name(name: &str) -> Result<(), NamedKeyError> {
+    let is_valid = name.len() <= MAX_NAME
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte));
+    if is_valid { Ok(()) } else { Err(NamedKeyError::InvalidName { limit: MAX_NAME as u32 }) }
+}
+
+/// A named key and the number of one of its versions, from 1.
+pub type KeyVersionId = (KeyId, u32);
+
+/// The secret of a version, encrypted with a master key.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct WrappedSecret {
+    /// The name of the master key, which is not secret.
+    #[n(0)]
+    pub master_key: String,
+    #[n(1)]
+    #[cbor(with = "minicbor::bytes")]
+    pub ciphertext: Vec<u8>,
+}
+
+/// One version of a named key. It exists until the key is destroyed, and its secret never changes.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct KeyVersionRow {
+    #[n(0)]
+    pub wrapped: WrappedSecret,
+    /// Identifies the request that added the version, so that a retry adds no other.
+    #[n(1)]
+    pub token: u64,
+}
+
+/// A copy of the rows of all named keys.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct NamedKeyTable {
+    pub keys: BTreeMap<KeyId, NamedKeyRow>,
+    pub versions: BTreeMap<KeyVersionId, KeyVersionRow>,
+}
+
+impl NamedKeyTable {
+    pub fn load(view: &impl View) -> Result<Self, ViewError> {
+        let mut table = Self::default();
+        for range in [key::named_keys(), key::key_versions()] {
+            for (key, value) in view.page(&range, usize::MAX)? {
+                table.update(&RowWrite { key, value: Some(value) })?;
+            }
+        }
+        Ok(table)
+    }
+
+    /// Returns whether a write changes the table.
+    pub fn covers(write: &RowWrite) -> bool {
+        matches!(write.key[..], [b'$', b'k' | b'v', ..])
+    }
+
+    /// Applies a write of the state. Returns the version that it adds, rewraps or removes, if any.
+    pub fn update(&mut self, RowWrite { key, value }: &RowWrite) -> Result<Option<KeyVersionId>, ViewError> {
+        if key.starts_with(b"$v") {
+            let id = key::key_version_of(key)?;
+            match value {
+                Some(value) => self.versions.insert(id, codec::decode(key, value)?),
+                None => self.versions.remove(&id),
+            };
+            return Ok(Some(id));
+        }
+        if let Some(value) = value.as_ref().filter(|_| key.starts_with(b"$k")) {
+            let row: NamedKeyRow = codec::decode(key, value)?;
+            self.keys.insert(row.id, row);
+        }
+        Ok(None)
+    }
+
+    pub fn find(&self, name: &str) -> Option<&NamedKeyRow> {
+        self.keys.values().find(|row| row.name == name)
+    }
+
+    pub fn versions_of(&self, key: KeyId) -> impl Iterator<Item = (&KeyVersionId, &KeyVersionRow)> {
+        self.versions.range((key, 0)..=(key, u32::MAX))
+    }
+
+    /// Returns the names of the keys in a state.
+    pub fn names_in(&self, state: NamedKeyState) -> Vec<String> {
+        self.keys.values().filter(|row| row.state == state).map(|row| row.name.clone()).collect()
+    }
+
+    /// Returns the names of the master keys that are needed to unwrap all versions.
+    pub fn master_keys(&self) -> BTreeSet<String> {
+        self.versions.values().map(|row| row.wrapped.master_key.clone()).collect()
     }
 }

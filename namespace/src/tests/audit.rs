@@ -9,6 +9,8 @@ use types::{
     BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId, VersionId,
 };
 
+use super::claims::named_keys::key_commands;
+use super::golden::ciphers::set_file_key;
 use super::golden::sign_on::sign_in;
 use super::{CLUSTER, LAYOUT, OWNER, at, location, storage, to};
 use crate::command::LIST;
@@ -98,7 +100,7 @@ fn completion() -> Completion {
 }
 
 fn access_key() -> AccessKeyRow {
-    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None };
+    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None, verbatim: None };
     AccessKeyRow { principal, sealed: Vec::new(), created: Timestamp::EPOCH, user: None, key_pair: None }
 }
 
@@ -241,6 +243,7 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         (SetLifecycle { bucket: text("b"), rules: Vec::new() }.into(), "SetLifecycle b:"),
         (standby(true).into(), "BeginMirrorRound /d"),
         (standby(false).into(), "EndStandby /d"),
+        (SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()) }.into(), "SetDirectoryKey /d, \"k\""),
         (SetImplicit { place: at("/d"), is_implicit: true }.into(), "SetImplicit /d"),
         (ReleaseVersion { place: at("/f") }.into(), "ReleaseVersion /f"),
         (SealVersion { place: at("/f"), original: None, renumbers: true }.into(), "SealVersion /f"),
@@ -275,6 +278,7 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         min_replicas: 1,
         terms: ContentTerms::default(),
         inline: None,
+        verified: None,
     };
     let join = JoinExtents { inode: INODE, block: block_done(), pieces: Vec::new(), min_replicas: 1, grace_nanos: 0 };
     let part = NewPart { content: written_part(), etag: text("e"), properties: Vec::new() };
@@ -354,6 +358,7 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (ForgetReplica { block, generation, storage: storage(1) }.into(), "ForgetReplica"),
         (AdoptStripe { description: super::golden::stripes::description() }.into(), "AdoptStripe"),
         (ReconcileVolumes { volumes: Vec::new() }.into(), "ReconcileVolumes"),
+        (set_file_key().into(), "SetFileKey ino_9"),
         (IndexReplicas { limit: 1 }.into(), "IndexReplicas"),
         (SealObjects { bucket: text("b") }.into(), "SealObjects b:"),
         (sign_in().into(), "SignIn"),
@@ -361,6 +366,11 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (ExpireLogins { limit: 1 }.into(), "ExpireLogins"),
         (SyncDirectory::default().into(), "SyncDirectory"),
         (ImportAccounts { users: Vec::new(), groups: Vec::new() }.into(), "ImportAccounts"),
+        (key_commands()[0].clone(), "CreateNamedKey"),
+        (key_commands()[1].clone(), "RotateNamedKey"),
+        (key_commands()[2].clone(), "RewrapKeys"),
+        (key_commands()[3].clone(), "SetKeyState"),
+        (key_commands()[4].clone(), "SetKeyChoosers"),
         (ExpireTrash { limit: 1 }.into(), "ExpireTrash"),
         (ExpireUpload { directory: INODE, key: b"k".to_vec(), id: INODE }.into(), "ExpireUpload"),
     ]
