@@ -14,6 +14,7 @@ impl NamenodeConfig {
         problems.extend(identity::check(dir, self.cluster, *node).err().map(|error| error.to_string()));
         problems.extend(rpc::trusted_users(&self.settings).err());
         problems.extend(rpc::SignOnState::new(&self.settings.sign_on).err());
+        problems.extend(self.settings.keys.encryption.iter().flat_map(master_keys::MasterKeys::check_files));
         problems.extend(rack_map.as_deref().and_then(|map| racks::read(map).err()));
         problems.extend(rack_script.as_deref().and_then(racks::check_script));
         problems

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use master_keys::MasterKeys;
 use namespace::balance::foreground::{self, BalanceThrottle};
 use namespace::class::ClassTable;
 use namespace::placement::Policy;
@@ -32,6 +33,7 @@ use types::{ClusterId, NodeId, StorageId};
 
 use crate::clock::{RunningClock, wall_clock};
 use crate::diagnostics::HeartbeatDiagnostics;
+use crate::keyring::Keyring;
 use crate::settings::NamenodeSettings;
 use crate::tokens::TokenSigner;
 use load::LoadSampler;
@@ -200,6 +202,7 @@ pub(crate) struct DatanodeRegistry {
     repair_after: Duration,
     rebuild_delay: Duration,
     pub(crate) tokens: TokenSigner,
+    pub(crate) keyring: Arc<Keyring>,
     hold_down: Duration,
     policy: Policy,
     pub(crate) racks: Arc<RackResolver>,
@@ -234,12 +237,13 @@ const MAX_FORMER_VOLUMES: usize = 16;
 const SMALL_CLUSTER: usize = 64;
 
 impl DatanodeRegistry {
-    /// Creates an empty registry. Fails if the rack map is invalid and no earlier valid copy exists.
+    /// Creates an empty registry. Fails if a master key file is unusable, or if the rack map is invalid and no earlier valid copy exists.
     pub(crate) fn open(
         cluster: ClusterId,
         settings: &NamenodeSettings,
         clock: Arc<RunningClock>,
     ) -> Result<Self, String> {
+        let master_keys = settings.keys.encryption.as_ref().map(MasterKeys::open).transpose()?;
         Ok(Self {
             topology: TopologyCache::default(),
             searches: Counter::default(),
@@ -252,6 +256,7 @@ impl DatanodeRegistry {
             repair_after: settings.repair.repair_after,
             rebuild_delay: settings.coding.rebuild_delay.max(settings.repair.repair_after),
             tokens: TokenSigner::new(cluster, settings),
+            keyring: Arc::new(Keyring::new(cluster, master_keys.unwrap_or_default())),
             hold_down: settings.datanodes.hold_down,
             policy: settings.datanodes.placement.policy(),
             racks: Arc::new(RackResolver::open(settings)?),

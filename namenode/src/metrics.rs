@@ -2,6 +2,7 @@
 //! updates are refreshed by [`crate::Probe::observe`].
 
 mod journals;
+mod keyring;
 mod leader;
 mod observed;
 mod sign_on;
@@ -24,6 +25,7 @@ use proto::v1;
 use telemetry::{QueueGauge, QueueGauges};
 use types::Code;
 
+use self::keyring::KeyringMetrics;
 use self::leader::LeaderMetrics;
 use self::observed::ObservedGauges;
 use self::sign_on::SignOnMetrics;
@@ -80,6 +82,7 @@ pub(crate) struct NamenodeMetrics {
     pub(crate) leader: LeaderMetrics,
     pub(crate) observed: ObservedGauges,
     pub(crate) sign_on: SignOnMetrics,
+    pub(crate) keyring: KeyringMetrics,
 }
 
 /// Counts messages, events and proposals that were dropped, ignored or refused.
@@ -180,6 +183,7 @@ impl NamenodeMetrics {
         registry.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
         self.leader.register(registry);
         self.sign_on.register(registry);
+        self.keyring.register(registry);
         self.observed.register(registry);
         let mut queues = QueueGauges::default();
         let ThreadQueues { raft, log, apply, readers, duties, locks } = &self.queues;

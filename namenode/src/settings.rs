@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use directory::DirectorySettings;
+use master_keys::EncryptionSettings;
 use namespace::placement::Policy;
 use oidc::ProviderSettings;
 use serde::{Deserialize, Serialize};
@@ -118,6 +119,12 @@ section! {
             oidc: Option<Vec<ProviderSettings>> = None,
             /// The directory from which users and groups are imported.
             directory: Option<DirectorySettings> = None,
+        }
+
+        /// Encryption at rest.
+        keys: KeySettings {
+            /// The master keys, which wrap the encryption keys in the state.
+            encryption: Option<EncryptionSettings> = None,
         }
 
         /// The default layout of files, and the lifetime of block tokens.
@@ -307,6 +314,7 @@ fn make_paths_absolute(value: &mut toml::Value) {
     match value {
         toml::Value::Array(items) => items.iter_mut().for_each(make_paths_absolute),
         toml::Value::Table(table) => {
+            table.iter_mut().for_each(|(_, value)| make_paths_absolute(value));
             for (_, path) in table.iter_mut().filter(|(name, _)| name.ends_with("_file")) {
                 if let Some(Ok(absolute)) = path.as_str().map(std::path::absolute) {
                     *path = absolute.to_string_lossy().into_owned().into();
@@ -415,6 +423,7 @@ impl NamenodeConfig {
         if datanodes.rack_interval.is_zero() {
             return Err("rack_interval must not be zero".to_owned());
         }
+        self.settings.keys.encryption.as_ref().map_or(Ok(()), EncryptionSettings::check)?;
         self.settings.sign_on.check()
     }
 

@@ -90,6 +90,8 @@ pub(crate) fn open(
     let mut datanodes = open_datanodes(&config, &store, clock.clone())?;
     datanodes.searches = metrics.leader.placement_searches.clone();
     let datanodes = Arc::new(datanodes);
+    // This member must not serve or lead before it has tried to unwrap its keys.
+    runtime.block_on(datanodes.keyring.refresh());
     let member = open_member(config, &identity, &store, failures)?;
 
     let progress = Arc::new(RaftProgress::with_counters(metrics.log.clone()));
@@ -212,6 +214,8 @@ fn open_datanodes(
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(read_error)?);
     datanodes.load_drains(namespace::query::draining_volumes(store).map_err(read_error)?);
     datanodes.load_classes(namespace::class::ClassTable::load(store).map_err(read_error)?);
+    datanodes.keyring.load(namespace::named_key::NamedKeyTable::load(store).map_err(read_error)?);
+    datanodes.keyring.check_devices(&config.settings.member.dir);
     datanodes.tokens.load(namespace::query::token_keys(store).map_err(read_error)?);
     Ok(datanodes)
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use namespace::candidates::WorkCandidates;
 use namespace::changes::InodeChange;
 use namespace::class::ClassTable;
+use namespace::named_key::NamedKeyTable;
 use namespace::query::KeyedNode;
 use namespace::row::NodeRow;
 use namespace::token_key::TokenKey;
@@ -61,6 +62,14 @@ impl StateObserver for ApplyObserver {
 
     fn classes_changed(&mut self, classes: ClassTable) {
         self.datanodes.load_classes(classes);
+    }
+
+    fn named_keys_replaced(&mut self, keys: NamedKeyTable) {
+        self.datanodes.keyring.load(keys);
+    }
+
+    fn storing(&mut self, writes: &[RowWrite]) -> Result<(), ViewError> {
+        self.datanodes.keyring.update(writes)
     }
 
     fn stored(&mut self, writes: &[RowWrite]) -> Result<(), ViewError> {

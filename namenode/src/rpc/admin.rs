@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use namespace::audit::{AuditClass, AuditedOperation};
-use namespace::command::{Command, ForgetDatanode, Job, SetService};
+use namespace::command::{Command, ForgetDatanode, Job, PathRef, SetService};
 use namespace::job::{JobOrder, JobPlan};
 use proto::v1;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 use tracing::info;
-use types::{ClusterLevel, Code, NodeId, SessionId, Timestamp};
+use types::{ClusterLevel, Code, InodeId, NodeId, SessionId, Timestamp};
 
 use super::ServiceContext;
 use super::access::Requester;
@@ -39,6 +39,21 @@ impl v1::admin_server::Admin for AdminService {
         super::fsck::start(&self.0, request.into_inner()).map(Response::new)
     }
 
+    type ReencryptStream = super::reencryption::ReencryptBatches;
+
+    async fn reencrypt(
+        &self,
+        request: Request<v1::ReencryptRequest>,
+    ) -> Result<Response<Self::ReencryptStream>, Status> {
+        let from = RpcPeer::source_of(&request);
+        let v1::ReencryptRequest { base, path, encryption_key, by } = request.into_inner();
+        let by = super::jobs::operator_name(by)?;
+        let place = PathRef { base: InodeId::new(base), path };
+        let subject = super::reencryption::audit_subject(&place, encryption_key.as_deref());
+        let result = super::reencryption::start(&self.0, place, encryption_key).await;
+        self.0.audit_operator(from, by, "Reencrypt", subject, result).await.map(Response::new)
+    }
+
     async fn describe(&self, _: Request<v1::DescribeRequest>) -> Result<Response<v1::DescribeReply>, Status> {
         let settings = &self.0.member.config.settings;
         let (capacity, free) = space(&settings.member.dir);
@@ -51,6 +66,7 @@ impl v1::admin_server::Admin for AdminService {
         let is_leader = self.0.state.raft.leadership().serving;
         let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
         reply.level = self.0.state.progress.level.get().get();
+        reply.keyring = Some(self.0.datanodes.keyring.status());
         if is_leader {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
             reply.silent_members = self.0.member.roster.unresponsive(Instant::now());
@@ -223,6 +239,34 @@ impl v1::admin_server::Admin for AdminService {
         let subject = name.unwrap_or_else(|| "STANDARD".to_owned());
         self.0.audit_operator(from, by, "SetDefaultClass", subject, result).await?;
         Ok(Response::new(v1::SetDefaultClassReply {}))
+    }
+
+    async fn list_named_keys(
+        &self,
+        _: Request<v1::ListNamedKeysRequest>,
+    ) -> Result<Response<v1::ListNamedKeysReply>, Status> {
+        Ok(Response::new(super::named_keys::list(&self.0)))
+    }
+
+    async fn change_named_key(
+        &self,
+        request: Request<v1::ChangeNamedKeyRequest>,
+    ) -> Result<Response<v1::ChangeNamedKeyReply>, Status> {
+        super::named_keys::change(&self.0, request).await.map(Response::new)
+    }
+
+    async fn rewrap_keys(
+        &self,
+        request: Request<v1::RewrapKeysRequest>,
+    ) -> Result<Response<v1::RewrapKeysReply>, Status> {
+        super::named_keys::rewrap(&self.0, request).await.map(Response::new)
+    }
+
+    async fn count_key_uses(
+        &self,
+        request: Request<v1::CountKeyUsesRequest>,
+    ) -> Result<Response<v1::CountKeyUsesReply>, Status> {
+        super::named_keys::count_uses(&self.0, &request.get_ref().name).await.map(Response::new)
     }
 
     async fn upgrade(&self, _: Request<v1::UpgradeRequest>) -> Result<Response<v1::UpgradeReply>, Status> {

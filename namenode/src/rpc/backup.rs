@@ -36,11 +36,16 @@ pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<C
     service.clone().lifetime.tasks.spawn(async move {
         let started = wall_clock();
         record_backup(&service, None).await;
+        let mut master_keys = service.datanodes.keyring.table().master_keys();
         let result = match tokio::time::timeout(CHECKPOINT_TIMEOUT, wait_for_checkpoint(&service)).await {
             Ok(export) => {
+                // A rewrap may have run while the checkpoint was created.
+                master_keys.extend(service.datanodes.keyring.table().master_keys());
+                let master_keys = master_keys.into_iter().collect();
                 let sender_service = service.clone();
                 let chunks = chunks.clone();
-                let result = tokio::task::spawn_blocking(move || send_all(&sender_service, &export, &chunks)).await;
+                let result =
+                    tokio::task::spawn_blocking(move || send_all(&sender_service, &export, master_keys, &chunks)).await;
                 result.unwrap_or_else(|error| Err(error.to_string()))
             }
             Err(_) => Err("cannot create a checkpoint of the state; see the namenode log".to_owned()),
@@ -79,9 +84,12 @@ async fn wait_for_checkpoint(service: &ServiceContext) -> Arc<SnapshotExport> {
 fn send_all(
     service: &ServiceContext,
     export: &SnapshotExport,
+    mut master_keys: Vec<String>,
     chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>,
 ) -> Result<(), String> {
-    let mut emit = |data| chunks.blocking_send(Ok(v1::BackupChunk { data })).is_ok();
+    let mut emit = |data| {
+        chunks.blocking_send(Ok(v1::BackupChunk { data, master_keys: std::mem::take(&mut master_keys) })).is_ok()
+    };
     let disconnect_error = || "the client disconnected".to_owned();
     if !emit(backup::header(&export.manifest)) {
         return Err(disconnect_error());

@@ -198,6 +198,13 @@ impl raft_server::Raft for RaftService {
         super::snapshots::read(&self.0, request).map(Response::new)
     }
 
+    async fn prepare_keys(
+        &self,
+        request: Request<v1::PrepareKeysRequest>,
+    ) -> Result<Response<v1::PrepareKeysReply>, Status> {
+        Ok(Response::new(super::named_keys::prepare(&self.0, request.into_inner()).await))
+    }
+
     async fn send(&self, request: Request<Streaming<v1::RaftBatch>>) -> Result<Response<v1::RaftClosed>, Status> {
         let mut batches = request.into_inner();
         let mut member = None;

@@ -11,6 +11,7 @@ use std::io::{self, Read};
 use std::path::PathBuf;
 
 use consensus::{AppliedState, Group, GroupMember, Manifest};
+use namespace::named_key::{NamedKeyState, NamedKeyTable};
 use namespace::restore;
 use namespace::{AccessContext, QueryError, query};
 use types::{ByteSize, ClusterLevel, Timestamp};
@@ -114,11 +115,18 @@ pub struct RestoredBackup {
     pub access_keys: Vec<String>,
     /// The names of the nodes that have keys.
     pub nodes: Vec<String>,
+    /// The names of the encryption keys that are enabled.
+    pub encryption_keys: Vec<String>,
+    /// The names of the master keys that its encryption keys need.
+    pub master_keys: Vec<String>,
 }
 
 fn summarize(store: &StateStore) -> Result<RestoredBackup, QueryError> {
     let keys = query::access_keys(store, AccessContext::SYSTEM, "", 1000)?;
+    let named_keys = NamedKeyTable::load(store)?;
     Ok(RestoredBackup {
+        encryption_keys: named_keys.names_in(NamedKeyState::Enabled),
+        master_keys: named_keys.master_keys().into_iter().collect(),
         time: query::time(store)?,
         access_keys: keys.into_iter().filter(|(_, key)| !key.disabled).map(|(id, _)| id).collect(),
         nodes: query::keyed_nodes(store)?.into_iter().map(|node| node.name).collect(),

@@ -350,6 +350,10 @@ pub(crate) trait StateObserver: Send + 'static {
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
     /// Receives changed storage classes.
     fn classes_changed(&mut self, classes: namespace::class::ClassTable);
+    /// Receives the encryption keys of an installed snapshot.
+    fn named_keys_replaced(&mut self, keys: namespace::named_key::NamedKeyTable);
+    /// Receives the writes of a batch before they are visible.
+    fn storing(&mut self, writes: &[RowWrite]) -> Result<(), ViewError>;
     /// Receives the writes of a batch once they are visible.
     fn stored(&mut self, writes: &[RowWrite]) -> Result<(), ViewError>;
     fn garbage_added(&mut self);

@@ -6,6 +6,7 @@ mod coding;
 pub(super) mod compaction;
 mod delegations;
 mod deletion;
+mod disabled_keys;
 mod garbage;
 mod indexing;
 mod inventory;
@@ -119,6 +120,7 @@ impl Lane {
                 ("token_keys", Box::new(token_keys::TokenKeys { poll })),
                 ("sessions", Box::new(sessions::SessionExpiry { poll })),
                 ("delegations", Box::new(delegations::Delegations::default())),
+                ("disabled_keys", Box::new(disabled_keys::DisabledKeys::new(poll))),
                 ("recovery", Box::new(recovery::Recovery::new(now))),
             ],
             Self::Bulk => vec![

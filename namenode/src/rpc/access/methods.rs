@@ -36,8 +36,9 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/SetService" | "Admin/ForgetDatanode" | "Admin/Scrub" | "Admin/Balance" => Superuser,
         "Admin/SetPolicy" | "Admin/ControlJob" | "Admin/FinalizeUpgrade" | "Admin/Reclaim" => Superuser,
         "Admin/InviteNode" | "Admin/ExpelNode" | "Admin/CheckStop" | "Admin/Acknowledge" => Superuser,
-        "Admin/ListSessions" | "Admin/EndSession" | "Admin/DrainVolume" => Superuser,
+        "Admin/ListSessions" | "Admin/EndSession" | "Admin/DrainVolume" | "Admin/Reencrypt" => Superuser,
         "Admin/DefineClass" | "Admin/SetDefaultClass" | "Admin/ScrubStripes" => Superuser,
+        "Admin/ListNamedKeys" | "Admin/ChangeNamedKey" | "Admin/RewrapKeys" | "Admin/CountKeyUses" => Superuser,
 
         "SignOn/Providers" | "SignOn/SignIn" | "SignOn/SignOut" | "SignOn/Identify" => SignIn,
         "SignOn/DescribeDirectory" | "SignOn/FindInDirectory" | "SignOn/SignOnStatus" => User,
@@ -46,7 +47,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
         "Admin/ReportCertificate" | "Admin/ReportGateway" => Server,
         "Datanodes/Register" | "Datanodes/Heartbeat" | "Datanodes/LocateStripe" => Datanode,
         "Datanodes/Join" => Invitation,
-        "Raft/Send" | "Raft/ReadSnapshot" => Namenode,
+        "Raft/Send" | "Raft/ReadSnapshot" | "Raft/PrepareKeys" => Namenode,
         _ => return None,
     })
 }

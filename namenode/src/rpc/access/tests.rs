@@ -11,7 +11,7 @@ use crate::tests::credentials::methods;
 const SUPERGROUP: u32 = 600;
 
 fn user(uid: u32, groups: &[u32]) -> Requester {
-    let principal = Principal { uid, gid: uid, groups: groups.to_vec(), path_check: None };
+    let principal = Principal { uid, gid: uid, groups: groups.to_vec(), path_check: None, verbatim: None };
     Requester::User(Arc::new(AuthenticatedUser { principal, name: Some(format!("user{uid}")), key: None }))
 }
 
@@ -19,7 +19,7 @@ const KEY: PublicKey = PublicKey::from_bytes([7; 32]);
 
 /// Returns a user with a key that also acts for `others`.
 fn user_with_key(uid: u32, others: &[UidRange]) -> Requester {
-    let principal = Principal { uid, gid: uid, groups: Vec::new(), path_check: None };
+    let principal = Principal { uid, gid: uid, groups: Vec::new(), path_check: None, verbatim: None };
     let key = Some(UserKey {
         id: "K".into(),
         public: KEY,
@@ -74,7 +74,8 @@ fn each_caller_kind_may_call_only_its_methods() {
     let datanode_methods = method_set(&["Datanodes/Heartbeat", "Datanodes/LocateStripe", "Datanodes/Register"]);
     let report = method_set(&["Admin/ReportCertificate", "Admin/ReportGateway"]);
     let join = method_set(&["Datanodes/Join"]);
-    let node_methods = &(&datanode_methods | &join) | &method_set(&["Raft/ReadSnapshot", "Raft/Send"]);
+    let node_methods =
+        &(&datanode_methods | &join) | &method_set(&["Raft/PrepareKeys", "Raft/ReadSnapshot", "Raft/Send"]);
 
     assert_eq!(allowed_methods(&Requester::Trusted(None)), methods());
     assert_eq!(allowed_methods(&unidentified), stream);
@@ -97,11 +98,11 @@ fn each_caller_kind_may_call_only_its_methods() {
 /// Checks invariants 1 and 2.
 #[test]
 fn user_acts_only_as_itself_with_its_own_groups() {
-    let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
+    let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None, verbatim: None };
     let ann = user(1001, &[100, 101]);
-    let claimed = Principal { uid: 1001, gid: 0, groups: vec![SUPERGROUP, 101], path_check: None };
+    let claimed = Principal { uid: 1001, gid: 0, groups: vec![SUPERGROUP, 101], path_check: None, verbatim: None };
     let principal = ann.acting_for(claimed).expect("a user may act as itself");
-    assert_eq!(principal, Principal { uid: 1001, gid: 1001, groups: vec![101], path_check: None });
+    assert_eq!(principal, Principal { uid: 1001, gid: 1001, groups: vec![101], path_check: None, verbatim: None });
 
     let refusal = ann.acting_for(root.clone()).expect_err("a user must not act as root");
     assert_eq!(refusal.class.code(), Code::NotPermitted);
@@ -114,7 +115,8 @@ fn user_acts_only_as_itself_with_its_own_groups() {
 /// Checks invariant 5.
 #[test]
 fn key_acts_for_its_users_but_never_as_superuser() {
-    let principal = |uid, gid, groups: &[u32]| Principal { uid, gid, groups: groups.to_vec(), path_check: None };
+    let principal =
+        |uid, gid, groups: &[u32]| Principal { uid, gid, groups: groups.to_vec(), path_check: None, verbatim: None };
     let mount = user_with_key(7, &[UidRange { first: 1000, last: 1999 }]);
     assert_eq!(mount.acting_for(principal(1500, 100, &[4])), Ok(principal(1500, 100, &[4])));
     let stripped = principal(1500, 65_534, &[4]);
@@ -154,7 +156,7 @@ fn session_is_usable_only_by_its_owner() {
     assert!(user(7, &[]).owns(by_process) && !user(7, &[]).owns(by_key) && !user(8, &[]).owns(by_process));
     assert!(!user_with_key(7, &[]).owns(Some(SessionOwner::Key(PublicKey::from_bytes([8; 32])))));
     for node in [datanode(), invited_node()] {
-        let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
+        let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None, verbatim: None };
         assert!(node.acting_for(root).is_err_and(|refusal| refusal.message.contains("file of a user")));
         assert!(!node.owns(None) && node.owner().is_none());
     }

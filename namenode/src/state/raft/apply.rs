@@ -9,6 +9,7 @@ use consensus::{AppliedState, Committed, LogStore, Manifest};
 use crossbeam_channel::{Receiver as SignalReceiver, RecvTimeoutError, Sender as SignalSender};
 use namespace::Effect;
 use namespace::class::ClassTable;
+use namespace::named_key::NamedKeyTable;
 use namespace::overlay::Overlay;
 use tracing::{debug, info};
 
@@ -134,6 +135,7 @@ impl Applier {
         if let Some(classes) = ClassTable::written_by(&writes).map_err(|error| error.to_string())? {
             self.observer.classes_changed(classes);
         }
+        self.observer.storing(&writes).map_err(|error| error.to_string())?;
         let write = self.disk.state.begin();
         if let Err(error) = self.store.commit(&writes, &self.state) {
             self.failures.abort("apply thread", error);
@@ -201,6 +203,7 @@ impl Applier {
         let draining_volumes = namespace::query::draining_volumes(&self.store).map_err(|error| text(&error))?;
         let keys = namespace::query::token_keys(&self.store).map_err(|error| text(&error))?;
         self.observer.classes_changed(ClassTable::load(&self.store).map_err(|error| text(&error))?);
+        self.observer.named_keys_replaced(NamedKeyTable::load(&self.store).map_err(|error| text(&error))?);
         self.progress.formatted.store(cluster.is_some(), Ordering::Release);
         self.progress.level.raise(self.state.level);
         self.progress.persisted.raise(self.state.index);

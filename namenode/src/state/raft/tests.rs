@@ -13,6 +13,10 @@ struct NoopObserver;
 
 impl StateObserver for NoopObserver {
     fn classes_changed(&mut self, _: namespace::class::ClassTable) {}
+    fn named_keys_replaced(&mut self, _: namespace::named_key::NamedKeyTable) {}
+    fn storing(&mut self, _: &[RowWrite]) -> Result<(), ViewError> {
+        Ok(())
+    }
     fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>, _: BTreeSet<StorageId>) {}
     fn keys_changed(&mut self, _: Vec<namespace::token_key::TokenKey>) {}
     fn stored(&mut self, _: &[RowWrite]) -> Result<(), ViewError> {
@@ -91,8 +95,14 @@ impl RaftFixture {
 
     fn propose(&self, commands: usize) -> Result<ProposalResults, RaftRefusal> {
         let (sender, receiver) = mpsc::channel();
-        let request =
-            Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
+        let request = Request {
+            time: wall_clock(),
+            origin: None,
+            command: Command::Noop(Noop),
+            principal: None,
+            relay: None,
+            encryption: None,
+        };
         self.raft.handle().propose(vec![request; commands], Box::new(move |result| drop(sender.send(result))));
         receiver.recv_timeout(TIMEOUT).expect("the proposal completes")
     }
@@ -125,8 +135,14 @@ fn single_member_leads_and_serves() {
     let (sender, receiver) = mpsc::channel();
     for _ in 0..2000 {
         let sender = sender.clone();
-        let request =
-            Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
+        let request = Request {
+            time: wall_clock(),
+            origin: None,
+            command: Command::Noop(Noop),
+            principal: None,
+            relay: None,
+            encryption: None,
+        };
         member.raft.handle().propose(
             vec![request],
             Box::new(move |result| sender.send(result.is_ok()).expect("the receiver is alive")),

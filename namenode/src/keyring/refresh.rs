@@ -1,0 +1,64 @@
+//! Unwraps all versions periodically, so that a revocation in the key service takes effect.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use master_keys::{MAX_BATCH, MasterKeyError};
+use namespace::named_key::{KeyVersionId, WrappedSecret};
+use tracing::{info, warn};
+
+use super::Keyring;
+
+/// The longest interval between two attempts while a version fails.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Keyring {
+    /// Refreshes at every `interval`, and when a version lacks its secret. It never returns.
+    pub(crate) async fn keep_refreshing(&self, interval: Duration) {
+        let mut logged_failure = None;
+        loop {
+            let failure = self.secrets.read().failures().next().cloned();
+            match &failure {
+                _ if failure == logged_failure => {}
+                Some(error) => warn!(%error, "cannot unwrap an encryption key"),
+                None => info!("all encryption keys are unwrapped"),
+            }
+            let pause = if failure.is_some() { interval.min(RETRY_INTERVAL) } else { interval };
+            logged_failure = failure;
+            tokio::time::timeout(pause, self.refresh_needed.notified()).await.ok();
+            self.refresh().await;
+        }
+    }
+
+    /// Unwraps all versions once, and checks the key files.
+    pub(crate) async fn refresh(&self) {
+        let mut by_master_key: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        for (id, row) in &self.table().versions {
+            by_master_key.entry(row.wrapped.master_key.clone()).or_default().push((*id, row.wrapped.clone()));
+        }
+        for (master_key, versions) in &by_master_key {
+            self.refresh_versions(master_key, versions).await;
+        }
+        self.secrets.write().expire_prepared(Instant::now());
+        let changed_files = self.master_keys.changed_files().await;
+        self.problems.lock().changed_files = changed_files;
+    }
+
+    async fn refresh_versions(&self, master_key: &str, versions: &[(KeyVersionId, WrappedSecret)]) {
+        // After one outage, the other batches do not wait for their own timeouts.
+        let mut outage: Option<MasterKeyError> = None;
+        for batch in versions.chunks(MAX_BATCH) {
+            let results = match &outage {
+                Some(error) => vec![Err(error.clone()); batch.len()],
+                None => self.unwrap(master_key, batch).await,
+            };
+            if results.iter().all(|result| result.as_ref().is_err_and(MasterKeyError::is_outage)) {
+                outage = results[0].clone().err();
+            }
+            let mut secrets = self.secrets.write();
+            for ((id, wrapped), result) in batch.iter().zip(results) {
+                secrets.record(*id, wrapped, result);
+            }
+        }
+    }
+}

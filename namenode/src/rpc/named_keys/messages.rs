@@ -1,0 +1,75 @@
+//! Converts between the messages and the rows of encryption keys.
+
+use std::collections::BTreeSet;
+
+use namespace::named_key::{KeyChoosers, NamedKeyRow, NamedKeyState, NamedKeyTable};
+use proto::v1;
+use proto::v1::change_named_key_request::Change;
+use tonic::Status;
+
+use crate::rpc::classes::invalid;
+
+/// A validated change of one key.
+pub(super) enum KeyChange {
+    Create(KeyChoosers),
+    Rotate,
+    Allow(KeyChoosers),
+    State(NamedKeyState),
+}
+
+impl KeyChange {
+    pub(super) fn decode(change: Option<Change>) -> Result<Self, Status> {
+        Ok(match change.ok_or_else(|| invalid("the request has no change"))? {
+            Change::Create(wire) => Self::Create(choosers(wire)?),
+            Change::Rotate(_) => Self::Rotate,
+            Change::Allow(wire) => Self::Allow(choosers(wire)?),
+            Change::State(number) => Self::State(match v1::NamedKeyState::try_from(number).unwrap_or_default() {
+                v1::NamedKeyState::Enabled => NamedKeyState::Enabled,
+                v1::NamedKeyState::Disabled => NamedKeyState::Disabled,
+                v1::NamedKeyState::Destroyed => NamedKeyState::Destroyed,
+                v1::NamedKeyState::Unspecified => return Err(invalid("unknown state of a key")),
+            }),
+        })
+    }
+
+    /// Returns the operation and the subject for the audit log.
+    pub(super) fn describe(&self, name: &str) -> (&'static str, String) {
+        let with_choosers = |KeyChoosers { everyone, uids, gids }: &KeyChoosers| match everyone {
+            true => format!("{name}: everyone"),
+            false => format!("{name}: uids {uids:?}, gids {gids:?}"),
+        };
+        match self {
+            Self::Create(choosers) => ("CreateEncryptionKey", with_choosers(choosers)),
+            Self::Allow(choosers) => ("AllowEncryptionKey", with_choosers(choosers)),
+            Self::Rotate => ("RotateEncryptionKey", name.to_owned()),
+            Self::State(NamedKeyState::Enabled) => ("EnableEncryptionKey", name.to_owned()),
+            Self::State(NamedKeyState::Disabled) => ("DisableEncryptionKey", name.to_owned()),
+            Self::State(NamedKeyState::Destroyed) => ("DestroyEncryptionKey", name.to_owned()),
+        }
+    }
+}
+
+fn choosers(v1::KeyChoosers { everyone, uids, gids }: v1::KeyChoosers) -> Result<KeyChoosers, Status> {
+    let choosers = KeyChoosers { everyone, uids, gids };
+    choosers.check().map_err(invalid)?;
+    Ok(choosers)
+}
+
+pub(super) fn named_key(row: &NamedKeyRow, table: &NamedKeyTable) -> v1::NamedKey {
+    let KeyChoosers { everyone, uids, gids } = row.choosers.clone();
+    let master_keys: BTreeSet<_> = table.versions_of(row.id).map(|(_, version)| &version.wrapped.master_key).collect();
+    let state = match row.state {
+        NamedKeyState::Enabled => v1::NamedKeyState::Enabled,
+        NamedKeyState::Disabled => v1::NamedKeyState::Disabled,
+        NamedKeyState::Destroyed => v1::NamedKeyState::Destroyed,
+    };
+    v1::NamedKey {
+        id: row.id.get(),
+        name: row.name.clone(),
+        state: state.into(),
+        version: row.active_version,
+        choosers: Some(v1::KeyChoosers { everyone, uids, gids }),
+        created: row.created.nanos(),
+        master_keys: master_keys.into_iter().cloned().collect(),
+    }
+}
