@@ -14,7 +14,10 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The stream of a metadata backup, created by [`Admin::backup`].
 #[derive(Debug)]
-pub struct Backup(Streaming<v1::BackupChunk>);
+pub struct Backup {
+    chunks: Streaming<v1::BackupChunk>,
+    master_keys: Vec<String>,
+}
 
 impl Admin {
     /// Starts a backup of all metadata, from which `ashlar restore` can rebuild a cluster.
@@ -26,7 +29,7 @@ impl Admin {
             let request = request.clone();
             async move { leader.backup(request).await }
         });
-        reply.await.map(|stream| Backup(stream.into_inner())).map_err(backup_error)
+        reply.await.map(Backup::new).map_err(backup_error)
     }
 
     /// Starts a backup from the namenode that has applied the most log entries.
@@ -40,11 +43,20 @@ impl Admin {
         };
         let request = v1::BackupRequest { by: self.operator().to_owned(), any_member: true };
         let reply = self.call_member(&address, |mut member| async move { member.backup(request).await });
-        reply.await.map(|stream| Backup(stream.into_inner())).map_err(backup_error)
+        reply.await.map(Backup::new).map_err(backup_error)
     }
 }
 
 impl Backup {
+    fn new(reply: tonic::Response<Streaming<v1::BackupChunk>>) -> Self {
+        Self { chunks: reply.into_inner(), master_keys: Vec::new() }
+    }
+
+    /// Returns the names of the master keys that a restored cluster needs for encrypted content. They arrive with the first bytes.
+    pub fn master_keys(&self) -> &[String] {
+        &self.master_keys
+    }
+
     /// Returns the next bytes of the backup file, or `None` at its end.
     ///
     /// # Errors
@@ -52,14 +64,16 @@ impl Backup {
     /// Returns [`Code::Io`] or [`Code::TimedOut`] if the namenode fails or stops. The data received so far is
     /// incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.0.message()).await {
+        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.message()).await {
             Ok(chunk) => chunk.map_err(|status| fault_from_status(&status)),
             Err(_) => Err(Fault::NoAnswer {
                 after: CHUNK_TIMEOUT,
                 reason: "the namenode stopped sending the backup".to_owned(),
             }),
         };
-        chunk.map(|chunk| chunk.map(|chunk| chunk.data)).map_err(backup_error)
+        let Some(chunk) = chunk.map_err(backup_error)? else { return Ok(None) };
+        self.master_keys.extend(chunk.master_keys);
+        Ok(Some(chunk.data))
     }
 }
 

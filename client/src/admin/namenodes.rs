@@ -33,6 +33,7 @@ pub struct NamenodeDetails {
     pub silent_members: Vec<NodeId>,
     /// The level of the cluster; `None` up to version 0.3.0.
     pub level: Option<ClusterLevel>,
+    pub(crate) keyring: v1::KeyringStatus,
 }
 
 /// The notice that a stopping namenode sent to the other members.
@@ -74,6 +75,7 @@ impl Admin {
                     exposed_blocks,
                     silent_members,
                     level,
+                    keyring,
                 } = reply.into_inner();
                 let stopped = stopped.into_iter().map(|v1::StopNotice { node, reason, age_ms }| StopNotice {
                     node: NodeId::new(node),
@@ -92,6 +94,7 @@ impl Admin {
                     exposed_blocks,
                     silent_members: silent_members.into_iter().map(NodeId::new).collect(),
                     level: (level > 0).then(|| ClusterLevel::reported(level)),
+                    keyring: keyring.unwrap_or_default(),
                 }
             });
             (address.clone(), details.map_err(|fault| Error::new("get the details of", address, fault)))

@@ -123,6 +123,14 @@ pub enum Cause {
     Directory,
     /// An entry of the directory has a name or an id that conflicts with an account of the cluster.
     AccountConflict,
+    /// A namenode has not unwrapped an enabled encryption key, because its master key is missing, wrong, refused or unreachable.
+    UnavailableKey,
+    /// A namenode cannot reach its key service, or cannot create the first encryption key.
+    KeyService,
+    /// A master key file has changed, or is on the device of the state.
+    MasterKeyFile,
+    /// An operator has disabled an encryption key.
+    DisabledKey,
 }
 
 impl Cause {
@@ -183,6 +191,10 @@ impl Cause {
             Self::IdentityProvider => "identity provider",
             Self::Directory => "directory",
             Self::AccountConflict => "account conflict",
+            Self::UnavailableKey => "unavailable key",
+            Self::KeyService => "key service",
+            Self::MasterKeyFile => "master key file",
+            Self::DisabledKey => "disabled key",
         }
     }
 }

@@ -7,6 +7,7 @@ mod classes;
 mod datanodes;
 mod files;
 mod incidents;
+mod keyring;
 mod links;
 mod media;
 mod namenodes;
@@ -87,6 +88,7 @@ impl Assessment {
         self.check_certificates(&mut findings);
         self.check_gateways(&mut findings);
         self.check_sign_on(&mut findings);
+        self.check_keyrings(&mut findings);
         self.check_space(&mut findings);
         self.check_racks(&mut findings);
         self.check_files(&mut findings);

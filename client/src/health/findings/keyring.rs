@@ -1,0 +1,66 @@
+//! Problems of encryption keys and of their master keys.
+
+use std::collections::BTreeSet;
+
+use proto::v1;
+
+use super::{Assessment, Cause, HealthFinding, list};
+
+impl Assessment {
+    pub(super) fn check_keyrings(&self, findings: &mut Vec<HealthFinding>) {
+        for (address, details) in &self.namenodes {
+            findings.extend(
+                unavailable_keys(address, &details.keyring).or_else(|| failing_service(address, &details.keyring)),
+            );
+            findings.extend(details.keyring.changed_files.iter().map(|problem| changed_file(address, problem)));
+        }
+        let files: BTreeSet<_> =
+            self.namenodes.values().flat_map(|details| &details.keyring.files_beside_state).collect();
+        findings.extend(files.into_iter().map(|path| file_beside_state(path)));
+        let leader = self.facts.leader_address().and_then(|leader| self.namenodes.get(&leader));
+        findings.extend(leader.and_then(|leader| disabled_keys(&leader.keyring.disabled_keys)));
+    }
+}
+
+fn unavailable_keys(address: &str, keyring: &v1::KeyringStatus) -> Option<HealthFinding> {
+    if keyring.unavailable_keys.is_empty() {
+        return None;
+    }
+    let keys = list(&keyring.unavailable_keys);
+    let description = format!("namenode {address} lacks encryption keys ({keys}): {}", keyring.unavailable_reason);
+    let remedy = "repair the key service or its token, or correct [namenode.encryption] and restart the namenode";
+    let finding = HealthFinding::degraded(Cause::UnavailableKey, description, remedy);
+    Some(finding.with_consequence("it refuses to read or write content under these keys"))
+}
+
+fn failing_service(address: &str, keyring: &v1::KeyringStatus) -> Option<HealthFinding> {
+    if keyring.service_problem.is_empty() {
+        return None;
+    }
+    let description = format!("namenode {address}: {}", keyring.service_problem);
+    let remedy = "start or unseal the key service, or correct [namenode.encryption]";
+    let finding = HealthFinding::notice(Cause::KeyService, description, remedy);
+    Some(finding.with_consequence("keys cannot be created or rotated, and a namenode that restarts lacks all of them"))
+}
+
+fn changed_file(address: &str, problem: &str) -> HealthFinding {
+    let description = format!("a master key file of namenode {address} has changed since its start: {problem}");
+    HealthFinding::notice(Cause::MasterKeyFile, description, "restore the file before the namenode restarts")
+        .with_consequence("after a restart, the namenode lacks the keys that this master key wraps")
+}
+
+fn file_beside_state(path: &str) -> HealthFinding {
+    let description = format!("the master key file {path} is on the same device as the state of its namenode");
+    HealthFinding::notice(Cause::MasterKeyFile, description, "move it to another device, or use a key service")
+        .with_consequence("this device alone reveals all encryption keys")
+}
+
+fn disabled_keys(names: &[String]) -> Option<HealthFinding> {
+    if names.is_empty() {
+        return None;
+    }
+    let description = format!("encryption keys are disabled: {}", list(names));
+    let finding = HealthFinding::notice(Cause::DisabledKey, description, "enable each of them, or destroy it")
+        .with_consequence("their content can be neither read nor written");
+    Some(finding.with_command("ashlar admin encryption enable NAME"))
+}
