@@ -8,7 +8,7 @@ use client::{Backup, Config};
 use types::ByteSize;
 
 use super::admin;
-use crate::base::exit::CliError;
+use crate::base::exit::{CliError, print_error};
 use crate::base::new_file::AtomicFile;
 use crate::base::output::CommandOutput;
 
@@ -61,6 +61,13 @@ async fn write(mut backup: Backup, writer: &mut impl Write, name: &Path) -> Resu
         length += bytes.len() as u64;
     }
     writer.flush().map_err(|error| CliError::local(name, &error))?;
+    // Standard output may be the backup itself.
+    if !backup.master_keys().is_empty() {
+        print_error(&format!(
+            "a restore needs these master keys, which the backup lacks: {}",
+            backup.master_keys().join(" ")
+        ));
+    }
     Ok(length)
 }
 

@@ -7,6 +7,7 @@ mod check_config;
 mod class;
 mod cluster_key;
 mod doctor;
+mod encryption;
 mod expel;
 mod follow;
 mod fsck;
@@ -93,6 +94,8 @@ enum AdminCommand {
     Policy(policy::PolicyArgs),
     /// Define and list storage classes: media and erasure codes by the age of data
     Class(class::ClassArgs),
+    /// Create, rotate, disable and destroy the keys of encryption at rest
+    Encryption(encryption::EncryptionArgs),
     /// Enter or leave read-only safe mode
     Safemode(safemode::SafemodeArgs),
     /// Add, list, change, disable and remove users
@@ -126,6 +129,7 @@ pub(crate) async fn run(args: AdminArgs) -> Result<(), CliError> {
         AdminCommand::Undelete(args) => undelete::run(config, args).await,
         AdminCommand::Reclaim(args) => reclaim::run(config, args).await,
         AdminCommand::Policy(args) => policy::run(config, args).await,
+        AdminCommand::Encryption(args) => encryption::run(config, args).await,
         AdminCommand::User(args) => user::run(config, args).await,
         AdminCommand::Key(args) => key::run(config, file, args).await,
         AdminCommand::Supergroup(args) => supergroup::run(config, args).await,
@@ -171,6 +175,7 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         AdminCommand::Undelete(_)
         | AdminCommand::Reclaim(_)
         | AdminCommand::Policy(_)
+        | AdminCommand::Encryption(_)
         | AdminCommand::User(_)
         | AdminCommand::Key(_)
         | AdminCommand::ClusterKey(_)

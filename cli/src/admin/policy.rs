@@ -22,9 +22,9 @@ const STANDARD: &str = "STANDARD";
 #[command(
     after_help = "replication and block_size are the defaults for new files. trash_expiry applies to files removed from now on. \
                   delete_grace applies to files deleted from now on, and also to earlier ones if it is shortened. A policy takes effect \
-                  immediately on every namenode and overrides its configuration. With --path, replication, spread and class apply to new files \
+                  immediately on every namenode and overrides its configuration. With --path, replication, spread, class and key apply to new files \
                   below a directory; for each of them the nearest ancestor that sets it wins. Existing files keep their settings. \
-                  Without --path, class applies to all files that name no class, including existing ones."
+                  Without --path, class applies to all files that name no class, including existing ones, and key is set on /."
 )]
 pub(crate) struct PolicyArgs {
     #[command(subcommand)]
@@ -46,6 +46,8 @@ enum PolicyName {
     Spread,
     /// Storage class; see `ashlar admin class ls`
     Class,
+    /// Encryption key for new files; see `ashlar admin encryption ls`
+    Key,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -64,9 +66,9 @@ enum PolicyCommand {
     Set {
         /// Policy name
         name: PolicyName,
-        /// A number, a size such as 128MiB, a duration such as 24h, or the name of a class. For spread: two-racks, or spread for one rack per replica
+        /// A number, a size such as 128MiB, a duration such as 24h, or the name of a class or key. For spread: two-racks, or spread for one rack per replica
         value: String,
-        /// Set replication, spread or class for new files below this directory
+        /// Set replication, spread, class or key for new files below this directory
         #[arg(long, value_name = "DIR", value_parser = remote::argument())]
         path: Option<RemotePath>,
     },
@@ -89,6 +91,7 @@ impl PolicyName {
             Self::DeleteGrace => "delete_grace",
             Self::Spread => "spread",
             Self::Class => "class",
+            Self::Key => "key",
         }
     }
 
@@ -106,7 +109,7 @@ impl PolicyName {
                 u64::try_from(time.as_nanos()).map_err(|_| invalid_value("a shorter duration"))
             }
             Self::Spread => Err(self.wrong_scope_error()),
-            Self::Class => unreachable!("a class is set by name"),
+            Self::Class | Self::Key => unreachable!("classes and keys are set by name"),
         }
     }
 
@@ -130,7 +133,7 @@ impl PolicyName {
                 Ok(DirectorySetting::Spread(spread.transpose()?))
             }
             Self::BlockSize | Self::TrashExpiry | Self::DeleteGrace => Err(self.wrong_scope_error()),
-            Self::Class => unreachable!("a class is set by name"),
+            Self::Class | Self::Key => unreachable!("classes and keys are set by name"),
         }
     }
 
@@ -143,7 +146,7 @@ impl PolicyName {
             }
             _ => {
                 format!(
-                    "{}: this is a cluster-wide setting; directories only have replication, spread and class",
+                    "{}: this is a cluster-wide setting; directories only have replication, spread, class and key",
                     self.as_str()
                 )
             }
@@ -194,6 +197,8 @@ pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), CliError
         }
         PolicyCommand::Set { name: PolicyName::Class, value, path } => set_class(config, Some(&value), path).await,
         PolicyCommand::Unset { name: PolicyName::Class, path } => set_class(config, None, path).await,
+        PolicyCommand::Set { name: PolicyName::Key, value, path } => set_key(config, Some(&value), path).await,
+        PolicyCommand::Unset { name: PolicyName::Key, path } => set_key(config, None, path).await,
         PolicyCommand::Set { name, value, path: Some(path) } => {
             let setting = name.parse_setting(Some(&value))?;
             session::run(config, async move |client| set_directory_policy(client, name, &path.path, setting).await)
@@ -227,6 +232,34 @@ async fn set_class(config: Config, class: Option<&str>, directory: Option<Remote
     out.flush()
 }
 
+async fn set_key(config: Config, key: Option<&str>, directory: Option<RemotePath>) -> Result<(), CliError> {
+    if key == Some("") {
+        return Err(CliError::Usage("key: the name is empty; to remove the key, use unset".to_owned()));
+    }
+    let path = directory.map_or_else(Path::root, |directory| directory.path);
+    session::run(config, async |client| {
+        client.set_directory_key(&path, key).await?;
+        let mut out = CommandOutput::stdout();
+        out.line(match (key, client.directory_key(&path).await?) {
+            (Some(key), _) => {
+                format!("key is {key} for new files below {path}; for existing ones, see ashlar fs encrypt")
+            }
+            (None, Some((key, from))) => format!("{path} no longer sets key, and inherits {key} from {from}"),
+            (None, None) => format!("{path} no longer sets key; its new files are not encrypted"),
+        })?;
+        out.flush()
+    })
+    .await
+}
+
+/// Returns the encryption key of the whole cluster, which is that of its root.
+async fn root_key(config: Config) -> Result<Option<String>, CliError> {
+    let client = Client::connect(config).await?;
+    let key = if client.may_encrypt() { client.directory_key(&Path::root()).await } else { Ok(None) };
+    client.close().await?;
+    Ok(key?.map(|(key, _)| key))
+}
+
 async fn list_directory_policies(client: &Client, path: &Path, json: bool) -> Result<(), CliError> {
     let InForce { replication, spread } = client.directory_policy(path).await?;
     let defaults = client.defaults();
@@ -236,11 +269,14 @@ async fn list_directory_policies(client: &Client, path: &Path, json: bool) -> Re
     };
     let replication = replication.map(|(count, from)| (count.to_string(), from));
     let spread = spread.map(|(spread, from)| (spread.to_string(), from));
-    let rows = [
+    let mut rows = vec![
         row("replication", replication, Some(defaults.replication.to_string())),
         row("spread", spread, defaults.spread.map(|spread| spread.to_string())),
         row("class", client.directory_class(path).await?, Some(client.admin().storage_classes().await?.default)),
     ];
+    if client.may_encrypt() {
+        rows.push(row("key", client.directory_key(path).await?, None));
+    }
     let mut out = CommandOutput::stdout();
     if json {
         out.json(&rows)?;
@@ -313,12 +349,16 @@ fn placement_warning(replication: u8, spread: Option<Spread>, datanodes: &[Datan
 
 async fn run_cluster_wide(config: Config, command: PolicyCommand) -> Result<(), CliError> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
-    let admin = admin(&leader_first(&config, leader));
+    let has_leader = leader.is_some();
+    let config = leader_first(&config, leader);
+    let admin = admin(&config);
     let mut out = CommandOutput::stdout();
     match command {
         PolicyCommand::Ls { json, .. } => {
             let policies = admin.policies().await?;
             let class = admin.storage_classes().await?.default;
+            // Only a leader can report it, and the other policies are also shown without one.
+            let key = if has_leader { root_key(config).await? } else { None };
             if json {
                 // The value is not a number, so include it only if it is set: existing scripts expect numbers.
                 let class = (class != STANDARD)
@@ -328,6 +368,7 @@ async fn run_cluster_wide(config: Config, command: PolicyCommand) -> Result<(), 
                         .iter()
                         .map(|policy| json!(ClusterPolicyJson::new(policy)))
                         .chain(class)
+                        .chain(key.map(|key| json!({"name": "key", "value": key, "set": key, "configured": null})))
                         .collect::<Vec<_>>(),
                 )?;
             } else {
@@ -339,6 +380,9 @@ async fn run_cluster_wide(config: Config, command: PolicyCommand) -> Result<(), 
                     table.row([policy.name.clone(), format_value(&policy.name, value), origin.to_owned()]);
                 }
                 table.row(["class", &class, if class == STANDARD { "built in" } else { "the cluster" }]);
+                if let Some(key) = &key {
+                    table.row(["key", key, "the cluster"]);
+                }
                 table.print(&mut out)?;
             }
         }

@@ -29,6 +29,7 @@ impl ConfigFile {
             settings.member.dir = base.join(&settings.member.dir);
             settings.audit.audit_log = settings.audit.audit_log.take().map(|path| base.join(path));
             settings.sign_on.resolve_paths(base);
+            settings.keys.encryption.iter_mut().for_each(|encryption| encryption.resolve_paths(base));
             // Releases before 0.2 resolved these from the working directory, which remains the fallback.
             let resolve =
                 |path: PathBuf| if !base.join(&path).exists() && path.exists() { path } else { base.join(path) };

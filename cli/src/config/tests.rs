@@ -212,6 +212,7 @@ fn every_key_is_documented() {
         settings.audit.audit_log = audit_log;
         settings.access.node_keys = Some([("dn1".to_owned(), KeyPair::generate().public())].into());
         settings.sign_on.oidc = Some(Vec::new());
+        settings.keys.encryption = Some(Default::default());
         settings.sign_on.directory = Some(toml::from_str("source = \"nss\"").expect("the settings are valid"));
     });
     let sections = [

@@ -92,6 +92,7 @@ pub(super) struct CreatedNamenode {
     listen: NodeAddress,
     http: SocketAddr,
     has_web_ui: bool,
+    needs_master_key: bool,
 }
 
 /// Creates the directory and the configuration of a new namenode. `choose_id` picks its ID, given the lowest one
@@ -132,6 +133,7 @@ pub(super) async fn create(
     let founders: Vec<_> = founders.into_iter().map(|(node, disk)| namenode::Founder { node, disk }).collect();
     namenode::join(&dir.join(&name), cluster, node, &founders).map_err(|error| CliError::Failed(error.to_string()))?;
     let settings = shared_settings(&config).await;
+    let needs_master_key = settings.lines().any(|line| line.starts_with("encryption = "));
     let mut namenodes: Vec<String> = status.members.iter().map(|member| format!("\"{}\"", member.address)).collect();
     namenodes.push(format!("\"{listen}\""));
     let preamble = format!(
@@ -148,11 +150,12 @@ pub(super) async fn create(
         let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{preamble}");
         layout::write(&client, &text).map_err(|error| CliError::local(&client, &error))?;
     }
-    Ok(CreatedNamenode { node, file, listen, http, has_web_ui })
+    Ok(CreatedNamenode { node, file, listen, http, has_web_ui, needs_master_key })
 }
 
 pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), CliError> {
-    let CreatedNamenode { node, file, listen, http, has_web_ui } = create(dir, request, |next_id| next_id).await?;
+    let CreatedNamenode { node, file, listen, http, has_web_ui, needs_master_key } =
+        create(dir, request, |next_id| next_id).await?;
     let mut out = CommandOutput::stdout();
     out.line(format!("created the directory of namenode {node}; start it:"))?;
     out.line(format!("  ashlar namenode -c {}", file.display()))?;
@@ -163,6 +166,9 @@ pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), Cli
             "    for a web page, copy the secrets.key of another namenode beside this file, and write in [http]:",
         )?;
         out.line("    secrets_key = \"secrets.key\"")?;
+    }
+    if needs_master_key {
+        out.line("    first provide the files that `encryption` names in it; no master key or token is copied")?;
     }
     out.line("then, with the configuration of a client, make it a member:")?;
     out.line(format!("  ashlar admin raft add {listen}"))?;

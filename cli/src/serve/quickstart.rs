@@ -59,6 +59,9 @@ pub(crate) struct QuickstartArgs {
     /// Also mount the cluster on this directory, which is created if missing
     #[arg(long, value_name = "MOUNTPOINT")]
     mount: Option<PathBuf>,
+    /// File with the master key for encryption at rest, as `openssl rand -hex 32` prints it; needed at every start
+    #[arg(long, value_name = "PATH")]
+    master_key_file: Option<PathBuf>,
     /// Log level for DIR/logs: error, warn, info, debug, trace, or levels by module [default: RUST_LOG, or info]
     #[arg(long, value_name = "LEVEL")]
     log_level: Option<String>,
@@ -69,8 +72,17 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
     let lock = layout::lock(&dir)?;
     init_logging(&dir, args.log_level.as_deref())?;
     let ports = args.ports.map_or(PortChoice::WellKnown, PortChoice::From);
-    let QuickstartArgs { namenodes, datanodes, s3, hdfs, mount: mountpoint, .. } = args;
-    let options = QuickstartOptions { dir: dir.clone(), namenodes, datanodes, s3, hdfs, ports, settings: Vec::new() };
+    let QuickstartArgs { namenodes, datanodes, s3, hdfs, mount: mountpoint, master_key_file, .. } = args;
+    let options = QuickstartOptions {
+        dir: dir.clone(),
+        namenodes,
+        datanodes,
+        s3,
+        hdfs,
+        ports,
+        settings: Vec::new(),
+        master_key_file,
+    };
     let mut stop = ShutdownSignal::listen()?;
     let mut cluster = stop.run_startup(QuickstartCluster::start_locked(options, lock)).await?;
     let mut active_mount = match mountpoint.as_deref() {
@@ -203,6 +215,7 @@ pub(crate) struct QuickstartOptions {
     ports: PortChoice,
     /// Overrides for the configuration of the namenodes.
     settings: Vec<SettingOverride>,
+    master_key_file: Option<PathBuf>,
 }
 
 impl QuickstartOptions {
@@ -210,7 +223,16 @@ impl QuickstartOptions {
     pub(crate) fn existing_or_new(dir: PathBuf, namenodes: usize, datanodes: usize) -> Result<Self, CliError> {
         let counts = if ClusterLayout::exists(&dir)? { None } else { Some((namenodes, datanodes)) };
         let (namenodes, datanodes) = counts.unzip();
-        Ok(Self { dir, namenodes, datanodes, s3: None, hdfs: None, ports: PortChoice::Free, settings: Vec::new() })
+        Ok(Self {
+            dir,
+            namenodes,
+            datanodes,
+            s3: None,
+            hdfs: None,
+            ports: PortChoice::Free,
+            settings: Vec::new(),
+            master_key_file: None,
+        })
     }
 
     /// Returns options for a benchmark or test: free ports, and no grace period for deleted data.
@@ -226,6 +248,7 @@ impl QuickstartOptions {
             hdfs: None,
             ports: PortChoice::Free,
             settings,
+            master_key_file: None,
         }
     }
 }
@@ -298,9 +321,12 @@ impl QuickstartCluster {
             let file = config::load(&path, &options.settings)?;
             let (cluster, address_list) = file.membership(&path)?;
             let namenodes = config::addresses(&path, &address_list)?;
-            let Some(settings) = file.namenode.clone() else {
+            let Some(mut settings) = file.namenode.clone() else {
                 return Err(file.wrong_role_error(&path, "namenode").into());
             };
+            if let Some(key_file) = &options.master_key_file {
+                settings.keys.encryption.get_or_insert_default().master_key_file = Some(key_file.clone());
+            }
             let mut registry = Registry::default();
             let credentials = file.credentials(&path)?;
             let old_key = file.old_key()?;

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use client::{Client, Config, CreateOptions, Liveness};
-use types::{ErrorKind, Path};
+use types::{ErrorKind, Path, Reason};
 
-use crate::base::exit::CliError;
+use crate::base::exit::{CliError, print_error};
 
 /// How long a single-machine cluster may take to become ready. A longer delay needs an operator's attention.
 const READY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -33,6 +33,16 @@ async fn wait_for_writes(client: &Client, replication: usize, deadline: Instant)
             }
             Ok(_) => match probe(client).await {
                 Ok(()) => return Ok(()),
+                // The cluster must keep running, or no operator could enable or replace the key of its root.
+                Err(error)
+                    if matches!(
+                        error.reason(),
+                        Some(Reason::KeyUnavailable | Reason::KeyDisabled | Reason::KeyDestroyed)
+                    ) =>
+                {
+                    print_error(&format!("cannot write below /: {}", error.brief()));
+                    return Ok(());
+                }
                 // These may be transient, as during a leader change or while a datanode registers again.
                 Err(error) if matches!(error.kind(), ErrorKind::Retry | ErrorKind::Full) => error.brief(),
                 Err(error) => return Err(error.into()),

@@ -49,6 +49,12 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     for (label, names) in [("access keys", &restored.access_keys), ("nodes with keys", &restored.nodes)] {
         out.line(format!("  {label}: {}", if names.is_empty() { "none".to_owned() } else { names.join(" ") }))?;
     }
+    if !restored.encryption_keys.is_empty() {
+        out.line(format!("  enabled encryption keys: {}", restored.encryption_keys.join(" ")))?;
+    }
+    if !restored.master_keys.is_empty() {
+        out.line(format!("[namenode.encryption] must have these master keys: {}", restored.master_keys.join(" ")))?;
+    }
     if rustix::process::geteuid().is_root() {
         out.line(format!("if it runs as another user, such as ashlar: chown -R ashlar: {}", dir.display()))?;
     }
