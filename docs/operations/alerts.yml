@@ -231,6 +231,20 @@ groups:
         annotations:
           summary: "Bytes on {{ $labels.volume }} of {{ $labels.instance }} were not checked for three weeks."
           runbook: The disk is never idle. Lower the load, or raise scrub_interval knowingly.
+      - alert: AshlarKeyUnavailable
+        expr: max by (instance) (ashlar_namenode_unavailable_keys) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} lacks {{ $value }} encryption keys, and refuses their content."
+          runbook: "`ashlar admin doctor` names the master key, and shows whether it is missing, refused or unreachable."
+      - alert: AshlarMasterKeyFailing
+        expr: max by (instance) (ashlar_namenode_master_key_failing) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its master key, and would lack its encryption keys after a restart."
+          runbook: "`ashlar admin doctor` has the error. Restart no namenode until it is repaired."
       - alert: AshlarProviderFailing
         expr: max by (provider) (ashlar_namenode_provider_failing) > 0
         for: 10m
