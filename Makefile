@@ -8,7 +8,7 @@ cargo := . scripts/env.sh && cargo
 flags := --locked --ignore-rust-version
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-tiers := test-cli test-cluster test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
+tiers := test-cli test-cluster test-encryption test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
 .PHONY: help setup run debug build client release deb dist wheel demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
@@ -93,6 +93,7 @@ check: test
 
 test-cli: ## the command line and the manual
 test-cluster: ## clusters of real processes under faults
+test-encryption: ## encryption at rest, with Vault as the key service
 test-hdfs: ## the HDFS gateway, with Hadoop and other clients
 test-install: ## packages, the image, the Helm chart and the CSI driver
 test-interfaces: ## random steps of four users through all interfaces, compared with a local file system

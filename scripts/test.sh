@@ -124,7 +124,7 @@ quick)
     test_if_built quick
     ;;
 all)
-    prepare "lint deny cluster s3 hdfs nbd python thrasher sign_on web packaging mount semver" binary release
+    prepare "lint deny cluster s3 hdfs nbd python thrasher sign_on encryption web packaging mount semver" binary release
     prepare_wheel
     start_steps check_at_low_priority
     test_if_built default
@@ -165,6 +165,11 @@ sign-on)
     prepare_wheel
     test_if_built sign-on
     ;;
+encryption)
+    prepare "cluster encryption" binary release
+    prepare_wheel
+    test_if_built encryption
+    ;;
 library)
     prepare semver binary
     step "API of the library" scripts/library-api.sh
@@ -176,7 +181,7 @@ upgrade)
     test_if_built upgrade
     ;;
 *)
-    echo "usage: $0 quick|all|cli|cluster|hdfs|install|interfaces|library|mount|nbd|python|s3|sign-on|upgrade|web" >&2
+    echo "usage: $0 quick|all|cli|cluster|encryption|hdfs|install|interfaces|library|mount|nbd|python|s3|sign-on|upgrade|web" >&2
     exit 2
     ;;
 esac

@@ -176,6 +176,12 @@ install_sign_on() {
     once from_debian slapd slapd ldap-utils libldap-2.5-0 libnss-wrapper libodbc2 libltdl7 libsasl2-2 libwrap0
 }
 
+# The suites of encryption use the same clients, and Vault as the key service.
+install_encryption() {
+    install_thrasher
+    optional once conda_environment vault vault=2.0.1
+}
+
 # debian_root DIRECTORY PACKAGE...: a minimal Debian system, without package sources.
 debian_root() {
     rm -rf "${tools:?}/$1"

@@ -52,6 +52,16 @@ fn s3_serves_boto3_and_the_aws_cli() -> Result<()> {
 }
 
 #[test]
+fn s3_encrypts_objects() -> Result<()> {
+    run("s3/s3-encryption.sh", &[])
+}
+
+#[test]
+fn encryption_with_customer_keys_excludes_released_programs() -> Result<()> {
+    run("s3/s3-encryption.sh released", &[])
+}
+
+#[test]
 fn s3_serves_common_clients() -> Result<()> {
     run("s3/s3-matrix.sh", &[])
 }
@@ -79,6 +89,11 @@ fn hdfs_covers_the_methods_and_commands_of_hadoop() -> Result<()> {
 #[test]
 fn hdfs_serves_a_migrated_warehouse() -> Result<()> {
     run("hdfs/run.sh warehouse", &[])
+}
+
+#[test]
+fn hdfs_serves_encryption_zones() -> Result<()> {
+    run("hdfs/run.sh zones", &[])
 }
 
 #[test]
@@ -161,6 +176,26 @@ fn sign_on_web() -> Result<()> {
 #[test]
 fn sign_on_health() -> Result<()> {
     run("sign-on/run.sh health", &[])
+}
+
+#[test]
+fn encryption_keys() -> Result<()> {
+    run("encryption/run.sh keys", &[])
+}
+
+#[test]
+fn encryption_vault() -> Result<()> {
+    run("encryption/run.sh vault", &[])
+}
+
+#[test]
+fn encryption_markers() -> Result<()> {
+    run("encryption/run.sh markers", &[])
+}
+
+#[test]
+fn encryption_key_streams() -> Result<()> {
+    run("encryption/run.sh key_streams", &[])
 }
 
 #[test]

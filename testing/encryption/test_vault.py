@@ -1,0 +1,156 @@
+"""Master keys in a real Vault, which is made slow, absent and refusing."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from deployment import wait_until
+from disk_search import search
+from keyed_cluster import key_file
+from person import TIMEOUT
+from vault import Vault, VaultProxy
+
+OFTEN = {"refresh_interval": "200ms"}
+NEVER = {"refresh_interval": "24h"}
+
+
+@pytest.fixture(scope="module")
+def vault(tmp_path_factory):
+    with Vault(tmp_path_factory.mktemp("vault")) as server:
+        server.start()
+        yield server
+
+
+@pytest.fixture
+def proxy(vault):
+    with VaultProxy(vault) as server:
+        server.start()
+        yield server
+
+
+def test_requests_and_failover_never_call_vault(start_cluster, proxy):
+    cluster = start_cluster({"vault": proxy.create_key() | {"namespace": "team/"}} | NEVER, namenodes=3)
+    # A member that was not running yet at the creation of `s3` unwraps it by itself.
+    wait_until("the key s3 exists", cluster.named_keys, TIMEOUT)
+    cluster.start()
+    cluster.fill("k")
+    proxy.requests.clear()
+    cluster.encryption("rotate", "k")
+    assert proxy.requests[:4] == ["team"] * 4, "one request wraps, and each member unwraps"
+    proxy.requests.clear()
+    cluster.write_samples("/k/new-")
+    cluster.kill(cluster.leader())
+    cluster.check_samples("/k/")
+    cluster.encryption("disable", "k")
+    cluster.encryption("enable", "k")
+    cluster.check_samples("/k/new-")
+    assert proxy.requests == []
+
+
+def test_loss_of_the_leader_during_creation_leaves_nothing(start_cluster, proxy):
+    cluster = start_cluster({"vault": proxy.create_key()} | NEVER, namenodes=3)
+    wait_until("the key s3 exists", cluster.named_keys, TIMEOUT)
+    cluster.start()
+    proxy.requests.clear()
+    # The wrapping and two members get their answers, and the third one waits.
+    proxy.delay, proxy.undelayed = TIMEOUT, 3
+    with ThreadPoolExecutor() as pool:
+        creation = pool.submit(cluster.refusal, "admin", "encryption", "create", "k")
+        wait_until("all members unwrap", lambda: len(proxy.requests) >= 4, TIMEOUT)
+        cluster.kill(cluster.leader())
+        creation.result()
+    proxy.delay = 0
+    cluster.fill("k")
+    cluster.restart()
+    cluster.check_samples("/k/")
+
+
+def test_outages_only_alert_until_a_restart(start_cluster, vault, proxy):
+    encryption = {"vault": proxy.create_key() | {"timeout": "3s"}} | OFTEN
+    cluster = start_cluster(encryption)
+    cluster.fill("k")
+
+    def check_outage(message):
+        assert cluster.wait_for_finding("key-service", message)["severity"] == "notice"
+        cluster.check_samples("/k/")
+
+    proxy.delay = 6
+    check_outage("no answer within 3 s")
+    proxy.delay = 0
+    vault.call("sys/seal")
+    try:
+        check_outage("status 503")
+    finally:
+        vault.call("sys/unseal", key=vault.unseal_key)
+    for proxy.answer, message in [((403, b"<html>"), "status 403"), ((200, b" " * (1 << 20)), "exceeds")]:
+        check_outage(message)
+    proxy.answer = None
+    proxy.close()
+    check_outage("Connection refused")
+    cluster.wait_for_gauges(master_key_failing=1, unavailable_keys=0)
+    cluster.write_samples("/k/new-")
+    assert "unreachable" in cluster.refusal("admin", "encryption", "rotate", "k")
+
+    cluster.restart_with(encryption)
+    cluster.wait_for_finding("unavailable-key", "Connection refused")
+    cluster.check_refused("/k/", "unavailable")
+    proxy.start()
+    cluster.wait_for_gauges(master_key_failing=0, unavailable_keys=0)
+    cluster.check_samples("/k/new-")
+
+
+def test_read_after_crash_waits_for_slow_vault(start_cluster, proxy):
+    encryption = {"vault": proxy.create_key()} | NEVER
+    cluster = start_cluster(encryption)
+    cluster.fill("k")
+    proxy.delay = 2
+    cluster.restart_with(encryption)
+    cluster.check_samples("/k/")
+
+
+def test_refusal_removes_keys_until_it_ends(start_cluster, vault):
+    settings = vault.create_key()
+    transit_key = f"transit/keys/{settings['key']}"
+    cluster = start_cluster({"vault": settings} | OFTEN)
+    cluster.fill("k")
+    token = settings["token_file"].read_text().strip()
+    vault.call("auth/token/revoke", token=token)
+    assert cluster.wait_for_finding("unavailable-key", "permission denied")["severity"] == "degraded"
+    cluster.check_refused("/k/", "unavailable")
+    vault.issue_token(settings["key"])
+    cluster.wait_for_gauges(unavailable_keys=0)
+
+    # Vault refuses only some items of the batch.
+    vault.call(f"{transit_key}/rotate")
+    cluster.fill("new")
+    vault.call(f"{transit_key}/config", min_decryption_version=2)
+    cluster.wait_for_finding("unavailable-key", "(s3, k)")
+    cluster.check_samples("/new/")
+    vault.call(f"{transit_key}/config", min_decryption_version=1)
+    cluster.wait_for_gauges(unavailable_keys=0)
+    cluster.encryption("rewrap")
+    vault.call(f"{transit_key}/config", min_decryption_version=2)
+    cluster.restart()
+    cluster.check_samples("/k/")
+
+    cluster.run("admin", "backup", cluster.root / "backup")
+    (cluster.root / "report").write_text(cluster.run("admin", "check-config", cluster.config_file("nn1")))
+    cluster.kill(*cluster.servers)
+    assert search([cluster.root], {"token": token[-32:].encode(), "control": str(settings["token_file"]).encode()}).keys() == {"control"}
+
+
+def test_rewrap_moves_between_file_and_vault(start_cluster, vault, tmp_path):
+    vault.call("sys/mounts/other/engine", type="transit")
+    in_vault = {"vault": vault.create_key("other/engine") | {"mount": "other/engine"}}
+    cluster = start_cluster({"vault": in_vault["vault"] | {"ca_file": None}})
+    cluster.wait_for_finding("key-service", "set ca_file")
+    first, last = key_file(tmp_path / "first"), key_file(tmp_path / "last")
+    cluster.restart_with(first)
+    cluster.start()
+    cluster.fill("k")
+    for previous, current, prefix in [(first, in_vault, "vault:other/engine/"), (in_vault, last, "file:")]:
+        cluster.restart_with(current | {"previous": [previous]})
+        cluster.wait_for_gauges(unavailable_keys=0)
+        cluster.encryption("rewrap")
+        assert [name.startswith(prefix) for name in cluster.master_keys()] == [True]
+    cluster.restart_with(last)
+    cluster.check_samples("/k/")
