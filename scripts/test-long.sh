@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about six hours.
+# Searches for faults for hours: `make test-long`. LONG_SECONDS scales the searches; the default of 3600 gives about seven hours.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . scripts/env.sh
@@ -48,6 +48,9 @@ pairs=()
 [ "$seconds" -lt 3600 ] || pairs=(--all-pairs)
 step "wheel" scripts/wheel.sh "$CARGO_TARGET_DIR/tested/wheel"
 step "interface thrasher" scripts/isolate.sh testing/interfaces/run.sh --seed "$first_seed" --seconds "$seconds" "${pairs[@]}"
+# All thrashers mix encrypted and plaintext data. In this further run, every trial is encrypted and coded.
+step "interface thrasher, encrypted and coded" scripts/isolate.sh testing/interfaces/run.sh --seed "$first_seed" --seconds "$seconds" \
+    --also encryption coding
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
 step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster history_is_linearizable_under_leader_faults
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
@@ -64,6 +67,12 @@ done
 for suite in mount/fsx.sh mount/mount-programs.sh s3/s3-clients.sh s3/s3-matrix.sh "hdfs/run.sh contract"; do
     read -ra command <<<"testing/$suite"
     step "coded data, $suite" env ASHLAR_TEST_CODED=1 scripts/isolate.sh "${command[@]}"
+    step "encrypted and coded data, $suite" env ASHLAR_TEST_CODED=1 ASHLAR_TEST_ENCRYPTED=1 scripts/isolate.sh "${command[@]}"
+done
+# Its files are too small for a stripe.
+step "encrypted data, mount/pjdfstest.sh" env ASHLAR_TEST_ENCRYPTED=1 scripts/isolate.sh testing/mount/pjdfstest.sh
+for suite in fsx mount-programs; do
+    step "encrypted data, $suite, durability=fsync" env ASHLAR_TEST_ENCRYPTED=1 ASHLAR_MOUNT_DURABILITY=fsync scripts/isolate.sh testing/mount/$suite.sh
 done
 for suite in kubelet_long kubelet_upgrade kubelet_sign_on; do step "Kubernetes, $suite" scripts/isolate.sh testing/install/run.sh $suite -s; done
 for suite in keycloak engines sts_rates rates directory_scale; do step "sign-on, $suite" scripts/isolate.sh testing/sign-on/run.sh $suite -s; done

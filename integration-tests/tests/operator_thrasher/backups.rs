@@ -10,10 +10,11 @@ use integration_tests::manual;
 use crate::checks::{any_finding, apply_remedy, first_finding, items, settled};
 use crate::operations::check_usable;
 use crate::world::OperatorState;
-use crate::{logins, margin};
+use crate::{logins, margin, master_keys};
 
 pub(crate) struct Backup {
     file: PathBuf,
+    master_key: PathBuf,
     /// The paths of the files that existed at the time of the backup. Paths are never reused.
     paths: BTreeSet<String>,
 }
@@ -21,7 +22,8 @@ pub(crate) struct Backup {
 pub(crate) fn take(world: &mut OperatorState) -> Result<()> {
     let file = world.cluster.root().join(format!("backup-{}", world.backups.len()));
     world.cluster.shell(&format!("ashlar admin backup {}", file.display()))?;
-    world.backups.push(Backup { file, paths: world.stored.keys().cloned().collect() });
+    let master_key = world.master_keys.current.clone();
+    world.backups.push(Backup { file, master_key, paths: world.stored.keys().cloned().collect() });
     Ok(())
 }
 
@@ -52,9 +54,10 @@ pub(crate) async fn restore(world: &mut OperatorState) -> Result<()> {
 }
 
 async fn restore_from(world: &mut OperatorState, index: usize) -> Result<()> {
-    let Backup { file, paths } = &world.backups[index];
+    let Backup { file, master_key, paths } = &world.backups[index];
     world.stored.retain(|path, _| paths.contains(path));
     world.cluster.kill("nn1")?;
+    master_keys::configure(&world.cluster.config("nn1"), std::slice::from_ref(master_key))?;
     fs::remove_dir_all(world.cluster.root().join("nn1"))?;
     world.cluster.shell(&format!("ashlar restore -c {} {}", world.cluster.config("nn1").display(), file.display()))?;
     world.cluster.spawn("nn1")?;

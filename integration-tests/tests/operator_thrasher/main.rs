@@ -6,10 +6,12 @@
 mod backups;
 mod checks;
 mod coding;
+mod encryption;
 mod faults;
 mod locks;
 mod logins;
 mod margin;
+mod master_keys;
 mod operations;
 mod scans;
 mod world;
@@ -26,6 +28,8 @@ const SEED: u64 = 1;
 const DURATION: Duration = Duration::from_secs(60);
 /// A longer run has several rounds, each with the next seed, a new cluster, and restores at its end.
 const ROUND: Duration = Duration::from_secs(300);
+/// Each round starts with one of these episodes, so that even a short one restores a cluster whose keys have changed.
+const OPENING_EPISODES: [&str; 2] = ["encrypt_and_disable", "replace_master_key"];
 
 macro_rules! episodes {
     ($($module:ident::$name:ident,)+) => {
@@ -78,6 +82,9 @@ episodes! {
     locks::contend_locks,
     locks::lose_lock_holder,
     scans::scan_tree,
+    encryption::encrypt_and_disable,
+    encryption::replace_master_key,
+    encryption::wrong_master_key,
 }
 
 fn env_number(variable: &str) -> Result<Option<u64>> {
@@ -106,8 +113,10 @@ async fn run_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<(
     let mut world = OperatorState::start(seed).await?;
     println!("ASHLAR_THRASHER_SEED={seed}: {world}");
     let start = Instant::now();
-    let mut remaining = Vec::new();
-    while start.elapsed() < duration {
+    let mut remaining = vec![OPENING_EPISODES[seed as usize % 2]];
+    remaining.retain(|episode| episodes.contains(episode));
+    for turn in (seed..).take_while(|_| start.elapsed() < duration) {
+        encryption::switch_root_key(&world.cluster, turn)?;
         // Each episode has its turn before one is repeated.
         if remaining.is_empty() {
             remaining = episodes.to_vec();

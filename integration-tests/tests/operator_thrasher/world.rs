@@ -6,12 +6,14 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::thrasher::{FeatureCoverage, ThrasherRng, fast_coding, set_default_stage};
+use integration_tests::thrasher::{FeatureCoverage, ThrasherRng, fast_coding, name_on_disk, set_default_stage};
 use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount, TestProvider, host_address};
 use serde_json::Value;
 
 use crate::backups::{self, Backup};
+use crate::encryption;
 use crate::logins::{self, Pod};
+use crate::master_keys::{self, MasterKeyFiles};
 
 const DATANODES: [&str; 5] = ["dn1", "dn2", "dn3", "dn4", "dn5"];
 const DISK_MIB: [u64; 4] = [40, 48, 64, 96];
@@ -30,6 +32,7 @@ pub(crate) struct OperatorState {
     pub(crate) pod: Option<Pod>,
     pub(crate) cluster: TestCluster,
     pub(crate) provider: TestProvider,
+    pub(crate) master_keys: MasterKeyFiles,
     pub(crate) rng: ThrasherRng,
     /// The name of each datanode, and the size of its disk in MiB.
     pub(crate) datanodes: Vec<(&'static str, u64)>,
@@ -68,8 +71,10 @@ impl OperatorState {
         let provider = TestProvider::new()?;
         let options =
             logins::with_provider(options, &provider).set("s3", format!("s3.listen={}:9000", host_address(1)));
-        let options =
+        let mut options =
             racks.iter().fold(options, |options, (name, rack)| options.set(name, format!("datanode.rack=/r{rack}")));
+        let master_keys = MasterKeyFiles::new()?;
+        options.namenode_sections += &master_keys::section(std::slice::from_ref(&master_keys.current));
         let mut cluster =
             TestCluster::start(datanodes.iter().fold(options, |options, (name, mib)| options.on_disk(name, *mib)))
                 .await?;
@@ -84,6 +89,7 @@ impl OperatorState {
             pod,
             cluster,
             provider,
+            master_keys,
             rng,
             datanodes,
             racks,
@@ -95,7 +101,11 @@ impl OperatorState {
             backups: Vec::new(),
             names: 0,
         };
-        (0..FILES).try_for_each(|_| world.put_permanent())?;
+        encryption::create_keys(&world.cluster)?;
+        for turn in 0..FILES {
+            encryption::switch_root_key(&world.cluster, turn)?;
+            world.put_permanent()?;
+        }
         // The oldest backup precedes all stripes.
         backups::take(&mut world)?;
         world.request_code()?;
@@ -193,14 +203,15 @@ impl OperatorState {
         let path = self.new_path();
         let content = Pattern(self.rng.next()).bytes(0, 3 << 20).to_vec();
         self.put(&path, &content)?;
-        // Other replicas come and go meanwhile, so these are found by their content.
-        let samples: Vec<_> = content.chunks(1 << 20).map(|block| memchr::memmem::Finder::new(&block[..64])).collect();
+        let lines = self.admin(&["fsck", "--blocks", &path])?;
+        let blocks = lines.as_array().into_iter().flatten().map(|line| &line["block"]).filter(|block| !block.is_null());
+        let names = blocks.map(name_on_disk).collect::<Result<Vec<_>>>()?;
         for datanode in self.shuffled_datanodes() {
             let mut is_damaged = false;
             for replica in self.cluster.replicas(datanode)? {
-                let Ok(mut bytes) = fs::read(&replica) else { continue };
-                if let Some(offset) = samples.iter().find_map(|sample| sample.find(&bytes)) {
-                    bytes[offset] ^= 1;
+                if names.iter().any(|name| replica.to_string_lossy().contains(name)) {
+                    let mut bytes = fs::read(&replica)?;
+                    *bytes.last_mut().context("the replica is empty")? ^= 1;
                     fs::write(&replica, bytes)?;
                     is_damaged = true;
                 }

@@ -13,8 +13,12 @@ use serde_json::Value;
 use types::Path;
 
 use crate::disks::{self, DiskListing};
+use crate::keys::key_of_worker;
 use crate::worker::{path, read_whole};
 use crate::world::ThrasherState;
+
+/// The content of a plaintext file that is written at the end. No worker uses its seed.
+const FRESH: Pattern = Pattern(u64::MAX);
 
 /// Waits until the cluster has healed (I7), and compares everything with the ledger (I1).
 pub(crate) async fn check_healed(cluster: &TestCluster, run_state: &ThrasherState, is_coded: bool) -> Result<()> {
@@ -39,10 +43,29 @@ pub(crate) async fn check_healed(cluster: &TestCluster, run_state: &ThrasherStat
     let mismatches = run_state.ledger().check_all(&files);
     ensure!(mismatches.is_empty(), "{}", mismatches.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
 
-    client.put(&path("/fresh"), Pattern(1).bytes(0, 1 << 20), CreateOptions::default()).await?;
+    client.put(&path("/fresh"), FRESH.bytes(0, 1 << 20), CreateOptions::default()).await?;
     let new_content = read_whole(&client, "/fresh").await?;
-    ensure!(new_content.as_deref() == Some(&Pattern(1).bytes(0, 1 << 20)[..]), "a fresh file has the wrong content");
+    ensure!(new_content.as_deref() == Some(&FRESH.bytes(0, 1 << 20)[..]), "a fresh file has the wrong content");
+    check_encrypted(cluster, &client, &files).await?;
     Ok(client.close().await?)
+}
+
+/// Checks that each file has the key of its worker, and that a sample of each encrypting worker is on no disk.
+async fn check_encrypted(cluster: &TestCluster, client: &Client, files: &BTreeMap<String, Vec<u8>>) -> Result<()> {
+    let mut samples = BTreeMap::new();
+    for (name, content) in files {
+        let worker: u64 = name.trim_start_matches("/w").split('-').next().unwrap_or_default().parse()?;
+        let key = client.status(path(name)).await?.encryption_key;
+        ensure!(key.as_deref() == key_of_worker(worker), "{name} has the key {key:?}");
+        let sample = content.as_rchunks::<32>().1.iter().rfind(|sample| !sample.contains(&0));
+        samples.extend(key.and(sample).map(|sample| (worker, (name, sample))));
+    }
+    for (name, sample) in samples.into_values() {
+        let leaks = cluster.files_containing(sample)?;
+        ensure!(leaks.is_empty(), "plaintext of {name} is in {leaks:?}");
+    }
+    ensure!(!cluster.files_containing(FRESH.bytes(0, 32))?.is_empty(), "the search misses a plaintext file");
+    Ok(())
 }
 
 async fn list_root(client: &Client) -> Result<Vec<String>> {

@@ -9,6 +9,7 @@ mod corruption;
 mod disks;
 mod history;
 mod journal;
+mod keys;
 mod locks;
 mod relay;
 mod scans;
@@ -29,6 +30,7 @@ use integration_tests::{ClusterOptions, TestCluster, TestMount, TestProvider, no
 
 use history::SnapshotHistory;
 use journal::JournalWorker;
+use keys::{KeyWorker, with_key_of_worker};
 use relay::RelayedWriter;
 use sign_ins::SignInWorker;
 use versions::VersionWriter;
@@ -52,15 +54,20 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(3);
 
 fn options(provider: &TestProvider) -> ClusterOptions {
     let namenode_sections = provider.section();
-    fast_coding(ClusterOptions { datanodes: DATANODES, namenode_sections, ..ClusterOptions::default() })
-        .fast_repair()
-        .with("ASHLAR_NAMENODE__AUDIT", "all")
-        .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")
-        .with("ASHLAR_NAMENODE__LEASE_SOFT_LIMIT", "2s")
-        .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
-        .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "10s")
-        .with("ASHLAR_DATANODE__INVENTORY_INTERVAL", "10s")
-        .with("ASHLAR_DATANODE__SCRUB_INTERVAL", "60s")
+    fast_coding(ClusterOptions {
+        datanodes: DATANODES,
+        namenode_sections,
+        master_key: true,
+        ..ClusterOptions::default()
+    })
+    .fast_repair()
+    .with("ASHLAR_NAMENODE__AUDIT", "all")
+    .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")
+    .with("ASHLAR_NAMENODE__LEASE_SOFT_LIMIT", "2s")
+    .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
+    .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "10s")
+    .with("ASHLAR_DATANODE__INVENTORY_INTERVAL", "10s")
+    .with("ASHLAR_DATANODE__SCRUB_INTERVAL", "60s")
 }
 
 fn env_number(variable: &str) -> Result<Option<u64>> {
@@ -105,6 +112,7 @@ async fn thrash(
     duration: Duration,
 ) -> Result<()> {
     let is_coded = set_default_stage(cluster, STAGE)?;
+    keys::create_keys(cluster)?;
     let rng = ThrasherRng::new(seed);
     let namenodes: Vec<String> =
         ["nn1", "nn2", "nn3"].into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
@@ -113,7 +121,7 @@ async fn thrash(
         let has_short_timeout = (NORMAL_WORKERS..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS).contains(&id);
         let op_timeout = if has_short_timeout { SHORT_TIMEOUT } else { Config::default().op_timeout };
         let config = Config { namenodes: namenodes.clone(), op_timeout, ..Config::default() };
-        let client = Client::connect(config.clone()).await?;
+        let client = with_key_of_worker(Client::connect(config.clone()).await?, id).await?;
         let worker = FileWorker::new(id, !has_short_timeout, client, config, Arc::clone(run_state), rng.child(id));
         workers.push(if id < NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS {
             tokio::spawn(worker.work())
@@ -122,15 +130,21 @@ async fn thrash(
         });
     }
     let standby =
-        ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }.fast_repair();
+        ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, master_key: true, ..ClusterOptions::default() }
+            .fast_repair();
     let standby = TestCluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    keys::create_keys(&standby)?;
     let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
-    let journal = Client::connect(superuser.clone()).await?;
+    // Every third seed has journals and relayed streams in plaintext.
+    let connect_with_key = async || with_key_of_worker(Client::connect(superuser.clone()).await?, seed).await;
+    let key_worker = Client::connect(superuser.clone()).await?;
+    let key_worker = KeyWorker::new(cluster, key_worker, Arc::clone(run_state), rng.child(u64::MAX - 5));
+    let journal = connect_with_key().await?;
     let journal = JournalWorker::new(journal, Arc::clone(run_state), rng.child(u64::MAX - 1)).await?;
     let versions = Client::connect(superuser.clone()).await?;
     let versions = VersionWriter::new(versions, Arc::clone(run_state), rng.child(u64::MAX - 2)).await?;
     let lockers = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
-    let gateways = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
+    let gateways = [connect_with_key().await?, connect_with_key().await?];
     let relay_writer = RelayedWriter::new(gateways, Arc::clone(run_state), rng.child(u64::MAX - 3)).await?;
     let sign_ins = SignInWorker { client: Client::connect(superuser.clone()).await?, provider: Arc::clone(provider) };
     let has_mount = !skipped("the scans of the thrasher", &[no_mounts_here()]);
@@ -151,6 +165,7 @@ async fn thrash(
     let versions = tokio::spawn(versions.run());
     let relay_writer = tokio::spawn(relay_writer.run());
     let sign_ins = tokio::spawn(sign_ins.run(Arc::clone(run_state)));
+    let key_worker = tokio::spawn(key_worker.run());
     let fault_result = trouble::inject_faults(cluster, run_state, plan(seed, duration), rng.child(u64::MAX)).await;
     run_state.end();
     for worker in workers {
@@ -163,6 +178,7 @@ async fn thrash(
     let relay_writer = tokio::time::timeout(JOIN_TIMEOUT, relay_writer).await.context("a relayed stream hangs")??;
     tokio::time::timeout(JOIN_TIMEOUT, locks).await.context("a lock request hangs")???;
     tokio::time::timeout(JOIN_TIMEOUT, sign_ins).await.context("a sign-in hangs")???;
+    tokio::time::timeout(JOIN_TIMEOUT, key_worker).await.context("a change of keys hangs")???;
     if let Some((task, mount)) = scans {
         tokio::time::timeout(JOIN_TIMEOUT, task).await.context("a scan hangs")???;
         mount.finish().await?;

@@ -8,6 +8,7 @@ use anyhow::Result;
 use client::{Client, MkdirOptions};
 use integration_tests::thrasher::{OldTree, ScanMismatch, ThrasherRng};
 
+use crate::keys::key_of_worker;
 use crate::worker::path;
 use crate::world::ThrasherState;
 
@@ -27,6 +28,7 @@ pub(crate) async fn run(
     for round in (0_u64..).take_while(|_| !run_state.is_over()) {
         let root = format!("/scanned-{round}");
         client.mkdir(path(&root), MkdirOptions::default()).await?;
+        client.set_directory_key(path(&root), key_of_worker(round)).await?;
         let scan = async {
             let tree = OldTree::create(&client, &root, &mount_point, &mut rng).await?;
             ticks.tick().await;

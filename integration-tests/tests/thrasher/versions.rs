@@ -11,6 +11,7 @@ use integration_tests::Pattern;
 use integration_tests::thrasher::ThrasherRng;
 use types::{Code, VersionId};
 
+use crate::keys::SHARED_KEYS;
 use crate::worker::path;
 use crate::world::ThrasherState;
 
@@ -34,6 +35,7 @@ pub(crate) struct VersionWriter {
 impl VersionWriter {
     pub(crate) async fn new(client: Client, run_state: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
         client.objects().create_bucket(BUCKET, &path(DIRECTORY), 0o755).await?;
+        client.set_directory_key(path(DIRECTORY), Some(SHARED_KEYS[0])).await?;
         client.objects().set_versioning(BUCKET, Versioning::Enabled).await?;
         client.objects().set_versioning(BUCKET, Versioning::Locking { default: None }).await?;
         Ok(Self { client, run_state, rng, held: VecDeque::new() })

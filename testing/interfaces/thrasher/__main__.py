@@ -32,6 +32,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--all-pairs", action="store_true", help="fail if a pair of interface and feature never ran")
     parser.add_argument("--interfaces", nargs="+", choices=INTERFACES, default=(), help="use these in every seed")
     parser.add_argument("--features", nargs="+", choices=FEATURES, default=(), help="use these in every seed")
+    parser.add_argument("--also", nargs="+", choices=FEATURES, default=(), metavar="FEATURE", help="use these features in addition to those of each seed")
     parser.add_argument("--recorded", action="store_true", help="replay the witnesses of expected.toml, and regressions.toml")
     parser.add_argument("--replay", type=Path, nargs="+", metavar="FILE", help="replay the steps in each file, one on each line")
     parser.add_argument("--keys", action="store_true", help="give all clusters keys; by default, the seeds 50 to 99 of each hundred have them")
@@ -53,7 +54,7 @@ class Search:
     def __init__(self, arguments: argparse.Namespace, rows: list[Row]) -> None:
         self.arguments = arguments
         self.rows = rows
-        self.focus = Focus(arguments.interfaces, arguments.features)
+        self.focus = Focus(arguments.interfaces, arguments.features, arguments.also)
         self.coverage: Coverage = Counter()
         self.known: Counter[str] = Counter()
         self.feature_counts: Counter[str] = Counter()

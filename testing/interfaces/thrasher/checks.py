@@ -21,6 +21,7 @@ class Check(StrEnum):
     TERMINATION = "termination"
     SPACE = "space"
     REVOCATION = "revocation"
+    ENCRYPTION = "encryption"
 
 
 class Violation(Exception):

@@ -34,6 +34,8 @@ class Focus:
 
     interfaces: Sequence[str] = ()
     features: Sequence[str] = ()
+    # Features in addition to the selected ones.
+    also: Sequence[str] = ()
 
 
 @dataclass(frozen=True)
@@ -89,7 +91,8 @@ def explore(world: World, seed: int, focus: Focus, coverage: Coverage) -> Failur
         dice = Dice(seed, trial)
         dice.interfaces = list(focus.interfaces) or dice.interfaces
         features = {name: feature for name, feature in FEATURES.items() if world.logins or not feature.needs_sign_on}
-        features = {name: feature for name, feature in features.items() if (name in focus.features if focus.features else dice.chance(feature.frequency))}
+        selected = focus.features or [name for name, feature in features.items() if dice.chance(feature.frequency)]
+        features = {name: feature for name, feature in features.items() if name in (*selected, *focus.also)}
         features = {name: feature for name, feature in features.items() if not (feature.needs_bucket and trial.is_volume)}
         owners = {operation: name for name, feature in features.items() for operation in feature.operations}
         # Each seed has its own mixture.

@@ -96,6 +96,7 @@ class World(Cluster):
         self.callback(gc.collect)
         self.callback(self._file_systems.clear)
         self._keys: dict[User, tuple[str, str]] = {}
+        self._encryption_keys: set[str] = set()
         self._namenode = re.findall(r"127\.0\.0\.1:\d+", (self.root / "client.toml").read_text())[0]
 
     def conditions(self) -> list[str]:
@@ -114,6 +115,7 @@ class World(Cluster):
         if self.logins:
             namenode = self.root / "node-nn1.toml"
             settings.write(namenode, namenode.read_text(), *self.logins.namenode_settings())
+        self.use_master_key()
         if not self.hdfs_in_namenode:
             super().start()
             return
@@ -132,6 +134,12 @@ class World(Cluster):
             if self.logins:
                 self.run(*self.logins.trust_arguments(user))
                 self.logins.prepare(user, settings.read(self.root / "client.toml"))
+
+    def ensure_encryption_keys(self, names: tuple[str, ...]) -> None:
+        for name in names:
+            if name not in self._encryption_keys:
+                self.create_encryption_key(name)
+                self._encryption_keys.add(name)
 
     def operations(self) -> Counter[str]:
         """Returns the numbers of successful operations, from the metrics of the namenode."""

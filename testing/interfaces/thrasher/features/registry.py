@@ -4,6 +4,7 @@ from .acls import Acls
 from .base import Feature
 from .coding import Coding
 from .default_acls import DefaultAcls
+from .encryption import Encryption, KeyChanges
 from .file_locks import FileLocks
 from .holes import Holes
 from .interruptions import Interruptions
@@ -25,6 +26,9 @@ from .versions import Versions
 from .writers import Writers
 
 FEATURES: dict[str, type[Feature]] = {
+    # Its setup must precede those that write files.
+    "encryption": Encryption,
+    "key-changes": KeyChanges,
     "readers": Readers,
     "writers": Writers,
     "interruptions": Interruptions,
