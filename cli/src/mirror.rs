@@ -2,6 +2,7 @@
 
 mod accounts;
 
+use std::collections::HashSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
@@ -57,6 +58,12 @@ pub(crate) struct MirrorArgs {
     /// Read at most this much content in a second
     #[arg(long, value_name = "SIZE", value_parser = bandwidth)]
     bandwidth: Option<ByteSize>,
+    /// Use the target's encryption key TO for files with the key FROM, instead of the key of the same name; repeatable
+    #[arg(long, value_name = "FROM=TO", value_parser = parse_key_mapping)]
+    map_key: Vec<(String, String)>,
+    /// Copy encrypted files as plaintext if the target does not have their key
+    #[arg(long)]
+    allow_plaintext: bool,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -91,6 +98,15 @@ fn parse_retention(text: &str) -> Result<(Duration, u32), String> {
     }
     let count = count.parse().ok().filter(|count| (1..=MAX_KEPT).contains(count));
     Ok((every, count.ok_or(format!("the count must be between 1 and {MAX_KEPT}"))?))
+}
+
+fn parse_key_mapping(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((from, to)) if !from.is_empty() && !to.is_empty() && !to.contains('=') => {
+            Ok((from.to_owned(), to.to_owned()))
+        }
+        _ => Err("expected the names of two encryption keys, such as sales=sales-standby".to_owned()),
+    }
 }
 
 fn bandwidth(text: &str) -> Result<ByteSize, String> {
@@ -132,7 +148,12 @@ impl RoundError {
 }
 
 pub(crate) async fn run(args: MirrorArgs) -> Result<(), CliError> {
+    let mut mapped_keys = HashSet::new();
+    if let Some((from, _)) = args.map_key.iter().find(|(from, _)| !mapped_keys.insert(from)) {
+        return Err(CliError::Usage(format!("--map-key names the key {from} twice")));
+    }
     let mut options = MirrorOptions::default();
+    options.allow_plaintext = args.allow_plaintext;
     options.every = args.every;
     options.force = args.force;
     options.classes = args.classes;
@@ -199,6 +220,7 @@ async fn copy(args: &MirrorArgs, options: MirrorOptions, source: &Client, target
     let to = &args.to.directory;
     let mirror = Mirror::new((source, from), (target, to)).await?;
     let mirror = args.keep.iter().fold(mirror, |mirror, (every, count)| mirror.keeping(*every, *count));
+    let mirror = args.map_key.iter().fold(mirror, |mirror, (from, to)| mirror.mapping_key(from, to));
     let progress = TransferProgress::default();
     let started = Instant::now();
     let round = transfer::with_progress("mirrored", &progress, mirror.round(options, &progress)).await?;

@@ -10,7 +10,9 @@ mod buckets;
 mod check;
 mod clone;
 mod content;
+mod encryption;
 mod history;
+mod keys;
 mod lock;
 pub(crate) mod mirror;
 mod paths;
@@ -31,7 +33,7 @@ mod walk;
 
 use std::time::SystemTime;
 
-use types::{Code, ErrorClass, InodeId};
+use types::{Code, ErrorClass, InodeId, Reason};
 
 use crate::client::Client;
 use crate::model::error::{Error, Fault};
@@ -63,5 +65,5 @@ fn permits_rollback(error: &Error) -> bool {
     matches!(
         error.code(),
         Corrupt | Denied | LeaseHeld | NoDatanodes | NoSpace | NotEmpty | NotPermitted | QuotaExceeded | TooLarge
-    )
+    ) || error.reason() == Some(Reason::UnknownKey)
 }

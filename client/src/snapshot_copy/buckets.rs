@@ -71,11 +71,10 @@ impl TransferPlan<'_> {
 
     async fn removed_bucket(&self, name: String, directory: InodeId) -> Result<Option<RemovedBucket>, Error> {
         let Some(path) = ignore_denied(self.removed_path(directory).await)? else { return Ok(None) };
-        let original =
-            match self.from.filter(|_| matches!(self.purpose, TransferPurpose::Mirror { .. }) && self.has_standbys) {
-                Some(from) => paths::optional(paths::lookup(self.copier.source, from.root, &path).await)?,
-                None => None,
-            };
+        let original = match self.from.filter(|_| self.is_mirror() && self.has_standbys) {
+            Some(from) => paths::optional(paths::lookup(self.copier.source, from.root, &path).await)?,
+            None => None,
+        };
         let is_deleted_in_source = original.is_some_and(|original| original.object.is_versioned);
         Ok(Some(RemovedBucket { name, path, directory, is_deleted_in_source }))
     }

@@ -22,6 +22,11 @@ impl TransferPlan<'_> {
     #[boxed]
     pub(super) async fn check(&self) -> Result<(), Error> {
         self.check_snapshots_and_buckets().await?;
+        self.check_rights().await?;
+        self.check_keys().await
+    }
+
+    async fn check_rights(&self) -> Result<(), Error> {
         let has_immutable_versions = !self.has_standbys && self.buckets.target_has_versions;
         if self.source_user.is_superuser && self.target_user.is_superuser && !has_immutable_versions {
             return Ok(());
@@ -117,7 +122,7 @@ impl TransferPlan<'_> {
             }
             return Ok(());
         }
-        match self.treatment(&old.status, &new.status, &copy.attributes).await? {
+        match self.treatment(&old.status, &new.status, &copy).await? {
             Treatment::Keep => return Ok(()),
             Treatment::Replace => self.check_detach(&old.path, &copy).await?,
             Treatment::Update => {
@@ -259,7 +264,7 @@ impl TransferPlan<'_> {
         Err(self.refuse(path, Reason::ImmutableVersion, problem))
     }
 
-    fn refuse(&self, path: &[u8], class: impl Into<ErrorClass>, problem: &str) -> Error {
+    pub(super) fn refuse(&self, path: &[u8], class: impl Into<ErrorClass>, problem: &str) -> Error {
         refusal("change", &paths::join(self.path, path), class, format!("{problem} (nothing was changed)"))
     }
 }

@@ -1,7 +1,10 @@
 //! Copies a snapshot to another directory of the same cluster.
 
+use std::sync::Arc;
+
 use super::bandwidth::Bandwidth;
 use super::content::ContentCopier;
+use super::keys::{KeyMapping, TargetKeys};
 use super::plan::{TransferPlan, TransferPurpose};
 use super::progress::TransferProgress;
 use crate::client::Client;
@@ -13,6 +16,9 @@ impl Client {
     ///
     /// The copy shares its blocks with the original, and keeps links, owners, modes, times and extended attributes. It is not atomic, and
     /// no other client may change the directory meanwhile.
+    ///
+    /// If the directory has an encryption key, all files get it, and those with another key or none are copied byte by byte. Otherwise
+    /// the copy has the keys of the original.
     pub async fn clone_snapshot(
         &self,
         snapshot: &Snapshot,
@@ -20,10 +26,12 @@ impl Client {
         progress: &TransferProgress,
     ) -> Result<(), Error> {
         let bandwidth = &Bandwidth::default();
-        let copier = ContentCopier { source: self, target: self, shares_blocks: true, bandwidth, progress };
-        Box::pin(TransferPlan::new(copier, TransferPurpose::Restore, (None, snapshot), (empty, b"")))
-            .await?
-            .apply()
-            .await
+        let client = &self.verbatim();
+        let copier = ContentCopier { source: client, target: client, shares_blocks: true, bandwidth, progress };
+        let mut plan =
+            Box::pin(TransferPlan::new(copier, TransferPurpose::Restore, (None, snapshot), (empty, b""))).await?;
+        let only = plan.effective_key(empty.directory).await?;
+        plan.keys = Arc::new(TargetKeys::new(KeyMapping { only, ..KeyMapping::default() }));
+        plan.apply().await
     }
 }

@@ -9,13 +9,16 @@ use types::{Code, InodeId, Name};
 use super::bandwidth::Bandwidth;
 use super::progress::TransferProgress;
 use super::ranges::{ChangedRange, ChangedRanges, RangeBatch};
+use super::state::{Xattrs, read_xattrs};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, max_block_length};
 use crate::files::reader::FileReader;
+use crate::files::status::InodeStatus;
 use crate::model::attributes::Attributes;
 use crate::model::error::Error;
-use crate::model::options::{ContentOptions, CreateOptions};
+use crate::model::options::{ContentOptions, CreateOptions, XattrMode};
+use crate::objects::CUSTOMER_KEY_MARK;
 
 /// The maximum number of concurrent batches of one file. Each becomes one block and one commit.
 const CONCURRENT_BATCHES: usize = 4;
@@ -34,7 +37,8 @@ pub(super) struct ContentCopier<'a> {
 impl ContentCopier<'_> {
     /// Creates a copy of a file. It appears under its name only when it is complete.
     #[boxed]
-    pub(super) async fn create(&self, original: &Attributes, place: (InodeId, Name)) -> Result<Attributes, Error> {
+    pub(super) async fn create(&self, status: &InodeStatus, place: (InodeId, Name)) -> Result<Attributes, Error> {
+        let original = &status.attributes;
         let length = original.length.get();
         let options = CreateOptions {
             mode: original.mode & 0o777,
@@ -47,6 +51,11 @@ impl ContentCopier<'_> {
             size_hint: Some(length),
             ..CreateOptions::default()
         };
+        if status.has_customer_key {
+            let mut marks = read_xattrs(self.source, original).await?;
+            marks.retain(|name, _| name.starts_with(CUSTOMER_KEY_MARK));
+            return self.create_sparse(&self.source.open(original.inode).await?, place, options, marks).await;
+        }
         if self.shares_blocks {
             match self.target.copy(original.inode, place.clone(), options.clone()).await {
                 Err(error) if is_still_written(&error) => {}
@@ -55,7 +64,9 @@ impl ContentCopier<'_> {
         }
         let mut reader = self.source.open(original.inode).await?;
         if original.holes.get() > 0 {
-            return self.create_sparse(&reader, place, options).await;
+            return ContentCopier { shares_blocks: false, ..*self }
+                .create_sparse(&reader, place, options, Xattrs::new())
+                .await;
         }
         if length <= self.bandwidth.piece() {
             self.admit(length).await;
@@ -69,15 +80,22 @@ impl ContentCopier<'_> {
         writer.close().await
     }
 
+    /// Copies the ranges of a file that have data. The copy gets `xattrs` before it has a name.
     async fn create_sparse(
         &self,
         reader: &FileReader,
         place: (InodeId, Name),
         options: CreateOptions,
+        xattrs: Xattrs,
     ) -> Result<Attributes, Error> {
         let writer = self.target.create_sparse(place, options).await?;
-        let copier = ContentCopier { shares_blocks: false, ..*self };
-        match copier.copy_changes(None, reader, writer.attributes()).await {
+        let fill = async {
+            for (name, value) in &xattrs {
+                self.target.set_xattr(writer.attributes().inode, name, value, XattrMode::Any).await?;
+            }
+            self.copy_changes(None, reader, writer.attributes()).await
+        };
+        match fill.await {
             Ok(()) => writer.close(reader.attributes().length.get()).await,
             Err(error) => {
                 writer.abort().await;
@@ -163,7 +181,7 @@ impl ContentCopier<'_> {
         self.target.commit(copy.inode, vec![block], &edits, false, ContentOptions::default()).await.map(drop)
     }
 
-    /// Clones a range into the copy without copying data. Returns `false` if one of its blocks is still being written.
+    /// Clones a range into the copy. Returns `false` if one of its blocks is still being written.
     async fn share_range(&self, reader: &FileReader, range: &Range<u64>, copy: &Attributes) -> Result<bool, Error> {
         let from = reader.attributes().inode;
         let length = range.end - range.start;

@@ -72,10 +72,13 @@ impl Transfer<'_> {
         (source, target): (InodeId, InodeId),
         selection: Option<Selection>,
     ) -> Result<(), Error> {
+        // The staging directory, in which versions are created, does not have the key of their bucket.
+        let bucket_key = self.plan.effective_key(target).await?;
+        let bucket_key = bucket_key.as_deref();
         let mut cursor = HistoryCursor::new(self.plan.copier.source, self.plan.to, source, selection);
         while let Some(page) = cursor.next_page().await? {
             let copies = stream::iter(page).map(|item| async move {
-                self.copy_item(target, &item).await.map_err(|error| {
+                self.copy_item(target, bucket_key, &item).await.map_err(|error| {
                     error.about(format!("{} ({})", String::from_utf8_lossy(&item.key), item.version.id))
                 })
             });
@@ -84,7 +87,7 @@ impl Transfer<'_> {
         Ok(())
     }
 
-    async fn copy_item(&self, bucket: InodeId, item: &HistoryItem) -> Result<(), Error> {
+    async fn copy_item(&self, bucket: InodeId, bucket_key: Option<&str>, item: &HistoryItem) -> Result<(), Error> {
         let plan = self.plan;
         let target = self.plan.copier.target;
         if item.file.is_none() && item.marker_uid.is_none() {
@@ -98,7 +101,7 @@ impl Transfer<'_> {
         let Some(original) = &item.file else { return Ok(()) };
         let result = match existing_copy {
             Some(copy) => self.update_version(original, copy).await,
-            None => match self.create(original, self.staging.new_place()?).await {
+            None => match self.create(original, self.staging.new_place()?, bucket_key).await {
                 Ok(content) => {
                     target.import_version(bucket, item, Some(content)).await.map(|_| plan.copier.progress.add_entry())
                 }

@@ -5,6 +5,8 @@
 //! 2. A *pending* snapshot of the target marks an unfinished round. Only then are changes of the target discarded without `force`.
 //! 3. All state is in the snapshots, so any process can continue after any other was killed.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use types::{ByteSize, Code, InodeId, Path, Reason};
@@ -12,6 +14,7 @@ use types::{ByteSize, Code, InodeId, Path, Reason};
 use super::bandwidth::Bandwidth;
 use super::bucket_map::SourceBucket;
 use super::content::ContentCopier;
+use super::keys::{KeyMapping, TargetKeys};
 use super::plan::{TransferPlan, TransferPurpose};
 use super::progress::TransferProgress;
 use super::recovery_points::{self, RetentionRule};
@@ -51,6 +54,8 @@ pub struct MirrorOptions {
     pub classes: bool,
     /// The maximum number of content bytes per second that a round, or its verification, reads from the source.
     pub bandwidth: Option<ByteSize>,
+    /// Whether encrypted files are copied like plaintext if the target lacks their key. Otherwise the round fails.
+    pub allow_plaintext: bool,
 }
 
 /// The result of one round of a [`Mirror`].
@@ -73,6 +78,7 @@ pub(super) struct RoundScope {
     pub(super) top_settings: MirrorSettings,
     pub(super) buckets: Vec<SourceBucket>,
     pub(super) bandwidth: Option<ByteSize>,
+    pub(super) allows_plaintext: bool,
 }
 
 /// The snapshots from which a transfer starts.
@@ -89,6 +95,7 @@ struct RoundStart<'a> {
 /// Copies a directory to another cluster, and later only what has changed.
 ///
 /// From cluster level 4, the copy includes quotas, times to live, and buckets with their versions. Users and keys are not copied.
+/// Encrypted files are decrypted, and encrypted again with the target's key of the same name.
 ///
 /// # Examples
 ///
@@ -111,6 +118,7 @@ pub struct Mirror {
     target_directory: InodeId,
     target_path: Vec<u8>,
     history: Vec<RetentionRule>,
+    renamed_keys: BTreeMap<String, String>,
 }
 
 impl Mirror {
@@ -139,8 +147,8 @@ impl Mirror {
         if is_same_cluster && (contains(&original.path, &copy.path) || contains(&copy.path, &original.path)) {
             return Err(overlap_error());
         }
-        let source = source.clone();
-        let target = target.clone();
+        let source = source.verbatim();
+        let target = target.verbatim();
         Ok(Self {
             source,
             source_directory: original.inode,
@@ -148,6 +156,7 @@ impl Mirror {
             target_directory: copy.inode,
             target_path: copy.path,
             history: Vec::new(),
+            renamed_keys: BTreeMap::new(),
         })
     }
 
@@ -160,6 +169,17 @@ impl Mirror {
         self
     }
 
+    /// Uses the target's encryption key `to` for the files and directories that have the key `from` in the source.
+    #[must_use]
+    pub fn mapping_key(mut self, from: &str, to: &str) -> Self {
+        self.renamed_keys.insert(from.to_owned(), to.to_owned());
+        self
+    }
+
+    pub(super) fn target_keys(&self, allows_plaintext: bool) -> TargetKeys {
+        TargetKeys::new(KeyMapping { renamed: self.renamed_keys.clone(), only: None, allows_plaintext })
+    }
+
     /// Brings the target up to date. After an error or an interruption, the next round continues.
     ///
     /// # Errors
@@ -167,6 +187,7 @@ impl Mirror {
     /// - [`Code::PreconditionFailed`] if the target has content that the mirror did not write, and `force` is not set.
     /// - [`Code::LockConflict`] if another mirror or a restore is writing to the target.
     /// - The errors of [`Client::restore_snapshot`], for a change that the target cannot make.
+    /// - [`Reason::UnknownKey`] if the target lacks an encryption key, and `allow_plaintext` is not set.
     /// - [`Code::Busy`] if the source is itself the target of an unfinished round.
     pub async fn round(&self, options: MirrorOptions, progress: &TransferProgress) -> Result<MirrorRound, Error> {
         let round =
@@ -271,6 +292,7 @@ impl Mirror {
             top_settings,
             buckets: plan.buckets.sources.clone(),
             bandwidth: options.bandwidth,
+            allows_plaintext: options.allow_plaintext,
         };
         Ok((
             MirrorRound { original: original.clone(), copy, replaced, scope },
@@ -332,6 +354,7 @@ impl Mirror {
         let from = start.pair.map(|(original, _)| original);
         let mut plan =
             Box::pin(TransferPlan::new(copier, purpose, (from, original), (base, &self.target_path))).await?;
+        plan.keys = Arc::new(self.target_keys(options.allow_plaintext));
         let standby = start.target.standby.filter(|standby| standby.has_classes || !options.classes);
         let is_behind = standby.is_none_or(|standby| base.id < standby.since);
         plan.catches_up =

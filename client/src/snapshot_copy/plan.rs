@@ -4,10 +4,13 @@
 //! names the inode of the target that corresponds to an inode of the source, wherever it has moved since. So memory does not grow with
 //! the difference.
 
+use std::sync::Arc;
+
 use types::{Code, InodeId};
 
 use super::bucket_map::BucketMap;
 use super::content::ContentCopier;
+use super::keys::{TargetKey, TargetKeys};
 use super::paths;
 use super::requests::STANDBY_LEVEL;
 use super::state::{self, MirrorSettings};
@@ -63,7 +66,7 @@ impl TransferUser {
 pub(super) enum Treatment {
     Keep,
     Update,
-    /// It gets a new inode, because the user cannot update the old one, or because that has names outside the directory.
+    /// It gets a new inode, because the user cannot update the old one, or that has names outside the directory or the wrong key.
     Replace,
 }
 
@@ -86,6 +89,7 @@ pub(super) struct TransferPlan<'a> {
     /// Whether the target may lack settings and versions that the source had before `from`.
     pub(super) catches_up: bool,
     pub(super) buckets: BucketMap,
+    pub(super) keys: Arc<TargetKeys>,
 }
 
 impl<'a> TransferPlan<'a> {
@@ -107,9 +111,35 @@ impl<'a> TransferPlan<'a> {
             has_standbys: copier.target.0.metadata.has_level(STANDBY_LEVEL).await,
             catches_up: false,
             buckets: BucketMap::default(),
+            keys: Arc::default(),
         };
         plan.buckets = plan.map_buckets().await?;
         Ok(plan)
+    }
+
+    pub(super) const fn is_mirror(&self) -> bool {
+        matches!(self.purpose, TransferPurpose::Mirror { .. })
+    }
+
+    /// Returns the encryption key that a copy must get instead of `current`; see [`TargetKeys::required`].
+    pub(super) async fn required_key(
+        &self,
+        source_key: Option<&str>,
+        current: Option<&str>,
+    ) -> Result<Option<TargetKey>, Error> {
+        let key = self.keys.required((self.copier.target, self.base.directory), source_key, current).await?;
+        if let Some(name) = source_key.filter(|name| key.is_none() && Some(self.keys.name_of(name)) != current) {
+            self.copier.progress.add_notice(&format!(
+                "the target has no encryption key {name}; its files are plaintext there, unless their directory has a key"
+            ));
+        }
+        Ok(key)
+    }
+
+    /// Returns whether a mirror must give the copy of a file another key. In a restore, existing files keep their keys.
+    pub(super) async fn has_wrong_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<bool, Error> {
+        let source_key = original.encryption_key.as_deref().filter(|_| self.is_mirror());
+        Ok(self.required_key(source_key, copy.encryption_key.as_deref()).await?.is_some())
     }
 
     /// Returns the settings that an inode gets if the transfer creates it.
@@ -171,9 +201,15 @@ impl<'a> TransferPlan<'a> {
         &self,
         old: &InodeStatus,
         new: &InodeStatus,
-        copy: &Attributes,
+        copy: &InodeStatus,
     ) -> Result<Treatment, Error> {
-        match state::differs(self.copier.source, old, new, self.settings()).await? {
+        let differs = state::differs(self.copier.source, old, new, self.settings()).await?;
+        let is_changed = differs == Some(true) || old.encryption_key != new.encryption_key;
+        if old.has_customer_key != new.has_customer_key || (is_changed && self.has_wrong_key(new, copy).await?) {
+            return Ok(Treatment::Replace);
+        }
+        let copy = &copy.attributes;
+        match differs {
             Some(true) => {}
             Some(false) => return Ok(Treatment::Keep),
             None => {

@@ -15,7 +15,8 @@ const BEFORE_PREFIX: &str = "before-restore-";
 const FAILED_PREFIX: &str = "failed-restore-";
 
 impl Client {
-    /// Changes a directory back to one of its snapshots. Requires its owner. No data is copied, and unchanged files are not touched.
+    /// Changes a directory back to one of its snapshots. Requires its owner. Unchanged files are not touched, and data is
+    /// copied only where the encryption key has changed.
     ///
     /// It first takes a snapshot of the current state and returns it; restore that snapshot to undo the operation. It
     /// returns `None` if nothing differs. Objects are restored as new versions. If the directory is the target of a
@@ -37,7 +38,7 @@ impl Client {
     ) -> Result<Option<Snapshot>, Error> {
         let path = self.snapshots(snapshot.directory).await?.map(|directory| directory.path).unwrap_or_default();
         let restore = async |client: &Client| restore(client, snapshot, &path, progress).await;
-        Box::pin(lock::with_lock(self, snapshot.directory, &path, progress, restore)).await
+        Box::pin(lock::with_lock(&self.verbatim(), snapshot.directory, &path, progress, restore)).await
     }
 }
 

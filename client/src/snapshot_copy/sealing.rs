@@ -67,7 +67,7 @@ impl Transfer<'_> {
             return Ok(());
         }
         // After a rollback, the next round decides whether the key needs a new version.
-        let renumbers = matches!(plan.purpose, TransferPurpose::Mirror { .. });
+        let renumbers = plan.is_mirror();
         let file = target.lstat(place.clone()).await?.inode;
         match target.seal_version(&place, original.object.version, renumbers).await? {
             Some(sealed_version) if sealed_version.attributes.inode != file => {
@@ -79,6 +79,11 @@ impl Transfer<'_> {
 
     /// Copies the tags and the rights to a version that the target already had.
     pub(super) async fn update_version(&self, original: &InodeStatus, copy: InodeStatus) -> Result<(), Error> {
+        if self.plan.has_wrong_key(original, &copy).await? {
+            self.plan.copier.progress.add_notice(
+                "existing versions did not get their new encryption key; run `ashlar fs encrypt -R` on the target",
+            );
+        }
         match self.plan.synchronize(original, copy, self.plan.settings()).await {
             // The rest of a version never changes. Verification reports a copy that differs.
             Err(error) if error.reason() == Some(Reason::ImmutableVersion) => Ok(()),

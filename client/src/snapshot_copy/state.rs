@@ -46,7 +46,16 @@ impl InodeState {
     /// Extracts the state that is copied. It destructures every field, so a new one does not compile until it is copied
     /// or ignored here.
     pub(super) fn from_status(status: &InodeStatus, settings: MirrorSettings) -> Self {
-        let InodeStatus { attributes, storage_class, object, limits, allows_snapshots: _ } = status;
+        // The module `encryption` copies the key. The mark of a customer key is an extended attribute.
+        let InodeStatus {
+            attributes,
+            storage_class,
+            object,
+            limits,
+            allows_snapshots: _,
+            encryption_key: _,
+            has_customer_key: _,
+        } = status;
         let DirectoryLimits { quota, ttl } = *limits;
         // The module `sealing` copies the version.
         let ObjectState { is_implicit, version: _, is_versioned: _, has_versions: _ } = *object;

@@ -4,7 +4,8 @@
 //! and renamed entries in place, and sets the attributes of directories. Versions are ordinary files until the last
 //! step.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -34,6 +35,7 @@ pub(super) struct Transfer<'a> {
     directories: Mutex<HashMap<InodeId, InodeId>>,
     /// Whether a file has been replaced, which changes a directory that is not in the difference.
     has_replaced: AtomicBool,
+    has_detached_directory: AtomicBool,
     /// Held while a file with several names is placed, so that only one of them creates it.
     pub(super) linking: tokio::sync::Mutex<()>,
     /// Bounds the files whose content is in memory.
@@ -54,12 +56,14 @@ impl TransferPlan<'_> {
         let target = self.copier.target;
         let root = self.base.directory;
         make_writable(target, &target.lstat(root).await?).await?;
+        self.copy_top_key().await?;
         let staging = StagingDirectory::open(target, root, self.from.unwrap_or(self.to), self.base.id).await?;
         let transfer = Transfer {
             plan: self,
             staging,
             directories: Mutex::default(),
             has_replaced: AtomicBool::new(false),
+            has_detached_directory: AtomicBool::new(false),
             linking: tokio::sync::Mutex::default(),
             creations: Semaphore::new(2 * CONCURRENT_FILES),
         };
@@ -77,13 +81,45 @@ impl TransferPlan<'_> {
 
 impl Transfer<'_> {
     async fn apply_difference(&self, from: &Snapshot) -> Result<(), Error> {
-        for pass in [TransferPass::Detach, TransferPass::Attach, TransferPass::Directories] {
-            let mut difference = self.plan.difference(from);
-            while let Some(changes) = difference.next_entries().await? {
-                self.apply_page(pass, changes).await?;
-            }
+        self.apply_pass(from, TransferPass::Detach, 0..=usize::MAX).await?;
+        let mut first_depth = 0;
+        for last_depth in self.attach_depths(from).await? {
+            self.apply_pass(from, TransferPass::Attach, first_depth..=last_depth).await?;
+            first_depth = last_depth + 1;
         }
+        self.apply_pass(from, TransferPass::Attach, first_depth..=usize::MAX).await?;
+        self.apply_pass(from, TransferPass::Directories, 0..=usize::MAX).await?;
         if self.plan.catches_up { self.catch_up().await } else { Ok(()) }
+    }
+
+    /// Returns the depths after which attaching must pause. A moved directory inherits its encryption key only at its
+    /// final place, so it must be there before files are created in it.
+    async fn attach_depths(&self, from: &Snapshot) -> Result<BTreeSet<usize>, Error> {
+        let mut depths = BTreeSet::new();
+        if !self.plan.copier.target.may_encrypt() || !self.has_detached_directory.load(Ordering::Relaxed) {
+            return Ok(depths);
+        }
+        let mut difference = self.plan.difference(from);
+        while let Some(changes) = difference.next_entries().await? {
+            let new_entries = changes.into_iter().filter_map(|change| change.directory.and(change.after));
+            depths.extend(new_entries.filter(|new| new.status.attributes.is_directory()).map(|new| depth(&new)));
+        }
+        Ok(depths)
+    }
+
+    #[boxed]
+    async fn apply_pass(
+        &self,
+        from: &Snapshot,
+        pass: TransferPass,
+        depths: RangeInclusive<usize>,
+    ) -> Result<(), Error> {
+        let mut difference = self.plan.difference(from);
+        while let Some(mut changes) = difference.next_entries().await? {
+            changes.retain(|change| depths.contains(&change.after.as_ref().map_or(0, depth)));
+            self.apply_page(pass, changes).await?;
+        }
+        Ok(())
     }
 
     #[boxed]
@@ -107,6 +143,11 @@ impl Transfer<'_> {
             (TransferPass::Detach, EntryChange { directory: Some(directory), before: Some(old), after }) => {
                 self.detach(directory, old, after.is_none()).await
             }
+            (TransferPass::Detach, EntryChange { directory: None, before: Some(old), after: Some(new) })
+                if new.status.attributes.is_directory() =>
+            {
+                self.plan.update_key(&old.path, &old.status, &new.status).await
+            }
             (TransferPass::Attach, EntryChange { directory: Some(directory), after: Some(new), .. }) => {
                 self.attach(directory, new).await
             }
@@ -126,6 +167,7 @@ impl Transfer<'_> {
     async fn detach(&self, directory: InodeId, old: ChangedEntry, is_last_change: bool) -> Result<(), Error> {
         let parent = self.target_directory(directory).await?;
         if old.status.attributes.is_directory() {
+            self.has_detached_directory.store(true, Ordering::Relaxed);
             make_writable(self.plan.copier.target, &self.plan.in_base(&old.path).await?.attributes).await?;
         }
         self.staging.detach((parent, paths::name(paths::split(&old.path).1)?)).await?;
@@ -144,12 +186,12 @@ impl Transfer<'_> {
     }
 
     async fn modify_file(&self, old: ChangedEntry, new: ChangedEntry) -> Result<(), Error> {
-        let copy = self.plan.in_base(&old.path).await?.attributes;
+        let copy = self.plan.in_base(&old.path).await?;
         match self.plan.treatment(&old.status, &new.status, &copy).await? {
             Treatment::Keep => Ok(()),
             Treatment::Update => {
                 self.plan.copier.progress.add_entry();
-                self.update(&old.status, &new.status, &copy).await
+                self.update(&old.status, &new.status, &copy.attributes).await
             }
             Treatment::Replace => {
                 self.has_replaced.store(true, Ordering::Relaxed);
@@ -172,8 +214,7 @@ impl Transfer<'_> {
             return self.finish_directory(&new.status, plan.in_base(&old.path).await?.attributes.inode).await;
         }
         if self.has_replaced.load(Ordering::Relaxed)
-            && plan.treatment(&old.status, &new.status, &plan.in_base(&old.path).await?.attributes).await?
-                == Treatment::Replace
+            && plan.treatment(&old.status, &new.status, &plan.in_base(&old.path).await?).await? == Treatment::Replace
         {
             for (directory, _) in self.unchanged_names(&new.status).await? {
                 let original = source.link_status(paths::snapshot_inode(source, plan.to, directory)?).await?;
@@ -239,14 +280,15 @@ impl Transfer<'_> {
         let target = self.plan.copier.target;
         let path = plan.path_before(paths::live_inode(source, new.attributes.inode)?).await?;
         let Some((from, path)) = plan.from.zip(path) else { return Ok(false) };
-        let copy = plan.in_base(&path).await?.attributes;
+        let copy_status = plan.in_base(&path).await?;
+        let copy = &copy_status.attributes;
         // A directory gets its attributes in the last pass, when nothing more is added to it.
         if new.attributes.is_directory() {
-            make_writable(target, &copy).await?;
+            make_writable(target, copy).await?;
             return target.rename(copy.inode, place, false).await.map(|()| true);
         }
         let old = paths::lookup(source, from.root, &path).await?;
-        let treatment = plan.treatment(&old, new, &copy).await?;
+        let treatment = plan.treatment(&old, new, &copy_status).await?;
         match treatment {
             Treatment::Replace => return Ok(false),
             _ if (old.attributes.links, new.attributes.links, copy.links) == (1, 1, 1) => {
@@ -260,7 +302,7 @@ impl Transfer<'_> {
             }
         }
         if treatment == Treatment::Update {
-            self.update(&old, new, &copy).await?;
+            self.update(&old, new, copy).await?;
         }
         Ok(true)
     }
@@ -276,6 +318,9 @@ impl Transfer<'_> {
             page.retain(|(path, status)| !path.is_empty() && (status.attributes.is_directory() || settings.class));
             let copies = stream::iter(page).map(|(path, original)| async move {
                 let copy = paths::lookup(plan.copier.target, plan.base.directory, &path).await?;
+                if original.attributes.is_directory() {
+                    plan.copy_key(&original, &copy).await?;
+                }
                 plan.synchronize(&original, copy, settings).await
             });
             copies.buffer_unordered(CONCURRENT_FILES).try_collect::<()>().await?;
@@ -297,6 +342,10 @@ impl Transfer<'_> {
         cache.insert(source, attributes.inode);
         Ok(attributes.inode)
     }
+}
+
+fn depth(entry: &ChangedEntry) -> usize {
+    entry.path.split(|byte| *byte == b'/').count()
 }
 
 /// Returns whether an inode can be copied at the same time as others: it has one name, and no tree below it.

@@ -110,7 +110,7 @@ impl<'a> Transfer<'a> {
     async fn next_entry(&self, directory: &mut OpenDirectory<'_>) -> Result<Option<EntryPair>, Error> {
         while let Some((original, existing)) = next_pair(&mut directory.source, &mut directory.target).await? {
             match (original, existing) {
-                (Some(original), Some((_, existing))) if is_current(&original.1.attributes, &existing.attributes) => {
+                (Some(original), Some((_, existing))) if self.can_keep(&original.1, &existing).await? => {
                     return Ok(Some((original, Some(existing))));
                 }
                 (original, existing) => {
@@ -127,6 +127,12 @@ impl<'a> Transfer<'a> {
             }
         }
         Ok(None)
+    }
+
+    async fn can_keep(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<bool, Error> {
+        Ok(is_current(&original.attributes, &copy.attributes)
+            && original.has_customer_key == copy.has_customer_key
+            && (copy.attributes.is_directory() || !self.plan.has_wrong_key(original, copy).await?))
     }
 
     async fn copy_small(&self, parent: InodeId, pair: EntryPair) -> Result<(), Error> {
@@ -147,11 +153,16 @@ impl<'a> Transfer<'a> {
         let result = match existing {
             None => self.place(&original, (parent, name.clone())).await,
             Some(copy) if copy.attributes.is_directory() => {
-                make_writable(self.plan.copier.target, &copy.attributes).await.map(|()| Some(copy.attributes.inode))
+                self.keep_directory(&original, &copy).await.map(|()| Some(copy.attributes.inode))
             }
             Some(copy) => self.keep_file(&original, copy).await.map(|()| None),
         };
         result.map_err(|error| error.about(name))
+    }
+
+    async fn keep_directory(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<(), Error> {
+        make_writable(self.plan.copier.target, &copy.attributes).await?;
+        self.plan.copy_key(original, copy).await
     }
 
     #[boxed]
@@ -177,24 +188,33 @@ impl<'a> Transfer<'a> {
             return Ok(None);
         }
         if original.attributes.is_directory() {
-            return Ok(Some(target.mkdir(place, MkdirOptions { mode: 0o700, ..MkdirOptions::default() }).await?.inode));
+            let directory = target.mkdir(place, MkdirOptions { mode: 0o700, ..MkdirOptions::default() }).await?.inode;
+            self.plan.set_key(directory, original.encryption_key.as_deref(), None).await?;
+            return Ok(Some(directory));
         }
         if !has_links {
-            return self.create(original, place).await.map(|_| None);
+            return self.create(original, place, None).await.map(|_| None);
         }
         let (first_place, exists) =
             self.staging.first_copy(paths::live_inode(source, original.attributes.inode)?).await?;
-        let first_copy = match exists {
-            // An interrupted run may have created the file without setting its attributes.
-            true => self.keep_file(original, target.link_status(first_place.clone()).await?).await,
-            false => self.create(original, first_place.clone()).await.map(drop),
-        };
-        first_copy?;
+        if !exists {
+            // The staging directory may have another encryption key.
+            self.create(original, place.clone(), None).await?;
+            return target.link(place, first_place).await.map(|_| None);
+        }
+        // An interrupted run of version 0.3.0 may have created the file without setting its attributes.
+        self.keep_file(original, target.link_status(first_place.clone()).await?).await?;
         target.link(first_place, place).await.map(|_| None)
     }
 
-    /// Creates the copy of an inode that is not a directory, with its attributes.
-    pub(super) async fn create(&self, original: &InodeStatus, place: (InodeId, Name)) -> Result<InodeId, Error> {
+    /// Creates the copy of an inode that is not a directory, with its attributes. `default_key` replaces the key of the
+    /// directory.
+    pub(super) async fn create(
+        &self,
+        original: &InodeStatus,
+        place: (InodeId, Name),
+        default_key: Option<&str>,
+    ) -> Result<InodeId, Error> {
         let plan = self.plan;
         let attributes = &original.attributes;
         let target = plan.copier.target;
@@ -203,12 +223,12 @@ impl<'a> Transfer<'a> {
         let new_attributes = match (attributes.kind, &attributes.target) {
             (Kind::File, _) => {
                 let class = original.storage_class.as_deref().filter(|_| settings.class);
-                match (ContentCopier { target: &target.storing_in(class.map(Into::into)), ..plan.copier })
-                    .create(attributes, place.clone())
-                    .await
-                {
+                let copier = ContentCopier { target: &target.storing_in(class.map(Into::into)), ..plan.copier };
+                match plan.create_file(copier, original, place.clone(), default_key).await {
                     // Fall back to the default class. `synchronize` reports the unknown class as a notice.
-                    Err(error) if error.is_unknown_class() => plan.copier.create(attributes, place).await?,
+                    Err(error) if error.is_unknown_class() => {
+                        plan.create_file(plan.copier, original, place, default_key).await?
+                    }
                     result => result?,
                 }
             }
@@ -225,6 +245,8 @@ impl<'a> Transfer<'a> {
             attributes: new_attributes,
             allows_snapshots: false,
             storage_class,
+            encryption_key: None,
+            has_customer_key: original.has_customer_key,
             object: ObjectState::default(),
             limits: DirectoryLimits::default(),
         };

@@ -9,6 +9,7 @@ use types::{Code, InodeId};
 
 use super::bandwidth::Bandwidth;
 use super::bucket_map::{self, SourceBucket};
+use super::keys::TargetKeys;
 use super::mirror::{Mirror, MirrorRound};
 use super::plan::TransferUser;
 use super::progress::TransferProgress;
@@ -59,6 +60,7 @@ impl Mirror {
             target,
             round,
             is_superuser,
+            keys: self.target_keys(round.scope.allows_plaintext),
             bandwidth: Bandwidth::new(round.scope.bandwidth),
             progress,
         };
@@ -77,6 +79,7 @@ struct MirrorVerifier<'a> {
     target: &'a Client,
     round: &'a MirrorRound,
     is_superuser: bool,
+    keys: TargetKeys,
     bandwidth: Bandwidth,
     progress: &'a TransferProgress,
 }
@@ -152,6 +155,11 @@ impl MirrorVerifier<'_> {
         let is_versioned = bucket_map::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
         let has_other_version =
             original.object.version.is_some_and(|expected| is_versioned && !is_copy(expected, copy.object.version));
+        // The top directory may inherit its key, and so may those that another user than the superuser has copied.
+        let compares_key = !original.attributes.is_directory() || (self.is_superuser && !path.is_empty());
+        if compares_key && self.has_wrong_key(original, copy).await? {
+            return Ok(Some("the encryption keys differ"));
+        }
         let original = &original.attributes;
         let copy = &copy.attributes;
         let has_same_shape = (&expected.identity, expected.length) == (&actual.identity, actual.length);
@@ -206,6 +214,11 @@ impl MirrorVerifier<'_> {
         let Some(copy) = copy else {
             return Ok(Some("a noncurrent version or a delete marker is missing in the copy"));
         };
+        if let Some((original, copy)) = original.file.as_ref().zip(copy.file.as_ref())
+            && self.has_wrong_key(original, copy).await?
+        {
+            return Ok(Some("the encryption keys of a noncurrent version differ"));
+        }
         let is_equal = match (&original.file, &copy.file) {
             (Some(original), Some(copy)) if original.attributes.length == copy.attributes.length => {
                 match original.attributes.kind != Kind::File || copy.attributes.kind != Kind::File {
@@ -220,6 +233,15 @@ impl MirrorVerifier<'_> {
             (original, copy) => original.is_none() && copy.is_none(),
         };
         Ok((!is_equal).then_some("the contents of a noncurrent version differ"))
+    }
+
+    async fn has_wrong_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<bool, Error> {
+        let target = (self.target, self.round.copy.directory);
+        Ok(self
+            .keys
+            .required(target, original.encryption_key.as_deref(), copy.encryption_key.as_deref())
+            .await?
+            .is_some())
     }
 
     async fn has_same_content(&self, original: &Attributes, copy: &Attributes) -> Result<bool, Error> {

@@ -17,11 +17,16 @@ pub(crate) struct Sites {
 
 impl Sites {
     pub(crate) async fn start() -> Result<Self> {
+        Self::start_with_master_keys(false).await
+    }
+
+    pub(crate) async fn start_with_master_keys(master_key: bool) -> Result<Self> {
         let options = ClusterOptions {
             namenodes: 1,
             datanodes: 1,
             init: vec!["--keys"],
             superuser: true,
+            master_key,
             ..ClusterOptions::default()
         }
         .with("ASHLAR_NAMENODE__REPLICATION", "1")

@@ -234,11 +234,17 @@ fn difference(original: &[ListedVersion], copy: &[ListedVersion]) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mirror_of_a_bucket_has_the_same_versions() -> Result<()> {
-    let sites = Sites::start().await?;
+    let sites = Sites::start_with_master_keys(true).await?;
+    for cluster in [&sites.primary, &sites.standby] {
+        cluster.create_encryption_key("versions")?;
+    }
     let first: u64 = std::env::var("ASHLAR_MIRROR_SEED").map_or(Ok(0), |seed| seed.parse())?;
     for seed in first..first + 2 {
         let bucket = format!("history-{seed}");
         let path = Path::parse(format!("/{bucket}").as_bytes())?;
+        if seed % 3 == 1 {
+            sites.primary.create_encrypted_directory(&path.to_string(), "versions")?;
+        }
         let mut history = MirrorHistory { rng: PatternRng(Pattern(seed), 0), bucket, path, has_locks: seed % 2 == 1 };
         Box::pin(history.run(&sites)).await.with_context(|| format!("seed {seed}"))?;
     }

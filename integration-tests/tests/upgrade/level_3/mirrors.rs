@@ -3,7 +3,9 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration_tests::{ClusterOptions, Release, TestCluster, binary, until};
+use client::objects::CUSTOMER_KEY_MARK;
+use client::{CreateOptions, Path, XattrMode};
+use integration_tests::{ClusterOptions, Release, TestCluster, binary, random_marker, until};
 
 use super::stored_causes;
 use crate::archive::Archive;
@@ -52,4 +54,30 @@ async fn mirrors_restores_and_incidents_of_0_3_continue() -> Result<()> {
     until("the incidents are cleared", async || Ok(stored_causes(&first)? == ["drained-volume"])).await?;
     standby.finish(&[]).await?;
     cluster.finish(&[]).await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cluster_of_0_3_receives_encrypted_files_only_on_request() -> Result<()> {
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }
+        .with("ASHLAR_NAMENODE__REPLICATION", "1");
+    let source = TestCluster::start(ClusterOptions { master_key: true, ..options.clone() }).await?;
+    let target = TestCluster::start(ClusterOptions { program: Some(Release::V0_3.binary()?), ..options }).await?;
+    let round = format!("ashlar mirror /data --to {}:/data --verify", target.root().join("client.toml").display());
+    let fails_with = |line: &str, message| source.shell(line).is_err_and(|error| error.to_string().contains(message));
+    let marker = random_marker();
+    source.create_encryption_key("sales")?;
+    source.create_encrypted_directory("/data/sub", "sales")?;
+    source.shell(&format!("echo {marker} | ashlar fs put - /data/sub/file"))?;
+
+    ensure!(fails_with(&round, "no encryption key sales") && target.files_containing(&marker)?.is_empty());
+    let round = format!("{round} --allow-plaintext");
+    source.shell(&round)?;
+    ensure!(!target.files_containing(&marker)?.is_empty());
+
+    let client = source.client().await?.verbatim();
+    let object = client.put(Path::parse(b"/data/object")?, "ciphertext".into(), CreateOptions::default()).await?;
+    client.set_xattr(object.inode, CUSTOMER_KEY_MARK, b"salts", XattrMode::Any).await?;
+    ensure!(fails_with(&round, "it has a customer key") && target.ashlar(&["fs", "stat", "/data/object"]).is_err());
+    target.finish(&[]).await?;
+    source.finish(&[]).await
 }

@@ -1,0 +1,218 @@
+//! The encryption keys of the files and directories that a transfer writes.
+//!
+//! 1. The copy of an encrypted file is created with an explicit key, so it is encrypted wherever it is created.
+//! 2. The copy of a plaintext file gets the key of its directory. So a directory has its key and its final place before it gets files.
+//! 3. A directory loses its key only if its original has lost it.
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use types::{Code, InodeId, Name, Reason};
+
+use super::content::ContentCopier;
+use super::keys::TargetKey;
+use super::plan::{TransferPlan, TransferPurpose};
+use super::walk::{TreeWalk, WalkedEntry};
+use super::{CONCURRENT_FILES, paths, refusal};
+use crate::boxed;
+use crate::files::difference::EntryChange;
+use crate::files::status::InodeStatus;
+use crate::model::attributes::Attributes;
+use crate::model::error::Error;
+
+impl TransferPlan<'_> {
+    /// Refuses a transfer that needs a key which the target lacks, or which the user may not choose.
+    #[boxed]
+    pub(super) async fn check_keys(&self) -> Result<(), Error> {
+        if !self.copier.source.may_encrypt() {
+            return Ok(());
+        }
+        if self.is_mirror() {
+            let current = self.effective_key(self.base.directory).await?;
+            let key = self.required_key(self.top_key().await?.as_deref(), current.as_deref()).await;
+            if let Some(key) = key.map_err(|error| self.about(b"", error))?.filter(|key| key.is_denied) {
+                return Err(self.denial(b"", &key));
+            }
+        }
+        let Some(from) = self.from else {
+            return self.check_new_tree((Vec::new(), self.copier.source.link_status(self.to.root).await?), None).await;
+        };
+        let mut difference = self.difference(from);
+        while let Some(changes) = difference.next_entries().await? {
+            let checks = stream::iter(changes).map(|change| self.check_keys_of_change(change));
+            checks.buffered(CONCURRENT_FILES).try_collect::<()>().await?;
+        }
+        Ok(())
+    }
+
+    #[boxed]
+    async fn check_keys_of_change(&self, EntryChange { directory, before, after }: EntryChange) -> Result<(), Error> {
+        let Some(new) = after else { return Ok(()) };
+        let is_directory = new.status.attributes.is_directory();
+        if directory.is_some() && !(is_directory && new.is_renamed()) {
+            return self.check_new_tree((new.path, new.status), directory).await;
+        }
+        let keeps_key = before.is_none_or(|old| old.status.encryption_key == new.status.encryption_key);
+        if is_directory && (directory.is_some() || keeps_key || !self.is_mirror()) {
+            return Ok(());
+        }
+        let key = self.required_key(new.status.encryption_key.as_deref(), None).await;
+        key.map(drop).map_err(|error| self.about(&new.path, error))
+    }
+
+    /// Checks the keys at and below an entry that is added to `parent`, a directory of the source, or else to the top.
+    async fn check_new_tree(&self, start: WalkedEntry, parent: Option<InodeId>) -> Result<(), Error> {
+        let source = self.copier.source;
+        let mut walk = TreeWalk::new(source, start, |_| true);
+        while let Some(page) = walk.next_page().await? {
+            for (path, status) in page {
+                let key = self.required_key(status.encryption_key.as_deref(), None).await;
+                if let Some(key) = key.map_err(|error| self.about(&path, error))?.filter(|key| key.is_denied)
+                    && self.path_before(paths::live_inode(source, status.attributes.inode)?).await?.is_none()
+                {
+                    let directory = match parent {
+                        Some(parent) => self.in_base(&self.directory_before(parent).await?).await?.attributes.inode,
+                        None => self.base.directory,
+                    };
+                    // A rollback that precedes this transfer creates a missing directory again.
+                    if paths::optional(self.may_inherit(directory, &key).await)? == Some(false) {
+                        return Err(self.denial(&path, &key));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn about(&self, path: &[u8], error: Error) -> Error {
+        error.about(String::from_utf8_lossy(&paths::join(self.path, path)))
+    }
+
+    fn denial(&self, path: &[u8], key: &TargetKey) -> Error {
+        let problem = format!(
+            "it needs the encryption key {}, which the user may not choose; see `ashlar admin encryption allow`",
+            key.name
+        );
+        self.refuse(path, Reason::KeyDenied, &problem)
+    }
+
+    /// Returns whether the key of a directory may take the place of one that the user may not choose. A restore accepts any key.
+    async fn may_inherit(&self, directory: InodeId, key: &TargetKey) -> Result<bool, Error> {
+        let Some(inherited) = self.effective_key(directory).await? else { return Ok(false) };
+        if inherited != key.name && !self.is_mirror() {
+            self.copier.progress.add_notice(&format!(
+                "the user may not choose the encryption key {}; its files got the key {inherited}",
+                key.name
+            ));
+        }
+        Ok(inherited == key.name || !self.is_mirror())
+    }
+
+    /// Returns the key of new files in a directory of the target.
+    pub(super) async fn effective_key(&self, directory: InodeId) -> Result<Option<String>, Error> {
+        if !self.copier.target.may_encrypt() {
+            return Ok(None);
+        }
+        Ok(self.copier.target.directory_key(directory).await?.map(|(key, _)| key))
+    }
+
+    /// Returns the key that the top directory of the source sets in the later snapshot, or else the one that it has now.
+    async fn top_key(&self) -> Result<Option<String>, Error> {
+        let source = self.copier.source;
+        match source.link_status(self.to.root).await?.encryption_key {
+            Some(key) => Ok(Some(key)),
+            None => Ok(source.directory_key(self.to.directory).await?.map(|(key, _)| key)),
+        }
+    }
+
+    /// Gives the top directory of a mirror or a clone the key of its original, unless it inherits that key.
+    #[boxed]
+    pub(super) async fn copy_top_key(&self) -> Result<(), Error> {
+        let source = self.copier.source;
+        if !source.may_encrypt() || (!self.is_mirror() && self.from.is_some()) {
+            return Ok(());
+        }
+        let top = self.base.directory;
+        match (self.top_key().await?, self.from) {
+            (Some(key), _) => self.set_key(top, Some(&key), self.effective_key(top).await?.as_deref()).await,
+            (None, Some(from)) => self.clear_key(top, &source.link_status(from.root).await?).await,
+            (None, None) => Ok(()),
+        }
+    }
+
+    /// Applies a change of the key of a directory, other than the top, that both snapshots have. A restore changes none.
+    #[boxed]
+    pub(super) async fn update_key(&self, path: &[u8], old: &InodeStatus, new: &InodeStatus) -> Result<(), Error> {
+        if path.is_empty() || old.encryption_key == new.encryption_key || self.purpose == TransferPurpose::Restore {
+            return Ok(());
+        }
+        let copy = self.in_base(path).await?;
+        if new.encryption_key.is_none() && self.is_mirror() {
+            return self.clear_key(copy.attributes.inode, old).await;
+        }
+        self.copy_key(new, &copy).await
+    }
+
+    /// Gives a directory the key of its original, if that sets one.
+    pub(super) async fn copy_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<(), Error> {
+        self.set_key(copy.attributes.inode, original.encryption_key.as_deref(), copy.encryption_key.as_deref()).await
+    }
+
+    #[boxed]
+    pub(super) async fn set_key(
+        &self,
+        directory: InodeId,
+        source_key: Option<&str>,
+        current: Option<&str>,
+    ) -> Result<(), Error> {
+        let Some(key) = self.required_key(source_key, current).await? else { return Ok(()) };
+        match self.copier.target.set_directory_key(directory, Some(&key.name)).await {
+            Err(error) if is_denial(&error) && self.may_inherit(directory, &key).await? => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Removes the key that a directory has received from the earlier state of its original.
+    async fn clear_key(&self, directory: InodeId, old: &InodeStatus) -> Result<(), Error> {
+        let target = self.copier.target;
+        let Some(old_key) = &old.encryption_key else { return Ok(()) };
+        if target.link_status(directory).await?.encryption_key.as_deref() != Some(self.keys.name_of(old_key)) {
+            return Ok(());
+        }
+        match target.set_directory_key(directory, None).await {
+            Err(error) if is_denial(&error) => {
+                self.copier.progress.add_notice("a directory has kept its encryption key; the superuser can remove it");
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Creates the copy of a file under its key. `default_key` applies if the original requires none.
+    pub(super) async fn create_file(
+        &self,
+        copier: ContentCopier<'_>,
+        original: &InodeStatus,
+        place: (InodeId, Name),
+        default_key: Option<&str>,
+    ) -> Result<Attributes, Error> {
+        if original.has_customer_key && !self.has_standbys {
+            let message = "it has a customer key, and the target would serve its ciphertext as content below cluster level 4; \
+                           see `ashlar admin upgrade`";
+            return Err(refusal("copy", place.1.as_bytes(), Code::NotSupported, message.to_owned()));
+        }
+        let key = self.required_key(original.encryption_key.as_deref(), None).await?;
+        let Some(name) = key.as_ref().map(|key| key.name.as_str()).or(default_key) else {
+            return copier.create(original, place).await;
+        };
+        let target = &copier.target.with_encryption_key(name).await?;
+        match (ContentCopier { target, ..copier }.create(original, place.clone()).await, &key) {
+            (Err(error), Some(key)) if is_denial(&error) && self.may_inherit(place.0, key).await? => {
+                copier.create(original, place).await
+            }
+            (result, _) => result,
+        }
+    }
+}
+
+fn is_denial(error: &Error) -> bool {
+    matches!(error.reason(), Some(Reason::KeyDenied | Reason::NotOwner | Reason::NotSuperuser))
+}
