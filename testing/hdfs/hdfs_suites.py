@@ -23,6 +23,7 @@ from short_files import ShortFileClaims
 from stores import wait_until
 from warehouse import TRASH_SECONDS, WarehouseClaims
 from wire import WireClaims, WireClient
+from zones import zones
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 
@@ -151,6 +152,6 @@ def hbase(ashlar: str, scratch: Path) -> None:
 if __name__ == "__main__":
     SUITES: list[Callable[..., None]] = [
         benchmark, clients, comparison, contract, corrupt_files, faults, flink, hbase, hive, in_namenodes, kerberos, mapreduce, migration, old_clients,
-        privacy_benchmark, protection, reference, spark, warehouse,
+        privacy_benchmark, protection, reference, spark, warehouse, zones,
     ]
     {suite.__name__: suite for suite in SUITES}[sys.argv[3]](sys.argv[1], Path(sys.argv[2]), *sys.argv[4:])

@@ -15,6 +15,7 @@ pub(crate) mod storage_policies;
 pub(crate) mod streams;
 mod writing;
 mod xattr;
+mod zones;
 
 use std::sync::Arc;
 
@@ -30,7 +31,7 @@ use crate::protocol::messages::{DataKeyResponse, Empty, Groups, NumberResponse, 
 use crate::protocol::now_ms;
 use crate::settings::{HdfsSettings, Protection};
 pub(crate) use cluster::block_condition;
-pub(crate) use listing::{ACL_FLAG, SNAPSHOT_FLAG};
+pub(crate) use listing::{ACL_FLAG, ENCRYPTED_FLAG, SNAPSHOT_FLAG};
 pub(crate) use names::{append_error, creation_error, delete_entries};
 pub(crate) use paths::place;
 pub(crate) use writing::{CREATE, OVERWRITE};
@@ -86,6 +87,7 @@ impl Call {
 
     /// Opens a file with all bytes that its writer has flushed.
     pub(crate) async fn open(&self, path: &str) -> Result<FileReader> {
+        self.check_raw_content(path).await?;
         let file = self.client().open_pinned(place(path)?).await?;
         let length = self.relay.flushed_length(file.attributes()).await.map_err(|error| error.about(path))?;
         if length == file.attributes().length.get() {

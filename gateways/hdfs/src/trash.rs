@@ -1,4 +1,5 @@
 //! Empties the trash of Hadoop's clients, which move removed files to `/user/NAME/.Trash/Current`.
+//! Those with a KMS use `ZONE/.Trash/NAME/Current` in an encryption zone.
 //!
 //! As in HDFS, `Current` regularly becomes a checkpoint that is named by the local time, and old checkpoints are deleted. The time
 //! thus counts from the removal. Every gateway does this, and their passes may overlap.
@@ -11,8 +12,9 @@ use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use tokio::sync::watch;
 use tracing::{info, warn};
+use types::Reason;
 
-use crate::operations::{GatewayState, delete_entries};
+use crate::operations::{GatewayState, delete_entries, paths};
 use crate::protocol::exception::{Exception, ExceptionClass};
 
 const HOMES: &[u8] = b"/user";
@@ -58,15 +60,47 @@ impl TrashEmptier<'_> {
         self.state.identity.relay.client()
     }
 
-    /// Visits every home directory, and returns the failures with their paths.
+    /// Visits every home directory and encryption zone, and returns the failures with their paths.
     async fn pass(&self) -> Result<Vec<(String, client::Error)>, client::Error> {
+        let mut failures = self.visit_homes().await?;
+        if !self.gateway().may_encrypt() {
+            return Ok(failures);
+        }
+        let zones = match self.gateway().encrypted_directories().await {
+            Err(error) if error.reason() == Some(Reason::NotSuperuser) => Vec::new(),
+            zones => zones?,
+        };
+        for zone in zones {
+            if let Err(error) = self.visit_zone(zone.inode).await {
+                failures.push((paths::child(&paths::escape(&zone.path.to_bytes()), TRASH), error));
+            }
+        }
+        Ok(failures)
+    }
+
+    /// Visits the trash of every user in a zone, and returns the first failure.
+    async fn visit_zone(&self, zone: InodeId) -> Result<(), client::Error> {
+        let top = present(self.gateway().lstat(entry(zone, TRASH)).await)?;
+        let Some(top) = top.filter(Attributes::is_directory) else { return Ok(()) };
+        let mut users = self.gateway().list(top.inode).await?;
+        let mut result = Ok(());
+        while let Some(page) = users.next_page().await? {
+            // A zone that is a home directory also has the checkpoints of its user here.
+            for user in page.iter().filter(|user| !is_checkpoint(user.name.as_bytes())) {
+                result = result.and(self.visit(&user.name, entry(top.inode, user.name.as_bytes())).await);
+            }
+        }
+        result
+    }
+
+    async fn visit_homes(&self) -> Result<Vec<(String, client::Error)>, client::Error> {
         let mut failures = Vec::new();
         let Some(mut homes) = present(self.gateway().list(Path::parse(HOMES).expect("a valid path")).await)? else {
             return Ok(failures);
         };
         while let Some(page) = homes.next_page().await? {
             for home in page.iter().filter(|home| home.attributes.is_directory()) {
-                if let Err(error) = self.visit(&home.name, home.attributes.inode).await {
+                if let Err(error) = self.visit(&home.name, entry(home.attributes.inode, TRASH)).await {
                     failures.push((format!("/user/{}/.Trash", home.name), error));
                 }
             }
@@ -74,8 +108,8 @@ impl TrashEmptier<'_> {
         Ok(failures)
     }
 
-    async fn visit(&self, user: &Name, home: InodeId) -> Result<(), client::Error> {
-        let trash = present(self.gateway().lstat(entry(home, TRASH)).await)?;
+    async fn visit(&self, user: &Name, trash: Place) -> Result<(), client::Error> {
+        let trash = present(self.gateway().lstat(trash).await)?;
         let Some(trash) = trash.filter(Attributes::is_directory) else { return Ok(()) };
         let owner = self.owner_of(user, &trash).await;
         let zone = TimeZone::system();
@@ -150,6 +184,10 @@ fn checkpoint_time(name: &[u8], zone: &TimeZone) -> Option<Timestamp> {
         return None;
     }
     zone.to_ambiguous_timestamp(DateTime::strptime(CHECKPOINT_FORMAT, time).ok()?).later().ok()
+}
+
+fn is_checkpoint(name: &[u8]) -> bool {
+    name == CURRENT || checkpoint_time(name, &TimeZone::UTC).is_some()
 }
 
 fn is_older(time: Timestamp, now: Timestamp, age: Duration) -> bool {

@@ -11,7 +11,7 @@ use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     BlockStatistics, BoolResponse, ClusterStatistics, CorruptFiles, CorruptFilesResponse, Empty, EmptyPage, Node,
     NodeAddress, NumberResponse, PathAndName, PathRequest, ReportKind, ReportRequest, ReportResponse, SafeModeAction,
-    SafeModeRequest, ServerDefaults, ServerDefaultsResponse, TextMessage,
+    SafeModeRequest, ServerDefaults, ServerDefaultsResponse,
 };
 use crate::protocol::now_ms;
 
@@ -130,13 +130,9 @@ impl Call {
         Ok(self.client().stat(place(&request.path)?).await.map(|_| Empty {})?)
     }
 
-    /// Lists encryption zones, cache pools or cache directives, of which there are none.
+    /// Lists reencryptions, cache pools or cache directives, of which there are none.
     pub(crate) async fn empty_page(&self, _: Empty) -> Result<EmptyPage> {
         Ok(EmptyPage { more: false })
-    }
-
-    pub(crate) async fn enclosing_root(&self, _: Empty) -> Result<TextMessage> {
-        Ok(TextMessage { text: "/".to_owned() })
     }
 }
 

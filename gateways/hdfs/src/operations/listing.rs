@@ -16,8 +16,10 @@ use crate::protocol::messages::{
 pub(super) const MODE_BITS: u32 = 0o1777;
 /// Marks a file with an ACL in its permission, for clients before Hadoop 3.
 const ACL_BIT: u32 = 1 << 12;
+const ENCRYPTED_BIT: u32 = 1 << 13;
 /// The flags of a status.
 pub(crate) const ACL_FLAG: u32 = 1;
+pub(crate) const ENCRYPTED_FLAG: u32 = 2;
 pub(crate) const SNAPSHOT_FLAG: u32 = 8;
 const CONCURRENT_ENTRIES: usize = 64;
 /// A page with locations ends with the file that reaches this number of blocks.
@@ -92,8 +94,15 @@ impl Call {
     }
 
     async fn full_status(&self, name: &[u8], found: &InodeStatus) -> Result<FileStatus> {
-        let status =
-            file_status(name, &found.attributes, found.allows_snapshots, &self.owner_names(&found.attributes).await?);
+        self.status_with_owner(name, found, &self.owner_names(&found.attributes).await?).await
+    }
+
+    async fn status_with_owner(&self, name: &[u8], found: &InodeStatus, owner: &OwnerNames) -> Result<FileStatus> {
+        let mut status = file_status(name, &found.attributes, found.allows_snapshots, owner);
+        if found.encryption_key.is_some() {
+            status.flags = Some(status.flags() | ENCRYPTED_FLAG);
+            status.permission.mode |= ENCRYPTED_BIT;
+        }
         Ok(FileStatus { storage_policy: self.policy_id_of(found).await?, ..status })
     }
 
@@ -119,6 +128,7 @@ impl Call {
         let Some(found) = existing(self.client().status(place(&request.path)?).await)? else {
             return Ok(StatusResponse { status: None });
         };
+        self.check_raw_content(&request.path).await?;
         let entry = self.entry_status(&request.path, b"", found, true).await?;
         Ok(StatusResponse { status: Some(entry) })
     }
@@ -192,13 +202,12 @@ impl Call {
     async fn plain_statuses(&self, entries: &[(Name, InodeStatus)]) -> Result<Vec<FileStatus>> {
         let mut statuses = Vec::with_capacity(entries.len());
         let mut last = None::<OwnerNames>;
-        for (name, found @ InodeStatus { attributes, allows_snapshots, .. }) in entries {
+        for (name, found @ InodeStatus { attributes, .. }) in entries {
             let owner = match last.take().filter(|last| last.ids == (attributes.uid, attributes.gid)) {
                 Some(owner) => owner,
                 None => self.owner_names(attributes).await?,
             };
-            let status = file_status(name.as_bytes(), attributes, *allows_snapshots, last.insert(owner));
-            statuses.push(FileStatus { storage_policy: self.policy_id_of(found).await?, ..status });
+            statuses.push(self.status_with_owner(name.as_bytes(), found, last.insert(owner)).await?);
         }
         Ok(statuses)
     }

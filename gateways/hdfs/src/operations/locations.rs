@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind, LocatedContent, LocatedFile};
+use types::Reason;
 
 use super::block_pool::BlockPool;
 use super::{Call, place};
@@ -82,6 +83,11 @@ fn nodes_for(hosts: &[&str], gateways: &[GatewayAddress]) -> Vec<Node> {
     }
     nodes.sort_by_key(|node| gateways.iter().any(|gateway| is_fallback(gateway) && is_at(node, gateway)));
     nodes
+}
+
+fn lacks_key(error: &client::Error) -> bool {
+    use Reason::{CustomerKeyRequired, KeyDestroyed, KeyDisabled, KeyUnavailable};
+    matches!(error.reason(), Some(CustomerKeyRequired | KeyDestroyed | KeyDisabled | KeyUnavailable))
 }
 
 pub(super) fn is_at(node: &Node, gateway: &GatewayAddress) -> bool {
@@ -180,6 +186,7 @@ impl Call {
     }
 
     pub(crate) async fn block_locations(&self, request: LocationsRequest) -> Result<LocationsResponse> {
+        self.check_raw_content(&request.path).await?;
         let range = request.offset..request.offset.saturating_add(request.length);
         let located = self.client().locate_content(place(&request.path)?, range.clone()).await?;
         let length =
@@ -198,7 +205,7 @@ impl Call {
         let located = match file.kind == Kind::File && !range.is_empty() {
             false => None,
             true => match self.client().locate_content(file.inode, range.clone()).await {
-                Err(error) if matches!(error.code(), Code::Denied | Code::NotFound) => None,
+                Err(error) if matches!(error.code(), Code::Denied | Code::NotFound) || lacks_key(&error) => None,
                 located => Some(located?),
             },
         };

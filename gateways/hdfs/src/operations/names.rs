@@ -4,6 +4,7 @@
 //! the reason why the change would fail now.
 
 use client::{Attributes, Client, Code, MkdirOptions, Place};
+use types::Reason;
 
 use super::Call;
 use super::listing::{MODE_BITS, existing};
@@ -43,6 +44,18 @@ type RenameEnds = (Option<bool>, Option<bool>);
 
 fn cannot_rename(from: &HadoopPath, to: &HadoopPath, reason: &str) -> Exception {
     ExceptionClass::Io.with(format!("Cannot rename {from} to {to}: {reason}"))
+}
+
+fn is_between_keys(error: &client::Error) -> bool {
+    error.reason() == Some(Reason::KeyMismatch)
+}
+
+/// Converts the error of a rename, with the wording of HDFS for encryption zones.
+fn rename_error(from: &HadoopPath, error: client::Error) -> Exception {
+    if !is_between_keys(&error) {
+        return error.into();
+    }
+    ExceptionClass::Io.with(format!("{from} can't be moved into an encryption zone. {}", error.brief()))
 }
 
 /// Returns the exception for a rename that the cluster has refused with `code`. HDFS checks the ends in another order.
@@ -100,7 +113,8 @@ impl Call {
             return Ok(BoolResponse { result: self.examine(&from, &to).await?.0 == Some(false) });
         }
         let mut renamed = self.client().rename(&from, &to, false).await;
-        let is_occupied = renamed.as_ref().is_err_and(|error| error.code() == Code::Exists || to.is_root());
+        let is_occupied =
+            renamed.as_ref().is_err_and(|error| error.code() == Code::Exists || is_between_keys(error) || to.is_root());
         if is_occupied && self.is_directory(&to).await? {
             let inside = to.join(name.clone())?;
             renamed = self.client().rename(&from, &inside, false).await;
@@ -110,7 +124,7 @@ impl Call {
             Err(error) if matches!(error.code(), Code::NotFound | Code::NotDirectory | Code::Exists | Code::Cycle) => {
                 self.examine(&from, &to).await.map(|_| BoolResponse { result: false })
             }
-            Err(error) => Err(error.into()),
+            Err(error) => Err(rename_error(&from, error)),
         }
     }
 
@@ -123,13 +137,17 @@ impl Call {
                 ExceptionClass::FileAlreadyExists.with(format!("The source {from} and destination {to} are the same"))
             );
         }
-        let Err(error) = self.client().rename(&from, &to, request.overwrite()).await else { return Ok(Empty {}) };
+        let mut renamed = self.client().rename(&from, &to, request.overwrite()).await;
+        if request.to_trash() && renamed.as_ref().is_err_and(is_between_keys) {
+            renamed = self.move_to_trash(&from, &to).await;
+        }
+        let Err(error) = renamed else { return Ok(Empty {}) };
         Err(match error.code() {
             code @ (Code::NotFound | Code::Exists | Code::IsDirectory | Code::NotDirectory) => {
                 rename_conflict(&from, &to, self.examine(&from, &to).await?, code, &error.brief())
             }
             Code::NotEmpty | Code::InvalidArgument => cannot_rename(&from, &to, &error.brief()),
-            _ => error.into(),
+            _ => rename_error(&from, error),
         })
     }
 

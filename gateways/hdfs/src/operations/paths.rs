@@ -111,12 +111,16 @@ fn invalid(text: &str, reason: &dyn fmt::Display) -> Exception {
     ExceptionClass::InvalidPath.with(format!("Invalid path name {text}: {reason}"))
 }
 
+pub(super) fn is_raw(text: &str) -> bool {
+    text.strip_prefix(RAW).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// Parses an absolute path.
 pub(crate) fn path(text: &str) -> Result<Path> {
     if !text.starts_with('/') {
         return Err(invalid(text, &"it is not absolute"));
     }
-    let plain = text.strip_prefix(RAW).filter(|rest| rest.is_empty() || rest.starts_with('/')).unwrap_or(text);
+    let plain = if is_raw(text) { &text[RAW.len()..] } else { text };
     Path::parse(&unescape(plain)).map_err(|error| invalid(text, &error))
 }
 

@@ -73,6 +73,7 @@ impl Call {
 
     pub(crate) async fn create(&self, request: CreateRequest) -> Result<StatusResponse> {
         let target = place(&request.path)?;
+        self.check_raw_creation(&request.path).await?;
         if request.flags & CREATE == 0 {
             self.client().stat(&target).await?;
         }
@@ -102,6 +103,7 @@ impl Call {
 
     /// Returns no last block, so the client begins a new one.
     pub(crate) async fn append(&self, request: PathAndName) -> Result<AppendResponse> {
+        self.check_raw_content(&request.path).await?;
         self.check_no_writer_handle(&request.path).await?;
         match self.writer(request.name()).append(place(&request.path)?).await {
             Ok(Some(file)) => Ok(AppendResponse { status: Some(self.status_of(b"", &file).await?) }),

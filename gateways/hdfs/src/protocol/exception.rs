@@ -87,6 +87,8 @@ impl Exception {
             Some(Reason::SafeMode) => return ExceptionClass::SafeMode.with(message),
             Some(Reason::ReadOnlySnapshot) => return ExceptionClass::SnapshotAccess.with(message),
             Some(Reason::InodeQuota) => return ExceptionClass::InodeQuota.with(message),
+            // Programs that fall back to a copy catch only `IOException`.
+            Some(Reason::KeyMismatch | Reason::UnknownKey) => return ExceptionClass::Io.with(message),
             _ => {}
         }
         let class = match error.code() {
@@ -154,6 +156,11 @@ mod tests {
             (convert(Reason::ReadOnlySnapshot), "SnapshotAccessControlException"),
             (convert(Reason::SpaceQuota), "DSQuotaExceededException"),
             (convert(Reason::InodeQuota), "NSQuotaExceededException"),
+            (convert(Reason::KeyMismatch), "IOException"),
+            (convert(Reason::UnknownKey), "IOException"),
+            (convert(Reason::KeyUnavailable), "IOException"),
+            (convert(Reason::KeyDisabled), "AccessControlException"),
+            (convert(Reason::CustomerKeyRequired), "AccessControlException"),
         ] {
             assert_eq!(exception.class.simple_name(), expected);
         }

@@ -65,6 +65,7 @@ pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<I
     let mut file = match is_new {
         true => create(call, query).await?,
         false => {
+            call.check_raw_content(&query.path).await?;
             call.check_no_writer_handle(&query.path).await?;
             call.client().append(place(&query.path)?, AppendOptions::default()).await.map_err(append_error)?
         }
@@ -83,6 +84,7 @@ pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<I
 /// Creates a file atomically, so that an interrupted upload leaves nothing behind.
 async fn create(call: &Call, query: &WebHdfsQuery) -> Result<FileWriter> {
     let target = place(&query.path)?;
+    call.check_raw_creation(&query.path).await?;
     let defaults = call.client().defaults();
     let overwrite = query.flag("overwrite")?
         || query.get("createflag").is_some_and(|flags| flags.to_uppercase().contains("OVERWRITE"));

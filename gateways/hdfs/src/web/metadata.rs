@@ -34,8 +34,10 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery, is_secu
             boolean(call.mkdirs(MkdirsRequest { path, masked, parents: true, unmasked }).await?)
         }
         ("PUT", "RENAME") => {
-            let overwrite = query.get("renameoptions").map(|options| options.to_uppercase().contains("OVERWRITE"));
-            let request = RenameRequest { from: path, to: query.required("destination")?, overwrite };
+            let has = |option| query.get("renameoptions").map(|options| options.to_uppercase().contains(option));
+            let overwrite = has("OVERWRITE");
+            let request =
+                RenameRequest { from: path, to: query.required("destination")?, overwrite, to_trash: has("TO_TRASH") };
             if overwrite.is_some() { empty(call.rename2(request).await?) } else { boolean(call.rename(request).await?) }
         }
         ("DELETE", "DELETE") => {

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use crate::operations::storage_policies::{STORAGE_ARCHIVE, STORAGE_SSD};
-use crate::operations::{ACL_FLAG, SNAPSHOT_FLAG};
+use crate::operations::{ACL_FLAG, ENCRYPTED_FLAG, SNAPSHOT_FLAG};
 use crate::protocol::exception::Result;
 use crate::protocol::messages::{
     AclEntry, AclStatus, ContentSummary, Difference, DifferenceListing, DifferenceListingEntry, FileStatus, FileType,
@@ -38,7 +38,7 @@ pub(super) fn status(status: &FileStatus) -> Value {
         "storagePolicy": status.storage_policy(),
         "type": kind,
     });
-    for (flag, key) in [(ACL_FLAG, "aclBit"), (SNAPSHOT_FLAG, "snapshotEnabled")] {
+    for (flag, key) in [(ACL_FLAG, "aclBit"), (ENCRYPTED_FLAG, "encBit"), (SNAPSHOT_FLAG, "snapshotEnabled")] {
         if status.flags() & flag != 0 {
             value[key] = true.into();
         }
