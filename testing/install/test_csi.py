@@ -4,6 +4,7 @@ import errno
 import json
 import os
 import re
+import secrets
 import subprocess
 
 import grpc
@@ -26,6 +27,7 @@ def start_mount(cluster, point=None, options="allow_other"):
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     with Cluster(ASHLAR, tmp_path_factory.mktemp("csi") / "c", 1, datanodes=3) as started:
+        started.use_master_key()
         started.start()
         services = ["--controller=/k", "--node-id=node", f"--volumes={started.point}"]
         started.spawn("csi", "csi", "--endpoint=/run/csi.sock", *services, f"--config={started.root}/client.toml")
@@ -160,19 +162,60 @@ def test_parameters_set_the_replication_and_the_class(cluster, csi):
     file = json.loads(cluster.run("fs", "stat", "--json", "/k/volumes/tuned/data/file"))[0]
     assert (file["replication"], file["class"], quota_of(cluster, "/k/volumes/tuned")) == (2, "VOLUMES", 16 * MIB)
     assert code_of(lambda: csi.create("tuned", 8 * MIB)) == "ALREADY_EXISTS"
-    for wrong in ({"storageClass": "MISSING"}, {"replication": "255"}, {"replicas": "2"}):
+    for wrong in ({"storageClass": "MISSING"}, {"replication": "255"}, {"replicas": "2"}, {"key": "missing"}, {"key": "a/b"}):
         assert code_of(lambda wrong=wrong: csi.create("refused", MIB, wrong)) == "INVALID_ARGUMENT"
     assert "refused" not in cluster.run("fs", "ls", "/k/volumes")
 
 
+def key_of(cluster, path):
+    return json.loads(cluster.run("fs", "stat", "--json", path))[0].get("encryption_key")
+
+
+def test_clones_get_the_key_of_their_class_or_of_their_source(cluster, csi, tmp_path):
+    def is_on_disk(text):
+        return bool(subprocess.run(["grep", "-rlsF", text, *cluster.root.glob("[nd]n[0-9]")], check=False, stdout=subprocess.PIPE).stdout)
+
+    for key in ("first", "second"):
+        cluster.run("admin", "encryption", "create", key)
+    contents = {}
+    for name, parameters in (("clear", {}), ("secret", {"key": "first"})):
+        marker = secrets.token_hex(16)
+        directory = csi.publish(csi.create(name, parameters=parameters), tmp_path / name)
+        written = run_as(1000, [], f"mkdir sub; yes {marker} | head -n 9000 >sub/file; ln sub/file hard; echo {marker} >inline", directory)
+        assert written.returncode == 0, written.stderr
+        contents[name] = (marker, tree(directory))
+    snapshot = csi.snapshot("secret", "of-secret")
+    for name, original, parameters, source, key in [
+        ("encrypted", "clear", {"key": "second"}, {"volume": "clear"}, "second"),
+        ("rekeyed", "secret", {"key": "second"}, {"snapshot": snapshot}, "second"),
+        ("inheriting", "secret", {}, {"volume": "secret"}, "first"),
+    ]:
+        directory = csi.publish(csi.create(name, parameters=parameters, **source), tmp_path / name)
+        assert tree(directory) == contents[original][1]
+        (directory / "new").write_text("data")
+        assert [key_of(cluster, f"/k/volumes/{name}/data/{file}") for file in ("hard", "inline", "new")] == [key] * 3
+    assert is_on_disk(contents["clear"][0]) and not is_on_disk(contents["secret"][0])
+
+    assert code_of(lambda: csi.create("secret", parameters={"key": "second"})) == "ALREADY_EXISTS"
+    cluster.run("admin", "encryption", "disable", "first")
+    assert code_of(lambda: csi.create("locked", parameters={"key": "first"})) == "FAILED_PRECONDITION"
+    assert code_of(lambda: csi.create("locked", parameters={"key": "second"}, snapshot=snapshot)) == "FAILED_PRECONDITION"
+    assert "locked" not in cluster.run("fs", "ls", "/k/volumes")
+    assert contents["secret"][0] in cluster.run("fs", "cat", "/k/volumes/rekeyed/data/hard")
+    csi.call("DeleteVolume", id="inheriting")
+
+
 def test_controller_completes_the_volumes_of_a_copy(cluster, csi):
-    csi.create("copied", 8 * MIB, {"replication": "2"})
+    cluster.create_encryption_key("copied")
+    csi.create("copied", 8 * MIB, {"replication": "2", "key": "copied"})
     cluster.run("fs", "mkdir", "-p", "/copy/volumes/copied/data", "/copy/volume-records")
     cluster.run("fs", "cp", "/k/volume-records/copied", "/copy/volume-records/")
     cluster.spawn("second", "csi", "--endpoint=/run/second.sock", "--controller=/copy", f"--config={cluster.root}/client.toml")
     second = CsiClient("/run/second.sock")
     snapshot = second.snapshot("copied", "later")
     assert quota_of(cluster, "/copy/volumes/copied") == 16 * MIB
+    cluster.run("fs", "touch", "/copy/volumes/copied/data/new")
+    assert key_of(cluster, "/copy/volumes/copied/data/new") == "copied"
     second.call("DeleteVolume", id="copied")
     second.call("DeleteSnapshot", id=snapshot)
     assert cluster.run("fs", "ls", "/copy/volumes") == ""

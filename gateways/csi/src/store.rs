@@ -110,14 +110,24 @@ impl VolumeStore {
             .mkdir(&directory, MkdirOptions { parents: true, ..MkdirOptions::default() })
             .await
             .map_err(to_status)?;
-        if let Err(error) = self.apply_settings(&directory, &record.parameters).await {
+        let prepare = async {
+            self.apply_settings(&directory, &record.parameters).await?;
+            self.apply_key(&directory, &record.parameters).await
+        };
+        if let Err(error) = prepare.await {
             // The caller does not delete a volume whose creation was refused.
             self.remove_unused_directory(id).await?;
             return Err(error);
         }
         if_exists(self.client.delete(&data, true).await)?;
         match record.source.as_ref().zip(origin) {
-            Some((source, origin)) => self.copy(source, &self.directory(origin)?, &directory).await?,
+            Some((source, origin)) => {
+                let copied = self.copy(source, &self.directory(origin)?, &directory).await;
+                if copied.as_ref().is_err_and(|status| status.code() == tonic::Code::FailedPrecondition) {
+                    self.remove_unused_directory(id).await?;
+                }
+                copied?;
+            }
             None => drop(
                 self.client
                     .mkdir(&data, MkdirOptions { mode: 0o777, ..MkdirOptions::default() })
@@ -140,14 +150,22 @@ impl VolumeStore {
         let Some(record) = self.volume(id).await? else { return Ok(()) };
         let directory = self.directory(id)?;
         self.apply_settings(&directory, &record.parameters).await?;
-        self.raise_quota(&directory, record.capacity, default_replication).await
+        self.raise_quota(&directory, record.capacity, default_replication).await?;
+        // An operator, or a mirror with a mapping of keys, may have given the volume another key.
+        if record.parameters.key.is_some()
+            && self.client.status(&directory).await.map_err(to_status)?.encryption_key.is_none()
+        {
+            self.apply_key(&directory, &record.parameters).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_key(&self, directory: &Path, parameters: &VolumeParameters) -> Result<(), Status> {
+        let Some(key) = &parameters.key else { return Ok(()) };
+        self.client.set_directory_key(directory, Some(key)).await.map_err(|error| parameter_error("key", error))
     }
 
     async fn apply_settings(&self, directory: &Path, parameters: &VolumeParameters) -> Result<(), Status> {
-        let parameter_error = |parameter: &str, error: client::Error| match error.code() {
-            Code::InvalidArgument | Code::NotFound => Status::invalid_argument(format!("{parameter}: {error}")),
-            _ => to_status(error),
-        };
         if self.client.snapshots(directory).await.map_err(to_status)?.is_none() {
             self.client.allow_snapshots(directory, MAX_SNAPSHOTS).await.map_err(to_status)?;
         }
@@ -275,17 +293,24 @@ fn if_exists<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
     }
 }
 
+fn parameter_error(parameter: &str, error: client::Error) -> Status {
+    match error.code() {
+        Code::InvalidArgument | Code::NotFound => Status::invalid_argument(format!("{parameter}: {error}")),
+        _ => to_status(error),
+    }
+}
+
 fn to_status(error: client::Error) -> Status {
     Status::new(status_code(error.class()), error.to_string())
 }
 
 fn status_code(error: ErrorClass) -> tonic::Code {
     match error.errno() {
-        _ if error.reason() == Some(Reason::SafeMode) => tonic::Code::Unavailable,
+        _ if matches!(error.reason(), Some(Reason::SafeMode | Reason::KeyUnavailable)) => tonic::Code::Unavailable,
         libc::EACCES | libc::EPERM | libc::EROFS => tonic::Code::PermissionDenied,
         libc::EDQUOT | libc::ENOSPC => tonic::Code::ResourceExhausted,
         libc::EAGAIN | libc::ETIMEDOUT => tonic::Code::Unavailable,
-        libc::EOPNOTSUPP => tonic::Code::FailedPrecondition,
+        libc::EOPNOTSUPP | libc::ENOKEY => tonic::Code::FailedPrecondition,
         _ => tonic::Code::Internal,
     }
 }
@@ -297,7 +322,8 @@ mod tests {
     #[test]
     fn record_format_is_stable() {
         let id = |name| ResourceId::for_name(name).expect("valid name");
-        let parameters = VolumeParameters { replication: 2.try_into().ok(), storage_class: Some("COLD".to_owned()) };
+        let parameters =
+            VolumeParameters { replication: 2.try_into().ok(), storage_class: Some("COLD".to_owned()), key: None };
         for (source, parameters, text) in [
             (
                 Some(VolumeSource::Snapshot(id("s"))),
@@ -305,6 +331,11 @@ mod tests {
                 r#"{"capacity":7,"source":{"snapshot":"s"}}"#,
             ),
             (None, parameters, r#"{"capacity":7,"source":null,"replication":2,"storage_class":"COLD"}"#),
+            (
+                None,
+                VolumeParameters { key: Some("k".to_owned()), ..VolumeParameters::default() },
+                r#"{"capacity":7,"source":null,"key":"k"}"#,
+            ),
         ] {
             let volume = VolumeRecord { capacity: 7, source, parameters };
             assert_eq!(serde_json::to_string(&volume).expect("JSON"), text);
@@ -335,6 +366,9 @@ mod tests {
             (Reason::SnapshotLimit.into(), tonic::Code::ResourceExhausted),
             (Code::NoDatanodes.into(), tonic::Code::ResourceExhausted),
             (Code::NotSupported.into(), tonic::Code::FailedPrecondition),
+            (Reason::KeyUnavailable.into(), tonic::Code::Unavailable),
+            (Reason::KeyDisabled.into(), tonic::Code::FailedPrecondition),
+            (Reason::KeyDestroyed.into(), tonic::Code::FailedPrecondition),
             (Code::Corrupt.into(), tonic::Code::Internal),
         ] {
             assert_eq!(status_code(error), expected, "{error:?}");
