@@ -52,6 +52,8 @@ SIGN_ON = ["--set=signOn.kubernetes.enabled=true,hdfs.signOn=true", f"--set-json
         "signOn.kubernetes.audience=a b",
         "signOn.directory.ca=ca.pem",
         "signOn.directory.passwordSecret=ldap",
+        "encryption.secret=master",
+        "encryption.settings.master_key_file=/encryption/master.key",
     ],
 )
 def test_wrong_value_is_named(setting):
@@ -89,6 +91,7 @@ def render(*options):
         ("namenode.settings.login_lifetime=0s", "login_lifetime"),
         ("signOn.providers[0].name=corp,signOn.providers[0].issuer=https://sso.example", "client_id"),
         ("signOn.directory.settings.sorce=ldap", "sorce"),
+        ("encryption.settings.vault.adress=https://vault.example", "adress"),
     ],
 )
 def test_hook_names_the_setting_that_the_program_refuses(setting, name, tmp_path):
@@ -129,6 +132,16 @@ def test_sign_on_values_of_the_manual_become_the_tables_of_the_namenodes(tmp_pat
     assert not any("secret" in volume for role in ("controller", "mount") for volume in pods[f"ashlar-csi-{role}"]["spec"]["volumes"])
     changed = render(f"--values={file}", "--set=signOn.directory.settings.min_id=5000")
     assert {name for name in pods if pods[name] != changed[name]} == {"ashlar-namenode", "ashlar-check-settings"}
+
+
+def test_encryption_values_of_the_manual_reach_only_the_namenodes(tmp_path):
+    text = blocks(PAGE, "Encryption at rest", "yaml")[0]
+    (file := tmp_path / "values.yaml").write_text(text)
+    values = yaml.safe_load(text)["encryption"]
+    assert hook_errors(tmp_path, f"--values={file}") == []
+    shown = run("helm", "template", "ashlar", CHART, "--set=image.repository=ashlar", f"--values={file}", "--show-only=templates/sign-on.yaml")
+    assert tomllib.loads(yaml.safe_load(shown)["data"]["namenode.toml"]) == {"namenode": {"encryption": values["settings"]}}
+    assert [name for name, pod in render(f"--values={file}").items() if values["secret"] in json.dumps(pod)] == ["ashlar-namenode"]
 
 
 def test_all_pods_and_containers_take_the_usual_values():
@@ -246,12 +259,14 @@ def release(tmp_path_factory):
             template = workload["spec"]["template"]["spec"]
             assert template["securityContext"]["runAsNonRoot"] and not any("hostPath" in volume for volume in template["volumes"])
         run("helm", "upgrade", "--no-hooks", "ashlar", CHART, "--reuse-values", *EVERYTHING, *SIGN_ON)
+        run("bash", "-ec", without_hooks(blocks(PAGE, "Encryption at rest")[0]), cwd=CHECKOUT)
         made = Release(sandbox)
         made.run_job("create-keys")
         made.start(*(f"{role}-{number}" for role in ("namenode", "datanode") for number in range(3)))
         made.run_job("finish-setup")
         made.start("s3-0", "hdfs-0")
         made.ashlar("admin wait")
+        made.follow("Encryption at rest")
         made.ashlar("fs put /usr/bin/bash /file")
         yield made
 

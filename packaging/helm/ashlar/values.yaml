@@ -104,6 +104,13 @@ signOn:
   #   - {user: etl, uid: 2000, provider: kubernetes, subject: "system:serviceaccount:jobs:spark"}
   trust: []
 
+# The master key for encryption at rest.
+encryption:
+  # An existing Secret with the master key, or with the token of Vault. Only namenodes get its keys, as the files of /encryption.
+  secret: ""
+  # Keys of the section [namenode.encryption], such as {master_key_file: /encryption/master.key}.
+  settings: {}
+
 metrics:
   # Networks that may read metrics without a key.
   from: [10.0.0.0/8, 172.16.0.0/12, 192.168.0.0/16]

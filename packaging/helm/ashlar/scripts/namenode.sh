@@ -31,7 +31,7 @@ fi
 
 # `--set` cannot add tables, so the namenode gets an edited copy of its file. Links keep the relative paths in it valid. The file of a
 # replacement has the tables that the cluster had when it joined, which the chart's values replace.
-inherited='^(oidc|directory) = '
+inherited='^(oidc|directory|encryption) = '
 if [ -e /sign-on/namenode.toml ] || grep -qE "$inherited" "$config"; then
     copy=/run/ashlar/config
     rm -rf $copy

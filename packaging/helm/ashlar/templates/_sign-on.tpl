@@ -6,7 +6,8 @@
 {{- $_ := set $result "kubernetes" (dig "kubernetes" "enabled" false $values) }}
 {{- $_ := set $result "audience" (dig "kubernetes" "audience" "ashlar" $values) }}
 {{- $_ := set $result "csi" (and .Values.csi.enabled ($csi.enabled | default false)) }}
-{{- $_ := set $result "enabled" (or $result.kubernetes (not (empty $result.providers)) (not (empty $result.directory.settings))) }}
+{{- /* The table of the master key reaches the namenodes in the same file as those of sign-on. */}}
+{{- $_ := set $result "enabled" (or $result.kubernetes $result.providers $result.directory.settings (include "ashlar.encryption.section" .) | empty | not) }}
 {{- if $result.csi }}
 {{- range list "controller" "mount" }}
 {{- $subject := printf "system:serviceaccount:%s:%s-csi-%s" $.Release.Namespace (include "ashlar.prefix" $) . }}
@@ -49,6 +50,7 @@ ca_file = "/sign-on/directory.pem"
 bind_password_file = "/directory/password"
 {{- end }}
 {{- end }}
+{{- include "ashlar.encryption.section" . }}
 {{- end }}
 
 {{/* The content of the ConfigMap that namenodes have at /sign-on. */}}

@@ -31,6 +31,13 @@
 {{- if and (or $signOn.directory.ca $signOn.directory.passwordSecret) (not $signOn.directory.settings) }}
 {{- fail "signOn.directory.ca and signOn.directory.passwordSecret need signOn.directory.settings" }}
 {{- end }}
+{{- $encryption := .Values.encryption | default dict }}
+{{- if and $encryption.secret (not $encryption.settings) }}
+{{- fail "encryption.secret needs encryption.settings, such as master_key_file: /encryption/master.key" }}
+{{- end }}
+{{- if and (not $encryption.secret) (contains "\"/encryption/" (toJson $encryption.settings)) }}
+{{- fail "encryption.settings has a master_key_file, token_file or ca_file in /encryption, which needs encryption.secret" }}
+{{- end }}
 {{- if and .Values.metrics.serviceMonitor.enabled (not .Values.metrics.from) }}
 {{- fail "metrics.from must contain the network of Prometheus" }}
 {{- end }}

@@ -1,6 +1,7 @@
 {{- $role := list . "namenode" }}
 {{- $signOn := include "ashlar.signOn" . | fromJson }}
 {{- $password := and $signOn.directory.settings $signOn.directory.passwordSecret }}
+{{- $encryption := (.Values.encryption | default dict).secret }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "ashlar.metadata" $role | nindent 2 }}
@@ -62,6 +63,9 @@ spec:
             {{- if $password }}
             - {name: directory, mountPath: /directory}
             {{- end }}
+            {{- if $encryption }}
+            - {name: encryption, mountPath: /encryption}
+            {{- end }}
         {{- if $signOn.kubernetes }}
         - name: kubernetes-keys
           {{- include "ashlar.keysContainer" (list . "repeat") | nindent 10 }}
@@ -77,5 +81,9 @@ spec:
         {{- if $password }}
         - name: directory
           secret: {secretName: {{ quote $password }}, defaultMode: 0440, items: [{key: password, path: password}]}
+        {{- end }}
+        {{- if $encryption }}
+        - name: encryption
+          secret: {secretName: {{ quote $encryption }}, defaultMode: 0440}
         {{- end }}
   volumeClaimTemplates: {{- include "ashlar.claim" $role | nindent 4 }}
