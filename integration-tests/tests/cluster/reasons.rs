@@ -48,7 +48,7 @@ struct Row {
     mount: Cell<i32>,
     /// A Python statement with the file system `fs`, and its errno.
     python: Cell<i32>,
-    /// A request with an optional header, and its status and code.
+    /// A request with optional headers, and its status and code.
     s3: Cell<&'static str>,
     /// A request of WebHDFS, and its exception.
     hdfs: Cell<&'static str>,
@@ -93,7 +93,7 @@ async fn every_interface_reports_each_reason() -> Result<()> {
     if skipped("every_interface_reports_each_reason", &[no_mounts_here(), no_other_users_here()]) {
         return Ok(());
     }
-    let interfaces = Interfaces::start().await?;
+    let mut interfaces = Interfaces::start().await?;
     let client = interfaces.cluster.client().await?;
     let mut mismatches = Vec::new();
     for row in TABLE {

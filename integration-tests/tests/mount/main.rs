@@ -6,6 +6,7 @@ mod cold_lookups;
 mod commit_limits;
 mod delegations;
 mod differential;
+mod encrypted_files;
 mod executables;
 mod groups;
 mod journal;

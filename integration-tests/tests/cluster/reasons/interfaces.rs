@@ -7,7 +7,9 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Config, Reason, User};
-use integration_tests::{TestCluster, TestMount, binary, host_address, http, skipped};
+use integration_tests::{
+    ClusterOptions, TestCluster, TestMount, binary, create_master_key, host_address, http, skipped,
+};
 use rustix::process::Uid;
 use serde_json::Value;
 
@@ -38,7 +40,7 @@ impl Interfaces {
         let s3: SocketAddr = format!("{}:9000", host_address(141)).parse()?;
         let hdfs: SocketAddr = format!("{}:9820", host_address(141)).parse()?;
         let options = options().set("s3", format!("s3.listen={s3}")).set("hdfs", format!("hdfs.listen={hdfs}"));
-        let mut cluster = TestCluster::start(options).await?;
+        let mut cluster = TestCluster::start(ClusterOptions { master_key: true, ..options }).await?;
         let s3_root = S3Session::for_user(&cluster, s3, Actor::Root as u32)?;
         let s3_daemon = S3Session::for_user(&cluster, s3, Actor::Daemon as u32)?;
         cluster.spawn("s3")?;
@@ -62,10 +64,27 @@ impl Interfaces {
     }
 
     /// Makes the requests of a row, and describes each outcome that differs from it.
-    pub(super) async fn check(&self, row: &Row) -> Result<Vec<String>> {
+    pub(super) async fn check(&mut self, row: &Row) -> Result<Vec<String>> {
         // A server cannot lock its file in safe mode.
         let disk = row.nbd.map(|(steps, _)| NbdDisk::open(&self.cluster, steps)).transpose()?;
-        row.run_requests(&self.cluster, self.check_cells(row, disk)).await
+        if row.reason != Reason::KeyUnavailable {
+            return row.run_requests(&self.cluster, self.check_cells(row, disk)).await;
+        }
+        let file = self.cluster.master_key_file();
+        let original = file.with_extension("original");
+        std::fs::rename(&file, &original)?;
+        create_master_key(&file)?;
+        self.restart_namenode().await?;
+        let mismatches = self.check_cells(row, disk).await?;
+        std::fs::rename(&original, &file)?;
+        self.restart_namenode().await?;
+        self.cluster.until_healthy().await?;
+        Ok(mismatches)
+    }
+
+    async fn restart_namenode(&mut self) -> Result<()> {
+        self.cluster.stop("nn1").await?;
+        self.cluster.spawn("nn1")
     }
 
     async fn check_cells(&self, row: &Row, disk: Option<NbdDisk>) -> Result<Vec<String>> {
@@ -104,10 +123,11 @@ impl Interfaces {
 
     async fn s3(&self, request: &str, actor: Actor) -> Result<String> {
         let session = if actor == Actor::Root { &self.s3_root } else { &self.s3_daemon };
-        let (request, header) = request.split_once('\n').unwrap_or((request, ""));
+        let (request, headers) = request.split_once('\n').unwrap_or((request, ""));
+        let headers: Vec<_> = headers.lines().filter_map(|header| header.split_once(": ")).collect();
         // The body of a request for a bucket would be its configuration.
         let body = if request.starts_with("PUT") && request.matches('/').count() > 1 { &CONTENT[..] } else { &[] };
-        let response = session.send(request, header.split_once(": ").as_slice(), body).await?;
+        let response = session.send(request, &headers, body).await?;
         Ok(format!("{} {}", response.status, elements(&response.text(), "Code").concat()))
     }
 

@@ -1,8 +1,8 @@
 //! One row for each reason, in the order of `Reason::ALL`. Rows share a cluster, so each has a directory of its own.
 
 use client::objects::PutOptions;
-use client::{AttrChange, Bytes, Client, CreateOptions, MkdirOptions, NodeId, Path, Reason, VersionId};
-use libc::{EBUSY, EDQUOT, EINVAL, ENOENT, ENOTEMPTY, EPERM, EROFS};
+use client::{AttrChange, Bytes, Client, CreateOptions, MkdirOptions, NodeId, Path, Reason, VersionId, XattrMode};
+use libc::{EBUSY, EDQUOT, EINVAL, ENOENT, ENOKEY, ENOTEMPTY, EPERM, EROFS, EXDEV};
 use tonic::Code::{Internal, PermissionDenied, ResourceExhausted, Unavailable};
 use types::versioning::Versioning;
 
@@ -31,6 +31,12 @@ async fn put(client: &Client, path: &str) -> Result<(), client::Error> {
 
 async fn put_object(client: &Client, bucket: &str) -> Result<(), client::Error> {
     client.objects().put(bucket, b"f", Bytes::from_static(&[7; 4096]), PutOptions::default()).await.map(drop)
+}
+
+/// Stores a file with the mark of a customer key, as a mirror does.
+async fn put_with_mark(client: &Client, path: &str) -> Result<(), client::Error> {
+    put(client, path).await?;
+    client.verbatim().set_xattr(parse_path(path), b"user.s3.sse-c", b"", XattrMode::Any).await
 }
 
 /// The part of a row that is common to administrative requests, which only the library and the command line make.
@@ -318,4 +324,135 @@ pub(super) const TABLE: &[Row] = &[
         (call!(|client| client.admin().decommission(NodeId::new(100))), EBUSY),
         ("admin decommission 100 --yes", "is the last one in service"),
     ),
+    Row {
+        reason: Reason::KeyUnavailable,
+        since: 4,
+        actor: Root,
+        setup: &[
+            Command("admin encryption create wrapped"),
+            Command("object mb wrapped"),
+            Command("admin policy set key wrapped --path /s3/wrapped"),
+            Library(call!(|client| put_object(client, "wrapped"))),
+        ],
+        library: (call!(|client| client.open(parse_path("/s3/wrapped/f"))), ENOKEY),
+        command_line: Some(("fs cp /s3/wrapped/f /s3/wrapped/g", "is unavailable")),
+        mount: Some(("open('s3/wrapped/f')", ENOKEY)),
+        python: Some(("fs.cat_file('/s3/wrapped/f')", ENOKEY)),
+        s3: Some(("GET /wrapped/f", "503 ServiceUnavailable")),
+        hdfs: Some(("GET /s3/wrapped/f?op=GETFILEBLOCKLOCATIONS", "IOException")),
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::KeyDisabled,
+        since: 4,
+        actor: Root,
+        setup: &[
+            Command("admin encryption create disabled"),
+            Command("object mb disabled"),
+            Command("admin policy set key disabled --path /s3/disabled"),
+            Library(call!(|client| put_object(client, "disabled"))),
+            Command("admin encryption create disk"),
+            Command("fs mkdir /disk"),
+            Command("admin policy set key disk --path /disk"),
+            Library(call!(|client| put(client, "/disk/f"))),
+            Command("admin encryption disable disabled"),
+        ],
+        library: (call!(|client| client.open(parse_path("/s3/disabled/f"))), ENOKEY),
+        command_line: Some(("fs cp /s3/disabled/f /s3/disabled/g", "is disabled")),
+        mount: Some(("open('s3/disabled/f')", ENOKEY)),
+        python: Some(("fs.cat_file('/s3/disabled/f')", ENOKEY)),
+        s3: Some(("GET /disabled/f", "400 KMS.DisabledException")),
+        hdfs: Some(("GET /s3/disabled/f?op=GETFILEBLOCKLOCATIONS", "AccessControlException")),
+        nbd: Some(("/disk/f; admin encryption disable disk", NBD_EIO)),
+        csi: None,
+    },
+    Row {
+        reason: Reason::KeyDestroyed,
+        since: 4,
+        actor: Root,
+        setup: &[
+            Command("admin encryption create destroyed"),
+            Command("object mb destroyed"),
+            Command("admin policy set key destroyed --path /s3/destroyed"),
+            Library(call!(|client| put_object(client, "destroyed"))),
+            Command("admin encryption disable destroyed"),
+            Command("admin encryption destroy destroyed --yes"),
+        ],
+        library: (call!(|client| client.open(parse_path("/s3/destroyed/f"))), ENOKEY),
+        command_line: Some(("fs cp /s3/destroyed/f /s3/destroyed/g", "is destroyed")),
+        mount: Some(("open('s3/destroyed/f')", ENOKEY)),
+        python: Some(("fs.cat_file('/s3/destroyed/f')", ENOKEY)),
+        s3: Some(("GET /destroyed/f", "400 KMS.KMSInvalidStateException")),
+        hdfs: Some(("GET /s3/destroyed/f?op=GETFILEBLOCKLOCATIONS", "AccessControlException")),
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::UnknownKey,
+        since: 4,
+        actor: Root,
+        setup: &[Command("object mb open")],
+        library: (call!(|client| client.set_directory_key(parse_path("/s3/open"), Some("none"))), EINVAL),
+        command_line: Some(("fs put /etc/passwd /s3/open/f --key none", "is not an encryption key")),
+        mount: None,
+        python: None,
+        s3: Some((
+            "PUT /open/f\nx-amz-server-side-encryption: aws:kms\nx-amz-server-side-encryption-aws-kms-key-id: none",
+            "400 KMS.NotFoundException",
+        )),
+        hdfs: None,
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::KeyDenied,
+        since: 4,
+        actor: Daemon,
+        setup: &[Command("admin encryption create mine"), Command("object mb own"), Command("fs chown 1 /s3/own")],
+        library: (call!(|client| client.set_directory_key(parse_path("/s3/own"), Some("mine"))), EPERM),
+        command_line: Some(("fs put /etc/passwd /s3/own/f --key mine", "may not choose")),
+        mount: None,
+        python: None,
+        s3: Some((
+            "PUT /own/f\nx-amz-server-side-encryption: aws:kms\nx-amz-server-side-encryption-aws-kms-key-id: mine",
+            "403 AccessDenied",
+        )),
+        hdfs: None,
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::KeyMismatch,
+        since: 4,
+        actor: Root,
+        setup: &[
+            Command("admin encryption create zone"),
+            Command("object mb zone"),
+            Command("admin policy set key zone --path /s3/zone"),
+            Library(call!(|client| put(client, "/outside"))),
+        ],
+        library: (call!(|client| client.rename(parse_path("/outside"), parse_path("/s3/zone/f"), false)), EXDEV),
+        command_line: Some(("fs mv /outside /s3/zone/f", "fs cp -a")),
+        mount: Some(("os.rename('outside', 's3/zone/f')", EXDEV)),
+        python: None,
+        s3: None,
+        hdfs: Some(("PUT /outside?op=RENAME&destination=/s3/zone/f", "IOException")),
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::CustomerKeyRequired,
+        since: 4,
+        actor: Root,
+        setup: &[Command("object mb customer"), Library(call!(|client| put_with_mark(client, "/s3/customer/f")))],
+        library: (call!(|client| client.open(parse_path("/s3/customer/f"))), ENOKEY),
+        command_line: Some(("fs cp /s3/customer/f /s3/customer/g", "customer key")),
+        mount: Some(("open('s3/customer/f')", ENOKEY)),
+        python: Some(("fs.cat_file('/s3/customer/f')", ENOKEY)),
+        s3: None,
+        hdfs: Some(("GET /s3/customer/f?op=GETFILEBLOCKLOCATIONS", "AccessControlException")),
+        nbd: None,
+        csi: None,
+    },
 ];
