@@ -19,6 +19,7 @@ fn main() -> std::io::Result<()> {
         "space",
         "identities",
         "health",
+        "reencryption",
         "relay",
         "sessions",
         "sign_on",

@@ -73,6 +73,11 @@ pub trait SecretSource: fmt::Debug + Send + Sync {
     /// Returns a version of a key, or `None` if it is not available.
     fn secret(&self, key: KeyId, version: u32) -> Option<KeySecret>;
 
+    /// Returns whether the first attempt to unwrap a version of a key is still in progress.
+    fn is_unwrapping(&self, _key: KeyId) -> bool {
+        false
+    }
+
     /// Returns the data key of a cipher, or `None` if its secret is not available.
     fn data_key(&self, purpose: KeyPurpose, cipher: &Cipher) -> Option<DataKey> {
         Some(self.secret(cipher.key, cipher.version)?.derive(purpose, cipher.salt))
