@@ -168,8 +168,14 @@ mod tests {
         let mut index = 0;
         let mut changes_nodes = |command| {
             index += 1;
-            let request =
-                Request { time: Timestamp::from_nanos(index), origin: None, command, principal: None, relay: None };
+            let request = Request {
+                time: Timestamp::from_nanos(index),
+                origin: None,
+                command,
+                principal: None,
+                relay: None,
+                encryption: None,
+            };
             let data = LogEntryBatch { requests: vec![request] }.encode().into();
             let entry = Entry { index, data, ..Entry::default() };
             let entries = vec![Committed::<()> { entry, waiters: vec![], group: None }];
@@ -209,6 +215,7 @@ mod tests {
                 command: SetLevel { level: ClusterLevel::new(*level) }.into(),
                 principal: None,
                 relay: None,
+                encryption: None,
             };
             let format = Format { cluster: ClusterId::from_bytes([7; 16]), owner: None }.into();
             let mut requests = vec![Request { command: format, ..request(&1) }];

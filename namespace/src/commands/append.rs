@@ -6,9 +6,9 @@ use crate::model::{
     AuditedOperation, Error, FileData, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, View, key,
     path,
 };
-use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::{self, FileUnderLease};
+use crate::rules::{key_access, resolve};
 
 /// Opens a file for appending. New data goes into new blocks, and existing blocks never change. A lease whose soft
 /// limit has passed is revoked first.
@@ -35,6 +35,7 @@ impl Operation for Append {
             return Err(resolve::not_a_file(place, &row)?.into());
         };
         txn.caller.check(&row, Right::Write, display_path)?;
+        key_access::check_customer_key(&txn.rows, txn.caller, &row, display_path)?;
         if let FileData::Inline { content, .. } = &file.data
             && content.len() as u64 > file.block_size.get()
         {

@@ -3,10 +3,10 @@ use types::{ClusterLevel, InodeId, SnapshotId};
 
 use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::limits::{MAX_CLONED, MAX_OBJECT_EXTENTS};
-use crate::model::{AuditedOperation, ContentTerms, Error, FileData, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, ContentTerms, Error, InlineContent, Outcome, PathRef, Reply, View, path};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
-use crate::rules::{extents, source};
+use crate::rules::{extents, file_keys, source};
 
 /// Replaces a range of a file with shared extents from another file, preserving holes.
 ///
@@ -64,9 +64,10 @@ impl Operation for CloneRange {
             drop(snapshot_view);
             return target.save(txn, terms, (to_offset, None));
         }
-        if let FileData::Inline { content, .. } = &source.require_file()?.data {
+        file_keys::check_same(&txn.rows, target.file()?.key, source.encryption_key(), || path::show(to))?;
+        if let Some(content) = source.require_file()?.data.inline_content() {
             drop(snapshot_view);
-            let bytes = &content[offset as usize..end as usize];
+            let bytes = &content.slice(offset as usize..end as usize);
             clone_inline_bytes(&mut target, bytes, (to_offset, to_end), terms)?;
             return target.save(txn, terms, (to_offset, None));
         }
@@ -120,12 +121,12 @@ fn finish_step<V: View>(
 
 fn clone_inline_bytes(
     target: &mut ContentEditor,
-    bytes: &[u8],
+    bytes: &InlineContent,
     (start, end): (u64, u64),
     terms: &ContentTerms,
 ) -> Outcome<()> {
     let length = target.file()?.length.get().max(end);
     let mut content = target.resized_inline(length, terms)?;
-    content[start as usize..end as usize].copy_from_slice(bytes);
+    content.overwrite(start as usize, bytes);
     target.store_inline(content)
 }

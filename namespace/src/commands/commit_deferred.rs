@@ -14,12 +14,14 @@ use crate::commands::soft_delete::SoftDelete;
 use crate::commands::symlink::Symlink;
 use crate::commands::truncate::Truncate;
 use crate::commands::write_extents::WriteExtents;
+use crate::model::named_key::{NamedKeyRow, NamedKeyState};
 use crate::model::{
     AncestryCache, AuditedOperation, CachingView, ContentTerms, DelegationRow, Error, HolderRow, NewOpenFile, Outcome,
-    PathRef, Principal, QueryError, Reply, Rows, UsageChange, View, key,
+    PathRef, Principal, QueryError, Reply, RequestEncryption, Rows, UsageChange, View, key,
 };
+use crate::rules::request_cipher::RequestCipher;
 use crate::rules::transaction::Transaction;
-use crate::rules::{accounting, delegations, protection, quota};
+use crate::rules::{accounting, delegations, file_keys, protection, quota};
 
 /// Applies changes that the holder of delegations has already acknowledged, in their order, up to the first one that is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -50,6 +52,9 @@ pub struct DeferredChange {
     pub principal: Principal,
     #[n(4)]
     pub command: DeferredCommand,
+    /// As in a request. From level 4 on.
+    #[n(5)]
+    pub encryption: Option<RequestEncryption>,
 }
 
 /// The commands that may be deferred, under their numbers in the log.
@@ -92,7 +97,7 @@ struct SharedWalks {
 impl Operation for CommitDeferred {
     fn since_fields(&self) -> ClusterLevel {
         let opens_writer = |change: &DeferredChange| matches!(&change.command, DeferredCommand::OpenHandle(open) if open.is_writer.is_some());
-        level_4_if(self.changes.iter().any(opens_writer))
+        level_4_if(self.changes.iter().any(|change| opens_writer(change) || change.encryption.is_some()))
     }
 
     fn audit(&self) -> AuditedOperation {
@@ -123,7 +128,11 @@ impl Operation for CommitDeferred {
         }
         let mut recalled = Vec::new();
         for directory in coverage_by_directory.into_keys().filter(|directory| holder.directories.contains(directory)) {
-            if delegations::is_quota_tight(&txn.rows, directory)? {
+            let key =
+                file_keys::of_directory(txn, directory)?.map(|key| NamedKeyRow::load(&txn.rows, key)).transpose()?;
+            if key.is_some_and(|key| key.state != NamedKeyState::Enabled)
+                || delegations::is_quota_tight(&txn.rows, directory)?
+            {
                 recalled.push(directory);
             }
         }
@@ -140,7 +149,7 @@ impl DeferredChange {
         walks: &mut SharedWalks,
     ) -> Outcome<()> {
         let directory = self.directory;
-        if !holder.directories.contains(&directory) {
+        if !holder.directories.contains(&directory) || self.encryption == Some(RequestEncryption::Withheld) {
             return Err(Error::DelegationLost { directory }.into());
         }
         let coverage = match coverage_by_directory.entry(directory) {
@@ -168,6 +177,7 @@ impl DeferredChange {
         }
         let view = CachingView { view: &txn.rows, ancestry: &walks.ancestry };
         let mut step = Transaction::at(&view, txn.system.clone(), time, txn.session, Some(&self.principal));
+        step.cipher = RequestCipher::new(self.encryption);
         step.reserved_inode = self.inode;
         step.unsettled = (!moves_tree).then(Vec::new);
         self.command.apply(&mut step, &coverage.row)?;

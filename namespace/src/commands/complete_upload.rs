@@ -50,6 +50,7 @@ impl Operation for CompleteUpload {
             return repeated_completion_reply(completion, current_object, version.map(|latest| latest.version), &key);
         };
         bucket::check(completion.condition.as_ref(), current_object.as_ref(), &key)?;
+        txn.cipher.check(upload_row.cipher.map(|cipher| cipher.key))?;
         let requested_class = completion.class.or(upload_row.class);
         let layout = FileLayout { class: requested_class.or(completion.layout.class), ..completion.layout };
         let (length, extents) = assemble_parts(txn, name.id, &completion.parts, layout.requirements())?;

@@ -5,13 +5,13 @@ use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_CONCATENATED, MAX_EXTENTS};
 use crate::model::{
     AuditedOperation, BlockRequirements, BlockRow, ContentTerms, Error, ExtentRow, FileData, InodeBody, InodeRow,
-    Outcome, PathRef, Reply, Rows, View, codec, key, rows,
+    Outcome, PathRef, Reply, Rows, View, codec, key, path, rows,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{tree, xattr};
+use crate::rules::{file_keys, tree, xattr};
 
 /// Atomically moves the content of several files, in order, to the end of another, and removes them.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -42,6 +42,7 @@ impl Operation for Concat {
             if source.row.inode == inode {
                 return Err(Error::BadSources { inode, limit: MAX_CONCATENATED as u32 }.into());
             }
+            file_keys::check_same(&txn.rows, target.file()?.key, source.file()?.key, || path::show(&self.to))?;
             append_content(txn, &mut target, &source, &self.terms, &mut budget)?;
             remove_source(txn, place, &source)?;
         }
@@ -59,17 +60,17 @@ fn append_content<V: View>(
 ) -> Outcome<()> {
     let start = target.file()?.length.get();
     let end = target.end(start, source.file()?.length.get())?;
-    if let FileData::Inline { content, .. } = &source.file()?.data {
-        if content.is_empty() {
+    if let Some(content) = source.file()?.data.inline_content() {
+        if content.bytes.is_empty() {
             return Ok(());
         }
         // Inline bytes can only be appended to a target that stays inline.
         if target.inline()?.is_none() || end > terms.inline_max().get() {
-            let length = ByteSize::new(content.len() as u64);
+            let length = ByteSize::new(content.bytes.len() as u64);
             return Err(Error::InlineInTheWay { inode: source.row.inode, length }.into());
         }
         let mut bytes = target.resized_inline(end, terms)?;
-        bytes[start as usize..].copy_from_slice(content);
+        bytes.overwrite(start as usize, &content);
         return target.store_inline(bytes);
     }
     if start == end {

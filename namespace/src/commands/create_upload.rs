@@ -50,7 +50,14 @@ impl Operation for CreateUpload {
         let id = txn.next_inode();
         let initiated = txn.now;
         let (uid, gid) = txn.caller.ids();
-        let row = UploadRow { initiated, uid, gid, properties: self.properties.clone(), class: self.class };
+        let row = UploadRow {
+            initiated,
+            uid,
+            gid,
+            properties: self.properties.clone(),
+            class: self.class,
+            cipher: txn.cipher.get(),
+        };
         txn.put(key::upload(bucket_row.inode, name, id), &row);
         Ok(Reply::Upload { id, initiated })
     }

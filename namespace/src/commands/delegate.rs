@@ -9,7 +9,7 @@ use crate::model::{
     PathRef, QueryError, Reply, Rows, SnapshotSettings, View, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{delegations, directory_policy, protection, resolve};
+use crate::rules::{delegations, directory_policy, file_keys, protection, resolve};
 
 /// Delegates a directory to the session. Other sessions cannot access its subtree until the delegation ends.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -52,8 +52,9 @@ impl Operation for Delegate {
         let reservation = delegations::save(txn, session, holder);
         let attributes = row.attributes(txn.rows.directory(directory)?.as_ref());
         let (_, gid) = txn.caller.ids();
+        let key = file_keys::of_directory(txn, directory)?;
         Ok(Reply::Granted {
-            grant: Box::new(DelegationGrant { attributes, path, layout, inline_max, gid, reservation }),
+            grant: Box::new(DelegationGrant { attributes, path, layout, inline_max, gid, reservation, key }),
         })
     }
 }
@@ -93,7 +94,7 @@ impl Delegate {
         Ok(path)
     }
 
-    fn not_delegable(&self, reason: &str) -> QueryError {
+    pub(crate) fn not_delegable(&self, reason: &str) -> QueryError {
         Error::NotDelegable { directory: self.directory, reason: reason.to_owned() }.into()
     }
 }

@@ -35,7 +35,8 @@ impl Operation for ExpireObjects {
             return Ok(Reply::Expired { removed, refused });
         };
         let (directory, _) = access::directory_entry(&txn.rows, rules.bucket.inode)?;
-        let owner = Principal { uid: directory.uid, gid: directory.gid, groups: Vec::new(), path_check: None };
+        let owner =
+            Principal { uid: directory.uid, gid: directory.gid, groups: Vec::new(), path_check: None, verbatim: None };
         for object in self.objects.iter().take(MAX_EXPIRED) {
             let mut step = Transaction::at(&txn.rows, txn.system.clone(), txn.now, None, Some(&owner));
             let expired = rules.expire(&mut step, object, Duration::from_nanos(self.keep_nanos));

@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
-use crate::rules::{handles, protection, resolve};
+use crate::rules::{handles, key_access, protection, resolve};
 
 /// Opens a file without a lease. The file exists until it is closed, even if it loses its names. The creator of a file
 /// gets a handle regardless of its mode.
@@ -25,6 +25,13 @@ pub struct OpenHandle {
     /// Set, and never `false`, if the file counts as open for writing while this handle exists. From level 4 on.
     #[n(3)]
     pub is_writer: Option<bool>,
+}
+
+impl OpenHandle {
+    /// Returns whether the handle is for reading or writing, and does not merely keep the file alive.
+    pub(crate) const fn accesses_content(&self) -> bool {
+        self.rights.read || self.rights.write || self.is_writer.is_some()
+    }
 }
 
 impl Operation for OpenHandle {
@@ -68,13 +75,16 @@ impl Operation for OpenHandle {
                 let needs_write = self.rights.write || (is_writer && !txn.caller.owns(&row));
                 let mask = bit_if(self.rights.read, Right::Read) | bit_if(needs_write, Right::Write);
                 txn.caller.check_all(&row, mask, display_path)?;
+                if self.accesses_content() {
+                    key_access::check_customer_key(&txn.rows, txn.caller, &row, display_path)?;
+                }
                 if self.rights.write || is_writer {
                     protection::check_writable(&row, place)?;
                 }
                 row
             }
             (None, Some(NewOpenFile { ownership, layout, .. })) => {
-                let data = FileData::Inline { content: Vec::new(), next_block: None };
+                let data = FileData::Inline { content: Vec::new(), next_block: None, segments: None };
                 let spec =
                     NewFileSpec { ownership, layout, mtime: txn.now, writing: false, length: ByteSize::ZERO, data };
                 let mut row = tree::new_file(txn, spec)?;

@@ -39,11 +39,11 @@ impl Operation for OpenJournal {
         let block = BlockId::new(inode, *next_block);
         // This change of the row also invalidates the caches of other clients.
         *next_block = next_block.checked_add(1).ok_or(Error::FileTooLarge { inode, limit: MAX_FILE })?;
-        let row = writer::add_block(txn, block, file, &self.targets);
+        let row = writer::add_block(txn, block, file, &self.targets)?;
         journals::add(txn, &JournalRow { session, block, checkpoint: 0, accepts_loss: false });
         let attributes = content.row.attributes(None);
         content.save_unchanged(txn);
-        let block = Some(NewBlock { block, generation: row.generation, targets: row.replicas });
+        let block = Some(NewBlock::of_row(block, row));
         Ok(Reply::Created { attributes, block })
     }
 }

@@ -5,15 +5,16 @@ use types::{ByteSize, ClusterLevel, InodeId};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
-    AuditSubject, AuditedOperation, BucketRow, EntryRef, Error, FileData, FileLayout, InodeBody, InodeRow,
-    ObjectVersion, Outcome, OwnerAndMode, Publication, PublishedContent, Reply, Rows, SourceObjectRef, View, key,
+    AuditSubject, AuditedOperation, BucketRow, EntryRef, Error, FileData, FileLayout, InlineContent, InodeBody,
+    InodeRow, ObjectVersion, Outcome, OwnerAndMode, Publication, PublishedContent, Reply, Rows, SourceObjectRef,
+    StreamSection, View, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::versions::changes;
 use crate::rules::writer::FileUnderLease;
-use crate::rules::{classes, source, upload};
+use crate::rules::{classes, file_keys, source, upload};
 
 /// Stores an object under a key, replacing an existing one. The condition, parents, content and metadata are applied
 /// atomically.
@@ -52,7 +53,8 @@ impl Operation for Publish {
                 if length > MAX_INLINE {
                     return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
                 }
-                let data = FileData::Inline { content: content.clone(), next_block: None };
+                let content = InlineContent::new(content.clone(), txn.cipher.stream(StreamSection::Content));
+                let data = FileData::inline(content, None);
                 let ownership = *ownership;
                 let layout = *layout;
                 let mtime = txn.now;
@@ -81,6 +83,7 @@ impl Operation for Publish {
         }
         bucket::describe(txn, &mut row, etag.as_deref(), properties, attributes, || key.show())?;
         let version = changes::put(txn, &bucket, &key, &mut row, *lock)?;
+        file_keys::check_new_file(txn, &row, || key.show())?;
         object_reply(&row, version)
     }
 }
@@ -102,9 +105,10 @@ fn copy_object<V: View>(
     let layout = FileLayout { class: requested_class.or(layout.class), ..layout };
     let source_object = source::of_object(txn, source, (0, u64::MAX))?;
     let file = source_object.row.require_file()?;
-    let data = match &file.data {
-        FileData::Inline { content, .. } => FileData::Inline { content: content.clone(), next_block: None },
-        FileData::Blocks { .. } => FileData::Blocks { next_block: 0, extents: 0 },
+    file_keys::check_same(&txn.rows, txn.cipher.key(), file.key, || key.show())?;
+    let data = match file.data.inline_content() {
+        Some(content) => FileData::inline(content, None),
+        None => FileData::Blocks { next_block: 0, extents: 0 },
     };
     let mtime = txn.now;
     let length = file.length;
@@ -116,7 +120,7 @@ fn copy_object<V: View>(
     if let FileData::Blocks { extents, .. } = &mut row.require_file_mut()?.data {
         *extents = upload::share(txn, source_object.extents, 0, inode, layout.requirements())?;
     }
-    upload::put_part_list(txn, &mut row, &source_object.part_list, key)?;
+    upload::put_part_chunks(txn, &mut row, source_object.part_list);
     Ok(row)
 }
 

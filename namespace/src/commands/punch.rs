@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, ContentTerms, Outcome, PathRef, Reply, View};
+use crate::model::{AuditedOperation, ContentTerms, InlineContent, Outcome, PathRef, Reply, View};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 
@@ -32,10 +32,9 @@ impl Operation for Punch {
         if editor.inline()?.is_some_and(|bytes| bytes.len() as u64 == old_length) {
             // The content does not grow, so it stays inline regardless of the limit. An empty file keeps its
             // representation.
-            let mut bytes = editor.inline()?.unwrap_or_default().to_vec();
-            bytes[start as usize..end as usize].fill(0);
-            if !bytes.is_empty() {
-                editor.store_inline(bytes)?;
+            if let Some(mut content) = editor.file()?.data.inline_content().filter(|_| old_length > 0) {
+                content.overwrite(start as usize, &InlineContent::new(vec![0; (end - start) as usize], None));
+                editor.store_inline(content)?;
             }
             return editor.save(txn, terms, (offset, None));
         }

@@ -4,8 +4,8 @@ use types::{BlockOffset, ByteSize, ClusterLevel, Timestamp};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_EDITS, MAX_FILE};
 use crate::model::{
-    AuditedOperation, BlockDone, Error, ExtentRow, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply,
-    View, key,
+    AuditedOperation, BlockDone, EncryptionError, Error, ExtentRow, FileData, FileDestination, FileLayout, Outcome,
+    OwnerAndMode, Reply, View, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -58,9 +58,15 @@ impl Operation for PutBlocks {
         if blocks.is_empty() || blocks.len() > MAX_EDITS {
             return Err(Error::BadEdits { inode, limit: MAX_EDITS as u32 }.into());
         }
+        if txn.cipher.is_withheld {
+            // The client needs the error of the path, such as a symbolic link to follow, and not one about the blocks' key.
+            tree::place_file(txn, destination, &mut row)?;
+            return Err(EncryptionError::OutdatedCipher.into());
+        }
         let commit_requirements = pending::CommitRequirements {
             requirements: layout.requirements(),
             class: layout.class,
+            key: row.encryption_key(),
             min_replicas,
             max_length: layout.block_size,
         };

@@ -4,7 +4,8 @@ use types::{ByteSize, ClusterLevel, Timestamp};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
-    AuditedOperation, Error, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply, View,
+    AuditedOperation, Error, FileData, FileDestination, FileLayout, InlineContent, Outcome, OwnerAndMode, Reply,
+    StreamSection, View,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -39,13 +40,14 @@ impl Operation for PutInline {
         if length > MAX_INLINE {
             return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
         }
+        let content = InlineContent::new(self.content.clone(), txn.cipher.stream(StreamSection::Content));
         let spec = NewFileSpec {
             ownership: self.ownership,
             layout: self.layout,
             mtime: self.mtime.unwrap_or(txn.now),
             writing: false,
             length,
-            data: FileData::Inline { content: self.content.clone(), next_block: None },
+            data: FileData::inline(content, None),
         };
         let mut row = tree::new_file(txn, spec)?;
         tree::place_file(txn, &self.destination, &mut row)?;

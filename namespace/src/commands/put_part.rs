@@ -1,3 +1,4 @@
+use encryption::KeyId;
 use minicbor::{Decode, Encode};
 use types::{ByteSize, ClusterLevel, InodeId};
 
@@ -10,7 +11,7 @@ use crate::model::{
 use crate::rules::source::{self, SourceObject};
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::FileUnderLease;
-use crate::rules::{tree, upload, xattr};
+use crate::rules::{file_keys, tree, upload, xattr};
 
 /// Adds a part to an upload, replacing any part with the same number.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -34,7 +35,7 @@ impl Operation for PutPart {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { upload: ref name, number, ref part } = *self;
-        let (bucket, key, _) = upload::find(&txn.rows, txn.caller, name)?;
+        let (bucket, key, upload_row) = upload::find(&txn.rows, txn.caller, name)?;
         upload::check_put(&txn.rows, txn.caller, &bucket, &key)?;
         if !(1..=MAX_PARTS).contains(&number) {
             return Err(Error::BadPartNumber { number, limit: MAX_PARTS }.into());
@@ -58,12 +59,15 @@ impl Operation for PutPart {
         if let Some(old_part) = txn.rows.row::<PartRow>(&part_key)? {
             upload::free(txn, &old_part);
         }
-        let PartExtents { inode, length, extents, requirements } = part_extents;
+        let PartExtents { inode, length, extents, requirements, encryption_key } = part_extents;
+        file_keys::check_same(&txn.rows, upload_row.cipher.map(|cipher| cipher.key), encryption_key, || key.show())?;
+        txn.cipher.check(encryption_key)?;
+        let cipher = txn.cipher.get();
         let BlockRequirements { replicas: replication, spread } = requirements;
         let modified = txn.now;
         let etag = part.etag.clone();
         let properties = part.properties.clone();
-        txn.put(part_key, &PartRow { inode, length, extents, replication, modified, etag, properties, spread });
+        txn.put(part_key, &PartRow { inode, length, extents, replication, modified, etag, properties, spread, cipher });
         upload::check_quota(txn, bucket.inode)?;
         Ok(Reply::Part { inode, length, modified })
     }
@@ -75,6 +79,7 @@ struct PartExtents {
     length: ByteSize,
     extents: u64,
     requirements: BlockRequirements,
+    encryption_key: Option<KeyId>,
 }
 
 /// Closes an unnamed file and turns its extents into a part. The file ceases to exist.
@@ -94,9 +99,13 @@ fn from_written_file<V: View>(
     xattr::drop_all(txn, &leased_file.row);
     let file = leased_file.row.require_file()?;
     match &file.data {
-        FileData::Blocks { extents, .. } => {
-            Ok(PartExtents { inode, length: file.length, extents: *extents, requirements: file.requirements() })
-        }
+        FileData::Blocks { extents, .. } => Ok(PartExtents {
+            inode,
+            length: file.length,
+            extents: *extents,
+            requirements: file.requirements(),
+            encryption_key: file.key,
+        }),
         FileData::Inline { content, .. } => {
             let length = ByteSize::new(content.len() as u64);
             Err(Error::InlineInTheWay { inode, length }.into())
@@ -123,5 +132,5 @@ fn from_shared_range<V: View>(
     }
     let inode = txn.next_inode();
     let extents = upload::share(txn, extents, offset, inode, requirements)?;
-    Ok(PartExtents { inode, length: ByteSize::new(length), extents, requirements })
+    Ok(PartExtents { inode, length: ByteSize::new(length), extents, requirements, encryption_key: file.key })
 }

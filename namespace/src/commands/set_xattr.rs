@@ -1,7 +1,8 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View, XattrMode, path};
+use crate::model::ciphertext::is_encrypted_xattr;
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, StreamSection, View, XattrMode, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, xattr};
 
@@ -29,6 +30,11 @@ impl Operation for SetXattr {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let (location, mut row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
         xattr::set(txn, &mut row, &self.name, &self.value, self.mode, || path::show(&self.place))?;
+        xattr::check_not_mark(txn, &self.name, || path::show(&self.place))?;
+        if is_encrypted_xattr(&self.name) {
+            txn.cipher.check(row.encryption_key())?;
+            xattr::set_stream(&mut row, &self.name, txn.cipher.stream(StreamSection::Properties));
+        }
         xattr::save(txn, &location, row)?;
         Ok(Reply::Done)
     }

@@ -71,7 +71,7 @@ impl SignIn {
         let mut row = match (enrollment, txn.rows.row::<UserRow>(&key::user(name))?) {
             (Enrollment::Create { .. }, None) if name != "root" => {
                 let id = account_ids::allocate(txn, self.first_id)?;
-                let principal = Principal { uid: id, gid: id, groups: Vec::new(), path_check: None };
+                let principal = Principal { uid: id, gid: id, groups: Vec::new(), path_check: None, verbatim: None };
                 UserRow { source: Some(source.clone()), ..UserRow::new(principal, txn.now) }
             }
             (Enrollment::Link { .. }, Some(row)) if is_linkable(&row) => row,

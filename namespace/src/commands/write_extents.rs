@@ -3,7 +3,10 @@ use types::{BlockOffset, ByteSize};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_EDITS;
-use crate::model::{AuditedOperation, BlockDone, ContentTerms, Edit, Error, ExtentRow, Outcome, PathRef, Reply, View};
+use crate::model::{
+    AuditedOperation, BlockDone, ContentRevision, ContentTerms, Edit, Error, ExtentRow, InlineContent, Outcome,
+    PathRef, Reply, StreamPosition, StreamSection, View,
+};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, pending};
@@ -32,6 +35,10 @@ pub struct WriteExtents {
     #[n(6)]
     #[cbor(with = "minicbor::bytes")]
     pub inline: Option<Vec<u8>>,
+    /// The revision of an encrypted inline file whose bytes the write keeps, as the leader has verified. `inline` is then
+    /// empty. From level 4 on.
+    #[n(7)]
+    pub verified: Option<ContentRevision>,
 }
 
 impl Operation for WriteExtents {
@@ -42,8 +49,11 @@ impl Operation for WriteExtents {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let mut content = ContentEditor::load_for_change(txn, &self.place)?;
         let length = content.file()?.length.get();
+        if self.blocks.is_empty() || self.inline.is_some() {
+            txn.cipher.check(content.file()?.key)?;
+        }
         if let Some(inline) = &self.inline {
-            content.check_inline(inline)?;
+            content.check_inline(inline, self.verified)?;
         }
         let base = if self.append { length } else { 0 };
         let ranges = self.edit_ranges(&content, base)?;
@@ -53,7 +63,7 @@ impl Operation for WriteExtents {
         let start = first.0;
         let end = length.max(last.1);
         if self.blocks.is_empty() {
-            self.put_bytes(&mut content, &ranges, end)?;
+            self.put_bytes(&mut content, &ranges, end, txn.cipher.stream(StreamSection::Content))?;
         } else if pending::relaying_gateway(txn).is_some() && start != length {
             // The writer has continued at another gateway while this one stored the blocks.
             return Err(Error::LeaseLost { inode: content.row.inode }.into());
@@ -87,14 +97,21 @@ impl WriteExtents {
         Ok(ranges)
     }
 
-    fn put_bytes(&self, content: &mut ContentEditor, ranges: &[(u64, u64)], length: u64) -> Outcome<()> {
+    fn put_bytes(
+        &self,
+        content: &mut ContentEditor,
+        ranges: &[(u64, u64)],
+        length: u64,
+        mut stream: Option<StreamPosition>,
+    ) -> Outcome<()> {
         let mut bytes = content.resized_inline(length, &self.terms)?;
-        for (edit, (start, end)) in self.edits.iter().zip(ranges) {
+        for (edit, (start, _)) in self.edits.iter().zip(ranges) {
             if let Edit::Bytes { content, .. } = edit {
-                let range = *start as usize..*end as usize;
-                bytes[range].copy_from_slice(content);
+                bytes.overwrite(*start as usize, &InlineContent::new(content.clone(), stream));
+                stream = stream.map(|stream| stream.advanced(content.len()));
             }
         }
+        content.keep_bytes_of(self.verified)?;
         content.store_inline(bytes)
     }
 
@@ -108,6 +125,7 @@ impl WriteExtents {
         let file = content.file()?;
         let requirements = file.requirements();
         let class = file.class;
+        let key = file.key;
         let min_replicas = self.min_replicas;
         let max_length = file.block_size;
         content.check_can_hold_extents(covered_prefix_length(ranges))?;
@@ -115,7 +133,7 @@ impl WriteExtents {
             pending::commit(
                 txn,
                 written_block,
-                &pending::CommitRequirements { requirements, class, min_replicas, max_length },
+                &pending::CommitRequirements { requirements, class, key, min_replicas, max_length },
             )?;
         }
         let mut unused_blocks: Vec<_> = self.blocks.iter().map(|written_block| written_block.block).collect();

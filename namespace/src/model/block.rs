@@ -1,5 +1,6 @@
 //! Blocks, their replicas, the extents that refer to them, and leases.
 
+use encryption::{Cipher, DataKey};
 use minicbor::{Decode, Encode};
 use types::storage_class::{ClassId, ErasureCode};
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, StorageId, StripeId, Timestamp};
@@ -89,6 +90,9 @@ pub struct BlockRow {
     /// The volume that stores the description of the stripe beside this parity block.
     #[n(17)]
     pub described_on: Option<StorageId>,
+    /// The cipher of the content, or `None` for plaintext and for parity. It never changes. Needs level 4.
+    #[n(18)]
+    pub cipher: Option<Cipher>,
 }
 
 /// The references of snapshots to a block.
@@ -151,6 +155,7 @@ impl BlockRow {
             delete_at: None,
             was_coded: None,
             described_on: None,
+            cipher: None,
         }
     }
 
@@ -244,6 +249,8 @@ pub struct LocatedExtentRow {
     pub row: BlockRow,
     /// The replicas of the parity of its stripe, if it is in one.
     pub decoders: Vec<BlockLocation>,
+    /// The key of an encrypted block.
+    pub key: Option<DataKey>,
 }
 
 /// Bytes of a file that lie in one block. An offset that no extent covers is a hole.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use encryption::KeyId;
 use minicbor::{Decode, Encode};
 use types::{ByteSize, InodeId, SessionId, Timestamp};
 
@@ -84,6 +85,9 @@ pub struct DelegationGrant {
     pub gid: u32,
     #[n(5)]
     pub reservation: Reservation,
+    /// The encryption key of new files.
+    #[n(6)]
+    pub key: Option<KeyId>,
 }
 
 /// The clock of the cluster, and the inode numbers that a holder may use.

@@ -1,5 +1,6 @@
 //! Directory policies, which new files inherit.
 
+use encryption::KeyId;
 use minicbor::{Decode, Encode};
 use types::InodeId;
 use types::storage_class::ClassId;
@@ -19,6 +20,9 @@ pub struct DirectoryPolicy {
     /// The storage class. Needs level 3.
     #[n(2)]
     pub class: Option<ClassId>,
+    /// The encryption key. Needs level 4.
+    #[n(3)]
+    pub key: Option<KeyId>,
 }
 
 /// A new value for one field of a [`DirectoryPolicy`].
@@ -42,7 +46,7 @@ pub enum DirectorySetting {
     },
 }
 
-/// The policy values in effect in a directory, each with the directory that sets it.
+/// The values for the layout of new files in a directory, each with the directory that sets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct InheritedPolicy {
     pub replication: Option<(u8, InodeId)>,
@@ -56,6 +60,7 @@ impl InheritedPolicy {
             replication: self.replication.map(|(count, _)| count),
             spread: self.spread.map(|(rule, _)| rule),
             class: self.class.map(|(class, _)| class),
+            key: None,
         }
     }
 }
@@ -66,6 +71,7 @@ pub struct EffectivePolicy {
     pub replication: Option<(u8, Vec<u8>)>,
     pub spread: Option<(SpreadRule, Vec<u8>)>,
     pub class: Option<(ClassId, Vec<u8>)>,
+    pub key: Option<(KeyId, Vec<u8>)>,
 }
 
 /// The path or key at which a file will be created.

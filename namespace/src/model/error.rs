@@ -25,7 +25,9 @@ mod sessions;
 
 // These have enums and numbers of their own.
 mod class;
+mod encryption;
 mod journal;
+mod named_key;
 mod snapshot;
 mod stripe;
 mod version;
@@ -36,6 +38,7 @@ use types::{
     StorageId, Timestamp, TrashId,
 };
 
+pub use self::encryption::EncryptionError;
 use crate::model::arguments::PathRef;
 use crate::model::delegation::Delegation;
 use crate::model::inode::InodeKind;
@@ -44,6 +47,7 @@ use crate::model::principal::Right;
 use crate::model::usage::QuotaKind;
 pub use class::StorageClassError;
 pub use journal::JournalError;
+pub use named_key::NamedKeyError;
 pub use snapshot::SnapshotError;
 pub use stripe::StripeError;
 pub use version::VersionError;
@@ -56,6 +60,8 @@ merge_subjects!([access attributes blocks cluster content identities objects pat
     nested Journal(JournalError) = 310;
     nested Stripe(StripeError) = 330;
     nested Class(StorageClassError) = 340;
+    nested Encryption(EncryptionError) = 422;
+    nested NamedKey(NamedKeyError) = 421;
 });
 
 /// Formats the end of a lease's soft limit as a clause of an error message.

@@ -1,5 +1,6 @@
 //! Inodes: files, directories, links and special files, with their attributes.
 
+use encryption::KeyId;
 use minicbor::{Decode, Encode};
 use types::acl::Acl;
 use types::storage_class::ClassId;
@@ -7,8 +8,10 @@ use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
 use crate::model::arguments::OwnerAndMode;
 use crate::model::block::BlockRequirements;
+use crate::model::ciphertext::{CUSTOMER_KEY_MARK, StreamPosition};
 use crate::model::directory::DirectoryRow;
 use crate::model::directory_policy::DirectoryPolicy;
+use crate::model::inline_content::{InlineContent, InlineSegment};
 use crate::model::spread::SpreadRule;
 use crate::model::usage::{Quota, Usage};
 use crate::model::version::{FileVersion, ObjectState};
@@ -117,6 +120,12 @@ pub struct Attributes {
     /// The state of the file as an object. Only queries set it, because the replies of commands are stored.
     #[cbor(skip)]
     pub object: Option<Box<ObjectState>>,
+    /// The encryption key of a file.
+    #[n(25)]
+    pub key: Option<KeyId>,
+    /// Whether the S3 gateway has encrypted the content with a customer key. Stored replies omit it.
+    #[cbor(skip)]
+    pub has_customer_key: bool,
 }
 
 /// The kinds of access control lists that an inode has.
@@ -169,6 +178,7 @@ pub(crate) struct InodeRow {
 
 /// The value of a directory entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "nearly all entries hold their inode")]
 pub(crate) enum EntryRow {
     Inode(InodeRow),
     /// A reference to the shared row (`h`) of an inode that has, or had, several names.
@@ -204,6 +214,9 @@ pub(crate) struct Xattr {
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) value: Option<Vec<u8>>,
+    /// Set if the value is encrypted. Needs level 4.
+    #[n(2)]
+    pub(crate) stream: Option<StreamPosition>,
 }
 
 /// The value of a long extended attribute.
@@ -289,6 +302,9 @@ pub(crate) struct FileBody {
     /// The number of changes that have altered or removed existing bytes. `None` instead of zero. Appends do not count.
     #[n(11)]
     pub(crate) rewrites: Option<u64>,
+    /// The key that encrypts new content. Older blocks may have another one, or none. Needs level 4.
+    #[n(12)]
+    pub(crate) key: Option<KeyId>,
 }
 
 impl FileBody {
@@ -360,6 +376,11 @@ impl InodeRow {
         }
     }
 
+    pub(crate) fn has_customer_key(&self) -> bool {
+        matches!(self.body, InodeBody::File(_))
+            && self.xattrs.iter().flatten().any(|xattr| xattr.name == CUSTOMER_KEY_MARK)
+    }
+
     /// Returns the link count.
     pub(crate) fn links(&self) -> u32 {
         self.names.unwrap_or(1)
@@ -391,6 +412,8 @@ impl InodeRow {
             spread: None,
             class: None,
             object: None,
+            key: None,
+            has_customer_key: self.has_customer_key(),
             policy: directory.and_then(|row| row.policy),
             // Mounts check write permission only if a file may have attributes, so a version must not report that it
             // has none.
@@ -416,6 +439,7 @@ impl InodeRow {
                 attributes.holes = file.holes;
                 attributes.spread = file.spread;
                 attributes.class = file.class;
+                attributes.key = file.key;
             }
             InodeBody::Symlink(link) => {
                 attributes.kind = InodeKind::Symlink;
@@ -454,5 +478,20 @@ pub(crate) enum FileData {
         /// inline content, and replaces it when it holds all of it.
         #[n(1)]
         next_block: Option<u32>,
+        /// The encrypted ranges of `content`. `None` instead of an empty list. Needs level 4.
+        #[n(2)]
+        segments: Option<Vec<InlineSegment>>,
     },
+}
+
+impl FileData {
+    pub(crate) fn inline(InlineContent { bytes, segments }: InlineContent, next_block: Option<u32>) -> Self {
+        Self::Inline { content: bytes, next_block, segments: Some(segments).filter(|segments| !segments.is_empty()) }
+    }
+
+    /// Returns a copy of the inline content, or `None` for content in blocks.
+    pub(crate) fn inline_content(&self) -> Option<InlineContent> {
+        let Self::Inline { content, segments, .. } = self else { return None };
+        Some(InlineContent { bytes: content.clone(), segments: segments.clone().unwrap_or_default() })
+    }
 }

@@ -31,14 +31,15 @@ fn of_file(file: &FileBody) -> impl PartialEq + '_ {
         spread,
         class,
         rewrites,
+        key,
         writing: _,
         holes: _,
     } = file;
     let inline = match data {
-        FileData::Inline { content, next_block: _ } => Some(content),
+        FileData::Inline { content, segments, next_block: _ } => Some((content, segments)),
         FileData::Blocks { next_block: _, extents: _ } => None,
     };
-    (mtime, ctime, length, replication, block_size, inline, changes, spread, class, rewrites)
+    (mtime, ctime, length, replication, block_size, inline, changes, spread, class, rewrites, key)
 }
 
 /// Returns the part of a directory's row that counts. Its place is compared by the entries, and the rest is derived.

@@ -72,6 +72,10 @@
 //! | `9` storage block | nothing: a good or damaged replica |
 //! | `0` storage | the bytes of those replicas whose blocks are committed; absent rather than zero |
 //! | `&` storage | the id of the datanode that has the volume |
+//! | `$` `k` key | [`NamedKeyRow`](crate::model::named_key::NamedKeyRow): an encryption key |
+//! | `$` `n` name | the id of the encryption key |
+//! | `$` `v` key version | [`KeyVersionRow`](crate::model::named_key::KeyVersionRow): a wrapped secret |
+//! | `$` `d` directory | nothing: a directory that sets an encryption key |
 
 mod decode;
 mod encryption;
@@ -86,12 +90,12 @@ mod versions;
 use types::lock::{LockFamily, LockOwner};
 use types::{BlockId, InodeId, JobId, NodeId, SessionId, StorageId, Timestamp, TrashId};
 
+pub(crate) use self::encryption::*;
 use crate::model::arguments::DeletedReplica;
 use crate::model::identity::PublicKey;
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 pub(crate) use decode::*;
-pub(crate) use self::encryption::*;
 pub(crate) use journals::*;
 pub(crate) use relay::*;
 pub(crate) use replica_index::*;
@@ -195,6 +199,15 @@ pub(crate) fn xattr(inode: InodeId, name: &[u8]) -> Vec<u8> {
 
 pub(crate) fn directory(inode: InodeId) -> Vec<u8> {
     number(b'd', inode.get())
+}
+
+pub(crate) fn all_directories() -> KeyRange {
+    KeyRange::with_prefix(vec![b'd'])
+}
+
+/// Returns the ranges of all rows that can hold an inode.
+pub(crate) fn inode_ranges() -> [KeyRange; 2] {
+    [b'h', b'n'].map(|tag| KeyRange::with_prefix(vec![tag]))
 }
 
 pub(crate) fn link(inode: InodeId) -> Vec<u8> {

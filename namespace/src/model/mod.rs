@@ -8,6 +8,7 @@ pub mod background_task;
 pub mod backup;
 pub(crate) mod block;
 pub mod bucket;
+pub(crate) mod ciphertext;
 pub mod class;
 pub(crate) mod codec;
 pub(crate) mod delegation;
@@ -20,7 +21,9 @@ pub(crate) mod error;
 pub(crate) mod garbage;
 pub mod identity;
 pub mod incident;
+pub(crate) mod inline_content;
 pub(crate) mod inode;
+mod inode_ciphers;
 pub(crate) mod inode_state;
 pub(crate) mod job;
 pub(crate) mod journal;
@@ -68,12 +71,16 @@ pub(crate) use block::{
     UnderReplicatedBlock,
 };
 pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, ObjectCondition, SealingProgress};
+pub(crate) use ciphertext::{ContentRevision, RequestEncryption, StoredValue, StreamPosition, StreamSection};
 pub(crate) use delegation::{Delegation, DelegationGrant, DelegationRow, HolderRow, InodeRange, Reservation};
 pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
-pub(crate) use error::{Error, JournalError, SnapshotError, StorageClassError, StripeError, VersionError};
+pub(crate) use error::{
+    EncryptionError, Error, JournalError, NamedKeyError, SnapshotError, StorageClassError, StripeError, VersionError,
+};
 pub(crate) use garbage::{GarbageRow, RemovalRow};
+pub(crate) use inline_content::InlineContent;
 pub(crate) use inode::{
     Attributes, EntryRow, FileBody, FileData, InodeBody, InodeKind, InodeRow, SpecialBody, SymlinkBody, Xattr, XattrRow,
 };

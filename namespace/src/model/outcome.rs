@@ -1,6 +1,6 @@
 //! The result type of operations, which fail with a refusal or because the state is unreadable.
 
-use crate::model::error::{Error, JournalError, SnapshotError, VersionError};
+use crate::model::error::{EncryptionError, Error, JournalError, SnapshotError, VersionError};
 use crate::model::view::ViewError;
 
 /// The result of an operation that can be refused.
@@ -41,6 +41,12 @@ impl From<VersionError> for QueryError {
 
 impl From<JournalError> for QueryError {
     fn from(error: JournalError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<EncryptionError> for QueryError {
+    fn from(error: EncryptionError) -> Self {
         Error::from(error).into()
     }
 }

@@ -18,6 +18,9 @@ pub struct Principal {
     /// Set if the ancestors of the request's paths have already been checked.
     #[n(3)]
     pub path_check: Option<PathCheck>,
+    /// Set, and never `false`, for a client that copies files as they are stored (module `file_keys`). From level 4 on.
+    #[n(4)]
+    pub verbatim: Option<bool>,
 }
 
 /// The component that has checked a path from where it begins, which may be a bind mount, a working directory or a descriptor.

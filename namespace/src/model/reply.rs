@@ -1,10 +1,11 @@
 //! The replies to commands. They are stored with the session, in the same encoding as the log.
 
+use encryption::Cipher;
 use minicbor::{Decode, Encode};
 use types::lock::LockRequest;
 use types::{BlockId, ByteSize, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId};
 
-use crate::model::block::BlockLocation;
+use crate::model::block::{BlockLocation, BlockRow};
 use crate::model::delegation::{DelegationGrant, Reservation};
 use crate::model::error::Error;
 use crate::model::inode::Attributes;
@@ -170,7 +171,7 @@ pub enum Reply {
         /// The error of the next change, if one was refused.
         #[n(1)]
         refusal: Option<Error>,
-        /// Delegations to be returned, because a quota is nearly full.
+        /// Delegations to be returned, because a quota is nearly full or their key is disabled.
         #[n(2)]
         recalled: Vec<InodeId>,
         #[n(3)]
@@ -190,6 +191,18 @@ pub enum Reply {
     },
 }
 
+impl Reply {
+    /// Returns the blocks that the receiver of the reply may write.
+    pub(crate) fn new_blocks(&self) -> &[NewBlock] {
+        match self {
+            Self::Created { block, .. } => block.as_slice(),
+            Self::Block { block } => std::slice::from_ref(block),
+            Self::Blocks { blocks } => blocks,
+            _ => &[],
+        }
+    }
+}
+
 /// A newly allocated block, with the targets that the command specified.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NewBlock {
@@ -199,4 +212,12 @@ pub struct NewBlock {
     pub generation: GenStamp,
     #[n(2)]
     pub targets: Vec<BlockLocation>,
+    #[n(3)]
+    pub cipher: Option<Cipher>,
+}
+
+impl NewBlock {
+    pub(crate) fn of_row(block: BlockId, row: BlockRow) -> Self {
+        Self { block, generation: row.generation, targets: row.replicas, cipher: row.cipher }
+    }
 }

@@ -50,6 +50,9 @@ pub(crate) struct SystemRow {
     /// The coverage of the replica index, or `None` while no block is indexed. Needs level 4.
     #[n(15)]
     pub(crate) replica_index: Option<IndexCoverage>,
+    /// The number of named keys that were ever created; absent rather than zero. Needs level 4.
+    #[n(16)]
+    pub(crate) encryption_keys: Option<u32>,
 }
 
 /// The blocks that the replica index contains.

@@ -1,5 +1,6 @@
 //! Multipart uploads and their parts.
 
+use encryption::Cipher;
 use minicbor::{Decode, Encode};
 use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
@@ -137,6 +138,9 @@ pub(crate) struct UploadRow {
     /// The class of the object, if the upload names one. Needs level 3.
     #[n(4)]
     pub(crate) class: Option<ClassId>,
+    /// The cipher of the properties. Its key is that of the parts and the object. Needs level 4.
+    #[n(5)]
+    pub(crate) cipher: Option<Cipher>,
 }
 
 /// An uploaded part. Its extents are stored under its inode number.
@@ -161,6 +165,9 @@ pub(crate) struct PartRow {
     /// The minimum rack spread of its blocks, or `None` for the cluster default.
     #[n(7)]
     pub(crate) spread: Option<SpreadRule>,
+    /// The cipher of the properties. Needs level 4.
+    #[n(8)]
+    pub(crate) cipher: Option<Cipher>,
 }
 
 impl PartRow {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use encryption::KeyPurpose;
 use types::{ByteSize, InodeId};
 
 use crate::model::inode_state;
@@ -13,6 +14,7 @@ use crate::model::{
 };
 use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
+use crate::rules::key_access::{self, Decryptor};
 use crate::rules::{protection, resolve, xattr};
 
 /// The maximum number of entries or blocks in one page.
@@ -137,7 +139,7 @@ pub fn open(
     offset: u64,
     length: u64,
 ) -> Result<OpenedFile, QueryError> {
-    open_row(view, find_file(view, caller, place)?, (offset, length))
+    open_row(view, caller, place, find_file(view, caller, place)?, (offset, length))
 }
 
 /// Opens a file as [`open`] does. The superuser also finds a removed file by its inode, as long as it can be restored.
@@ -156,36 +158,51 @@ pub fn open_even_if_removed(
         && let Some((_, row @ InodeRow { body: InodeBody::File(_), .. })) = InodeLocation::find(view, place.base)?
     {
         let attributes = row.attributes(None);
-        return open_row(view, (row, attributes), (offset, length));
+        return open_row(view, caller, place, (row, attributes), (offset, length));
     }
     result
 }
 
 fn open_row(
     view: &impl View,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     (row, attributes): (InodeRow, Attributes),
     range: (u64, u64),
 ) -> Result<OpenedFile, QueryError> {
     let file = row.require_file()?;
+    key_access::check_customer_key(view, caller, &row, || path::show(place))?;
     let is_counted = view.system()?.is_some_and(|system| system.level >= FileBody::COUNTS_REWRITES);
     let rewrites = is_counted.then(|| file.rewrites.unwrap_or(0));
-    Ok(OpenedFile { attributes, content: content(view, row.inode, file, range)?, changes: file.changes, rewrites })
+    Ok(OpenedFile {
+        attributes,
+        content: content(view, caller, row.inode, file, range)?,
+        changes: file.changes,
+        rewrites,
+    })
 }
 
+/// Returns the plaintext of an inline file, or the locations and keys of the blocks in a range.
 pub(crate) fn content(
     view: &impl View,
+    caller: AccessContext<'_>,
     inode: InodeId,
     file: &FileBody,
     (offset, length): (u64, u64),
-) -> Result<OpenedContent, ViewError> {
-    Ok(match &file.data {
-        FileData::Inline { content, .. } => OpenedContent::Inline(content.clone()),
-        FileData::Blocks { .. } => {
-            let end = offset.saturating_add(length).min(file.length.get());
-            let (blocks, known_to) = locate_extents(view, inode, (offset, end), MAX_LOCATED)?;
-            OpenedContent::Blocks { blocks, known_to }
-        }
-    })
+) -> Result<OpenedContent, QueryError> {
+    let mut decryptor = Decryptor::new(view, caller);
+    if let Some(key) = file.key {
+        decryptor.check(key)?;
+    }
+    if let Some(content) = file.data.inline_content() {
+        return decryptor.content(content).map(OpenedContent::Inline);
+    }
+    let end = offset.saturating_add(length).min(file.length.get());
+    let (mut blocks, known_to) = locate_extents(view, inode, (offset, end), MAX_LOCATED)?;
+    for block in &mut blocks {
+        block.key = block.row.cipher.map(|cipher| decryptor.data_key(KeyPurpose::Block, &cipher)).transpose()?;
+    }
+    Ok(OpenedContent::Blocks { blocks, known_to })
 }
 
 /// Resolves a regular file, and checks that the caller may read it.
@@ -296,7 +313,7 @@ fn locate_extents(
                 Some(id) => decoders[&id].clone(),
                 None => Vec::new(),
             };
-            extents.push(LocatedExtentRow { block, offset, length, block_offset, row, decoders });
+            extents.push(LocatedExtentRow { block, offset, length, block_offset, row, decoders, key: None });
         }
         if !has_more {
             return Ok((extents, end));

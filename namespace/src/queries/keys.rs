@@ -11,6 +11,7 @@ use crate::model::{
 use crate::queries::files::{self, MAX_PAGE, OpenedContent, OpenedFile};
 use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket::{self, ObjectKey};
+use crate::rules::key_access::{self, Decryptor};
 use crate::rules::versions::lifecycle::BucketRules;
 use crate::rules::versions::{self, KeyVersions};
 use crate::rules::{access_keys, resolve, upload, users, xattr};
@@ -125,14 +126,23 @@ fn open_row(
     let (content, changes) = match &row.body {
         InodeBody::Directory | InodeBody::Special(_) => (OpenedContent::Inline(Vec::new()), 0),
         InodeBody::Symlink(link) => (OpenedContent::Inline(link.target.clone()), 0),
-        InodeBody::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
+        InodeBody::File(file) => match key_access::check_customer_key(view, caller, row, || key.show()) {
+            Ok(()) => (files::content(view, caller, row.inode, file, (offset, length))?, file.changes),
+            // Only the metadata is requested, so inline content is omitted.
+            Err(QueryError::Refused(_)) if length == 0 => {
+                (OpenedContent::Blocks { blocks: Vec::new(), known_to: 0 }, file.changes)
+            }
+            Err(error) => return Err(error),
+        },
     };
     let opened = OpenedFile { attributes, content, changes, rewrites: None };
     let etag = bucket::etag(row)?;
     let has_original_content = bucket::has_original_content(row)?;
-    let properties = bucket::properties(view, row)?;
+    let mut decryptor = Decryptor::new(view, caller);
+    let properties = decryptor.value(bucket::properties(view, row)?)?;
     let tags = xattr::stored(view, row, bucket::TAGS)?;
-    let part_list = if with_parts && has_original_content { upload::part_list(view, row)? } else { Vec::new() };
+    let chunks = if with_parts && has_original_content { upload::part_list(view, row)? } else { Vec::new() };
+    let part_list = chunks.into_iter().map(|chunk| decryptor.value(chunk)).collect::<Result<Vec<_>, _>>()?.concat();
     Ok(OpenedObject { opened, etag, has_original_content, properties, tags: tags.unwrap_or_default(), part_list })
 }
 

@@ -5,11 +5,16 @@ mod blocks;
 mod classes;
 mod cluster;
 mod difference;
+mod encrypted_directories;
+mod file_ciphers;
+mod file_walk;
 mod files;
 mod history;
 mod holders;
 mod identities;
+mod key_uses;
 mod keys;
+mod old_copies;
 pub(crate) mod replica_index;
 mod sessions;
 mod snapshots;
@@ -30,6 +35,9 @@ pub use blocks::{
 pub use classes::{FileBlocks, file_blocks};
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
 pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference, difference_with_versions};
+pub use encrypted_directories::{KeyedDirectory, encrypted_directories};
+pub use file_ciphers::{FileCiphers, VersionedKey, outdated_extents};
+pub use file_walk::{FileWalk, WalkedFile};
 pub use files::{
     DirectoryListingPage, ExtentMap, MAX_LOCATED, MAX_PAGE, OpenedContent, OpenedFile, access, extents, list, list_for,
     may_watch, open, open_even_if_removed, parent, path, stat, xattr, xattr_names,
@@ -37,10 +45,12 @@ pub use files::{
 pub use history::{HistoryItem, HistoryPage, HistorySelection, HistoryState, history};
 pub use holders::paths_in_snapshots;
 pub use identities::{KeyedNode, ResolvedIdentity, identity, keyed_nodes};
+pub use key_uses::{KeyUses, key_uses};
 pub use keys::{
     BucketSummary, OpenedObject, OpenedVersion, ResolvedAccessKey, access_key, access_keys, bucket, buckets, open_key,
     open_version, user, users,
 };
+pub use old_copies::{OldCopyHolder, old_copy_holder, overlapping_snapshots};
 pub use sessions::{
     SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
     recovering_journals, session_summary, sessions, writer,

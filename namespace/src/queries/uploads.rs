@@ -1,10 +1,15 @@
 //! Queries about multipart uploads.
 
+use encryption::{Cipher, KeyId};
 use types::storage_class::ClassId;
 use types::{ByteSize, InodeId, Timestamp};
 
-use crate::model::{PartRow, QueryError, Right, Rows, UploadName, UploadRow, View, ViewError, codec, key};
+use crate::model::{
+    PartRow, QueryError, Right, Rows, StoredValue, StreamPosition, StreamSection, UploadName, UploadRow, View,
+    ViewError, codec, key,
+};
 use crate::rules::access::{self, AccessContext};
+use crate::rules::key_access::Decryptor;
 use crate::rules::{bucket, resolve, upload};
 
 /// The maximum number of uploads and prefixes, or of parts, in one page.
@@ -53,6 +58,7 @@ pub struct UploadSummary {
     pub properties: Vec<u8>,
     /// The class of the object, if the upload names one.
     pub class: Option<ClassId>,
+    pub encryption_key: Option<KeyId>,
 }
 
 /// An upload with one page of its parts.
@@ -94,6 +100,7 @@ pub fn uploads(
         range.from = range.from.max(start);
     }
     let mut bytes = 0;
+    let mut decryptor = Decryptor::new(view, caller);
     'pages: loop {
         let rows = view.page(&range, PAGE)?;
         let is_last_page = rows.len() < PAGE;
@@ -107,7 +114,15 @@ pub fn uploads(
                     range.from = key::uploads(bucket_row.inode, &prefix).to;
                     (prefix.as_slice() > query.after).then_some(UploadItem::Prefix(prefix))
                 }
-                None => Some(UploadItem::Upload(upload_of(name, id, codec::decode(&row_key, &value)?))),
+                None => {
+                    let row: UploadRow = codec::decode(&row_key, &value)?;
+                    let properties = match decryptor.value(stored_properties(&row.properties, row.cipher)) {
+                        // An upload under an unusable key is still listed, so that it can be aborted.
+                        Err(QueryError::Refused(_)) => Vec::new(),
+                        result => result?,
+                    };
+                    Some(UploadItem::Upload(upload_of(name, id, &row, properties)))
+                }
             };
             let is_prefix = !matches!(item, Some(UploadItem::Upload(_)));
             if let Some(item) = item {
@@ -151,9 +166,14 @@ fn common_prefix<'k>(name: &'k [u8], query: &UploadQuery<'_>) -> Option<&'k [u8]
     Some(&name[..prefix.len() + index + delimiter.len()])
 }
 
-fn upload_of(name: &[u8], id: InodeId, row: UploadRow) -> UploadSummary {
-    let UploadRow { initiated, uid, gid, properties, class } = row;
-    UploadSummary { key: name.to_vec(), id, initiated, uid, gid, properties, class }
+fn upload_of(name: &[u8], id: InodeId, row: &UploadRow, properties: Vec<u8>) -> UploadSummary {
+    let UploadRow { initiated, uid, gid, class, cipher, .. } = *row;
+    let encryption_key = cipher.map(|cipher| cipher.key);
+    UploadSummary { key: name.to_vec(), id, initiated, uid, gid, properties, class, encryption_key }
+}
+
+fn stored_properties(bytes: &[u8], cipher: Option<Cipher>) -> StoredValue {
+    StoredValue { bytes: bytes.to_vec(), stream: StreamPosition::start_of(StreamSection::Properties, cipher) }
 }
 
 /// Returns an upload and at most `limit` of its parts with numbers greater than `after`.
@@ -178,13 +198,16 @@ pub fn parts(
     let limit = rows.iter().take(limit).take_while(fits_in_page).count();
     let more = rows.len() > limit;
     rows.truncate(limit);
+    let mut decryptor = Decryptor::new(view, caller);
+    let properties = decryptor.value(stored_properties(&row.properties, row.cipher))?;
     let decode_part = |(row_key, value): (Vec<u8>, Vec<u8>)| {
         let (_, number) = key::part_of(&row_key)?;
-        let PartRow { inode, length, modified, etag, properties, .. } = codec::decode(&row_key, &value)?;
+        let PartRow { inode, length, modified, etag, properties, cipher, .. } = codec::decode(&row_key, &value)?;
+        let properties = decryptor.value(stored_properties(&properties, cipher))?;
         Ok(PartSummary { number, inode, length, modified, etag, properties })
     };
-    let parts = rows.into_iter().map(decode_part).collect::<Result<_, ViewError>>()?;
-    Ok(UploadPartPage { upload: upload_of(&name.key, name.id, row), parts, more })
+    let parts = rows.into_iter().map(decode_part).collect::<Result<_, QueryError>>()?;
+    Ok(UploadPartPage { upload: upload_of(&name.key, name.id, &row, properties), parts, more })
 }
 
 /// The identity of an upload for the leader to expire.

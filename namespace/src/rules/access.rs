@@ -6,6 +6,7 @@
 //!    a number grants nothing. The exception is a caller whose path a kernel has checked.
 //! 3. The access granted when a file is opened for writing lasts as long as the lease.
 
+use encryption::SecretSource;
 use types::InodeId;
 use types::acl::Permissions;
 
@@ -24,12 +25,14 @@ const EXECUTE: u32 = 0o111;
 const GROUP_EXECUTE: u32 = 0o010;
 
 /// The principal of a request, with the supergroup that its permissions depend on.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy)]
 pub struct AccessContext<'a> {
     principal: Option<&'a Principal>,
     supergroup: Option<u32>,
     /// The deviations from POSIX that a gateway has requested for its client.
     pub(crate) conventions: Option<HdfsConventions>,
+    /// The unwrapped keys of this member. They are absent in `apply`, and for a client that does not support encryption.
+    pub(crate) secrets: Option<&'a dyn SecretSource>,
 }
 
 /// Builds a caller for a cluster without a supergroup.
@@ -45,7 +48,7 @@ impl<'a> AccessContext<'a> {
     pub const SYSTEM: Self = Self::new(None, None);
 
     pub(crate) const fn new(principal: Option<&'a Principal>, supergroup: Option<u32>) -> Self {
-        Self { principal, supergroup, conventions: None }
+        Self { principal, supergroup, conventions: None, secrets: None }
     }
 
     /// Returns the caller of a query, with the supergroup read from the state.
@@ -57,8 +60,19 @@ impl<'a> AccessContext<'a> {
         Ok(Self::new(principal, supergroup))
     }
 
+    /// Lets the caller use encrypted content.
+    #[must_use]
+    pub const fn with_secrets(self, secrets: &'a dyn SecretSource) -> Self {
+        Self { secrets: Some(secrets), ..self }
+    }
+
+    /// Returns whether the caller handles files as they are stored, as the system does.
+    pub(crate) fn is_verbatim(self) -> bool {
+        self.principal.is_none_or(|principal| principal.verbatim.is_some())
+    }
+
     /// Returns the principal whose permissions must be checked, or `None` for a superuser.
-    fn unprivileged_principal(self) -> Option<&'a Principal> {
+    pub(crate) fn unprivileged_principal(self) -> Option<&'a Principal> {
         let is_super =
             |principal: &Principal| principal.uid == 0 || self.supergroup.is_some_and(|group| principal.is_in(group));
         self.principal.filter(|principal| !is_super(principal))

@@ -11,10 +11,11 @@
 use minicbor::{Decode, Encode};
 use types::{ClusterLevel, InodeId, Path, PathError};
 
+use crate::model::ciphertext::PROPERTIES;
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{
     Attribute, BucketRow, DirectoryRow, EntryRef, Error, InodeBody, InodeRow, ObjectCondition, Outcome, PathRef, Right,
-    Rows, View, ViewError, XattrMode, codec, key,
+    Rows, StoredValue, StreamSection, View, ViewError, XattrMode, codec, key,
 };
 use crate::rules::access::{self, AccessContext};
 use crate::rules::transaction::Transaction;
@@ -33,8 +34,6 @@ const MAX_UNLISTED: usize = 128;
 
 /// The attribute of a file that holds an [`EtagRow`].
 const ETAG: &[u8] = b"trusted.s3.etag";
-/// The attribute that holds the opaque metadata of an object.
-pub(crate) const PROPERTIES: &[u8] = b"trusted.s3.properties";
 /// The attribute that holds the tags of an object.
 pub(crate) const TAGS: &[u8] = b"user.s3.tags";
 /// The etag of an empty object.
@@ -173,8 +172,8 @@ pub(crate) fn has_original_content(row: &InodeRow) -> Result<bool, ViewError> {
 }
 
 /// Returns the opaque metadata of an object, which is empty if it has none.
-pub(crate) fn properties(view: &impl View, row: &InodeRow) -> Result<Vec<u8>, ViewError> {
-    xattr::stored(view, row, PROPERTIES).map(Option::unwrap_or_default)
+pub(crate) fn properties(view: &impl View, row: &InodeRow) -> Result<StoredValue, ViewError> {
+    xattr::stored_value(view, row, PROPERTIES).map(Option::unwrap_or_default)
 }
 
 fn stored_etag(row: &InodeRow) -> Result<Option<EtagRow>, ViewError> {
@@ -205,7 +204,9 @@ pub(crate) fn describe<V: View>(
         return Err(Error::XattrTooLarge { place: place(), name, limit }.into());
     }
     if !properties.is_empty() {
+        txn.cipher.check(row.encryption_key())?;
         xattr::put(txn, row, PROPERTIES, properties);
+        xattr::set_stream(row, PROPERTIES, txn.cipher.stream(StreamSection::Properties));
     }
     for Attribute { name, value } in attributes {
         xattr::set(txn, row, name, value, XattrMode::Any, &place)?;

@@ -14,15 +14,16 @@ use std::time::Duration;
 
 use types::{ByteSize, InodeId};
 
+use crate::model::inline_content::MAX_SEGMENTS;
 use crate::model::limits::{MAX_EXTENTS, MAX_FILE, MAX_INLINE};
 use crate::model::{
-    ContentTerms, Error, FileBody, FileData, InodeBody, InodeRow, LeaseRow, Outcome, PathRef, Reply, Right, Rows,
-    UsageChange, View, key, path,
+    ContentRevision, ContentTerms, EncryptionError, Error, FileBody, FileData, InlineContent, InodeBody, InodeRow,
+    LeaseRow, Outcome, PathRef, Reply, Right, Rows, UsageChange, View, key, path,
 };
 use crate::rules::extents::Splice;
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{access, accounting, resolve, xattr};
+use crate::rules::{access, accounting, key_access, resolve, xattr};
 
 impl ContentTerms {
     pub(crate) fn inline_max(&self) -> ByteSize {
@@ -89,6 +90,7 @@ impl ContentEditor {
         if !matches!(row.body, InodeBody::File(_)) {
             return Err(resolve::not_a_file(place, &row)?.into());
         }
+        key_access::check_customer_key(&txn.rows, txn.caller, &row, || path::show(place))?;
         Self::new(home, row)
     }
 
@@ -142,12 +144,15 @@ impl ContentEditor {
     }
 
     /// Fails unless the inline content equals `expected`, so that a writer that converts it to a block cannot lose a
-    /// concurrent write. Such a conversion does not count as a rewrite.
-    pub(crate) fn check_inline(&mut self, expected: &[u8]) -> Outcome<()> {
+    /// concurrent write. Such a conversion does not count as a rewrite. The leader compares encrypted content, and supplies
+    /// the revision that was `verified`.
+    pub(crate) fn check_inline(&mut self, expected: &[u8], verified: Option<ContentRevision>) -> Outcome<()> {
+        let is_encrypted = self.file()?.key.is_some();
+        let is_verified = verified == Some(self.revision()?);
         self.keeps_bytes = Some(true);
         let inode = self.row.inode;
         match &self.file()?.data {
-            FileData::Inline { content, .. } if content == expected => Ok(()),
+            FileData::Inline { content, .. } if is_verified || (!is_encrypted && content == expected) => Ok(()),
             FileData::Inline { content, .. } => {
                 Err(Error::InlineInTheWay { inode, length: ByteSize::new(content.len() as u64) }.into())
             }
@@ -155,31 +160,48 @@ impl ContentEditor {
         }
     }
 
+    fn revision(&self) -> Outcome<ContentRevision> {
+        Ok(ContentRevision { inode: self.row.inode, changes: self.file()?.changes })
+    }
+
+    /// Records that the change is not a rewrite, if the leader has verified that against the current content.
+    pub(crate) fn keep_bytes_of(&mut self, verified: Option<ContentRevision>) -> Outcome<()> {
+        if verified == Some(self.revision()?) {
+            self.keeps_bytes = Some(true);
+        }
+        Ok(())
+    }
+
     /// Returns a copy of the inline content, resized to `length`. Fails if the file is stored in blocks or `length`
     /// exceeds the inline limit.
-    pub(crate) fn resized_inline(&self, length: u64, terms: &ContentTerms) -> Outcome<Vec<u8>> {
+    pub(crate) fn resized_inline(&self, length: u64, terms: &ContentTerms) -> Outcome<InlineContent> {
         let limit = terms.inline_max();
-        let Some(content) = self.inline()? else {
+        if self.inline()?.is_none() {
             return Err(Error::StoredInBlocks { inode: self.row.inode }.into());
-        };
+        }
         if length > limit.get() {
             return Err(Error::InlineTooLarge { length: ByteSize::new(length), limit }.into());
         }
-        let mut content = content.to_vec();
-        content.resize(usize::try_from(length).expect("bounded by the inline limit"), 0);
+        let mut content = self.file()?.data.inline_content().unwrap_or_default();
+        content.resize(usize::try_from(length).expect("bounded by the inline limit"));
         Ok(content)
     }
 
-    pub(crate) fn store_inline(&mut self, content: Vec<u8>) -> Outcome<()> {
+    pub(crate) fn store_inline(&mut self, content: InlineContent) -> Outcome<()> {
+        if content.segments.len() > MAX_SEGMENTS {
+            return Err(EncryptionError::TooManySegments { inode: self.row.inode, limit: MAX_SEGMENTS as u32 }.into());
+        }
         // Hadoop's client repeats the last partial chunk after each flush.
-        self.keeps_bytes = self.inline()?.map(|old| content.starts_with(old));
+        if self.file()?.key.is_none() {
+            self.keeps_bytes = self.inline()?.map(|old| content.bytes.starts_with(old));
+        }
         let file = self.row.require_file_mut()?;
-        file.length = ByteSize::new(content.len() as u64);
+        file.length = ByteSize::new(content.bytes.len() as u64);
         let next_block = match &file.data {
             FileData::Inline { next_block, .. } => *next_block,
             FileData::Blocks { .. } => None,
         };
-        file.data = FileData::Inline { content, next_block };
+        file.data = FileData::inline(content, next_block);
         Ok(())
     }
 

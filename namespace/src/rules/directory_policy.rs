@@ -1,4 +1,4 @@
-//! The policy of a directory for new files below it: replication, rack spread and storage class.
+//! The policy of a directory for new files below it: replication, rack spread, storage class and encryption key.
 //!
 //! 1. Each field comes from the nearest ancestor that sets it.
 //! 2. The policy applies at creation. A file keeps its values when it is moved or the policy changes.
@@ -12,14 +12,14 @@ use crate::model::{
 };
 use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
-use crate::rules::resolve;
+use crate::rules::{file_keys, resolve};
 
 /// Returns the policy in effect in a directory (invariant 1).
 pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
     let mut policy = InheritedPolicy::default();
     let mut current = directory;
     while let Some(row) = view.directory(current)? {
-        let DirectoryPolicy { replication, spread, class } = row.policy.unwrap_or_default();
+        let DirectoryPolicy { replication, spread, class, key: _ } = row.policy.unwrap_or_default();
         policy.replication = policy.replication.or(replication.map(|count| (count, current)));
         policy.spread = policy.spread.or(spread.map(|rule| (rule, current)));
         policy.class = policy.class.or(class.map(|class| (class, current)));
@@ -39,7 +39,9 @@ pub fn in_force(view: &impl View, caller: AccessContext<'_>, place: &PathRef) ->
     }
     let InheritedPolicy { replication, spread, class } = nearest(view, row.inode)?;
     let path = |directory| Ok::<_, ViewError>(resolve::path_to(view, directory)?.unwrap_or_default());
+    let key = file_keys::nearest(view, row.inode)?;
     Ok(EffectivePolicy {
+        key: key.map(|(key, ancestor)| Ok::<_, ViewError>((key, path(ancestor)?))).transpose()?,
         replication: replication.map(|(count, ancestor)| Ok::<_, ViewError>((count, path(ancestor)?))).transpose()?,
         spread: spread.map(|(rule, ancestor)| Ok::<_, ViewError>((rule, path(ancestor)?))).transpose()?,
         class: class.map(|(class, ancestor)| Ok::<_, ViewError>((class, path(ancestor)?))).transpose()?,
@@ -68,7 +70,11 @@ pub fn of_new_file(
 }
 
 /// Returns the deepest existing directory on the path to `target`.
-fn deepest_existing_directory(view: &impl View, caller: AccessContext<'_>, target: &IntendedPath) -> Outcome<InodeId> {
+pub(crate) fn deepest_existing_directory(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    target: &IntendedPath,
+) -> Outcome<InodeId> {
     let (mut directory, path) = match target {
         IntendedPath::Place(place) => (resolve::base_directory(view, caller, place.base)?, resolve::parse(place)?),
         IntendedPath::Key { bucket, key } => {
@@ -82,10 +88,10 @@ fn deepest_existing_directory(view: &impl View, caller: AccessContext<'_>, targe
                 caller.check(&row, Right::Search, || String::from_utf8_lossy(name.as_bytes()).into_owned())?;
                 directory = row.inode;
             }
-            (Some(row), IntendedPath::Place(place)) => {
+            (Some(row), IntendedPath::Place(place)) if matches!(row.body, InodeBody::Symlink(_)) => {
                 return Err(resolve::not_a_directory(place, index + 1, &row).into());
             }
-            (Some(_), IntendedPath::Key { .. }) | (None, _) => break,
+            _ => break,
         }
     }
     Ok(directory)

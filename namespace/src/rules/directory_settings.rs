@@ -1,5 +1,6 @@
 //! Changes the TTL and policy of a directory, and maintains their index and counter.
 
+use encryption::KeyId;
 use types::InodeId;
 
 use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, View, key};
@@ -12,13 +13,36 @@ pub(crate) fn set_policy<V: View>(
     directory: &mut DirectoryRow,
     setting: DirectorySetting,
 ) {
-    let old_policy = directory.policy;
-    let mut policy = old_policy.unwrap_or_default();
+    let mut policy = directory.policy.unwrap_or_default();
     match setting {
         DirectorySetting::Replication { count } => policy.replication = count,
         DirectorySetting::Spread { rule } => policy.spread = rule,
         DirectorySetting::Class { class } => policy.class = class,
     }
+    store_policy(txn, inode, directory, policy);
+}
+
+/// Sets or clears the encryption key of a directory and stores the directory.
+pub(crate) fn set_key<V: View>(
+    txn: &mut Transaction<'_, V>,
+    inode: InodeId,
+    directory: &mut DirectoryRow,
+    key: Option<KeyId>,
+) {
+    store_policy(txn, inode, directory, DirectoryPolicy { key, ..directory.policy.unwrap_or_default() });
+    match key {
+        Some(_) => txn.mark(key::encrypted_directory(inode)),
+        None => txn.remove(key::encrypted_directory(inode)),
+    }
+}
+
+fn store_policy<V: View>(
+    txn: &mut Transaction<'_, V>,
+    inode: InodeId,
+    directory: &mut DirectoryRow,
+    policy: DirectoryPolicy,
+) {
+    let old_policy = directory.policy;
     directory.policy = (policy != DirectoryPolicy::default()).then_some(policy);
     directory.ctime = txn.now;
     txn.put_directory(inode, directory);
@@ -36,6 +60,9 @@ pub(crate) fn forget<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, dire
     }
     if directory.policy.is_some() {
         decrement_policy_count(txn);
+    }
+    if directory.policy.is_some_and(|policy| policy.key.is_some()) {
+        txn.remove(key::encrypted_directory(inode));
     }
     if directory.protection().allows_snapshots {
         txn.remove(key::snapshot_settings(inode));

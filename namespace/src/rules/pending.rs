@@ -3,6 +3,7 @@
 //! Such a block has an `a` row under its session. It is eventually committed, released, or freed with the session. Its
 //! bytes are invisible until it is committed.
 
+use encryption::KeyId;
 use types::storage_class::ClassId;
 use types::{BlockId, ByteSize, ClusterLevel, SessionId};
 
@@ -12,7 +13,7 @@ use crate::model::{
     SessionRow, View, ViewError, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::{classes, extents, writer};
+use crate::rules::{classes, extents, file_keys, writer};
 
 /// The level from which a named writer commits the blocks of the gateway that relays its command.
 const RELAYED_SINCE: ClusterLevel = ClusterLevel::new(4);
@@ -43,10 +44,11 @@ pub(crate) fn allocate<V: View>(
         writer::check_targets(inode, targets)?;
         let block = BlockId::new(inode, number);
         let row = BlockRow::new(txn.first_generation(), BlockState::Pending, replication, targets.clone());
+        let row = BlockRow { cipher: txn.cipher.next_block(), ..row };
         txn.put_block(block, &row);
         txn.mark(key::pending(session, block));
         txn.system.blocks += 1;
-        blocks.push(NewBlock { block, generation: row.generation, targets: row.replicas });
+        blocks.push(NewBlock::of_row(block, row));
     }
     Ok(blocks)
 }
@@ -74,6 +76,7 @@ fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, coun
 pub(crate) struct CommitRequirements {
     pub(crate) requirements: BlockRequirements,
     pub(crate) class: Option<ClassId>,
+    pub(crate) key: Option<KeyId>,
     pub(crate) min_replicas: u8,
     pub(crate) max_length: ByteSize,
 }
@@ -86,6 +89,7 @@ pub(crate) fn commit<V: View>(
 ) -> Outcome<()> {
     let block = written_block.block;
     let (key, mut row) = require_pending_block(txn, block)?;
+    file_keys::check_same(&txn.rows, terms.key, row.cipher.map(|cipher| cipher.key), || block.to_string())?;
     if row.generation != written_block.generation {
         return Err(Error::StaleGeneration { block, given: written_block.generation, current: row.generation }.into());
     }

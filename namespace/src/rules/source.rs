@@ -4,7 +4,7 @@ use types::{InodeId, SnapshotId};
 
 use crate::model::{
     BlockState, BucketRow, Error, ExtentRow, FileData, InodeBody, InodeRow, Outcome, PathRef, Right, Rows,
-    SourceObjectRef, View, path,
+    SourceObjectRef, StoredValue, View, path,
 };
 use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
@@ -12,7 +12,7 @@ use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions};
-use crate::rules::{resolve, upload};
+use crate::rules::{key_access, resolve, upload};
 
 /// An object to copy.
 pub(crate) struct SourceObject {
@@ -20,7 +20,7 @@ pub(crate) struct SourceObject {
     /// The extents of the range to copy; none if the content is inline.
     pub(crate) extents: Vec<(u64, ExtentRow)>,
     /// Empty unless the content is unchanged since it was uploaded in these parts.
-    pub(crate) part_list: Vec<u8>,
+    pub(crate) part_list: Vec<StoredValue>,
 }
 
 /// Returns a range of an object, if the object is unchanged since the caller saw it and none of it is being written.
@@ -52,6 +52,7 @@ fn read_object(
     let changed = || Error::SourceChanged { place: key.show() };
     let row = find_object(view, caller, bucket, &key, source.inode)?.ok_or_else(changed)?;
     caller.check(&row, Right::Read, || key.show())?;
+    key_access::check_customer_key(view, caller, &row, || key.show())?;
     if bucket::etag(&row)? != source.etag {
         return Err(changed().into());
     }
@@ -102,6 +103,7 @@ pub(crate) fn of_snapshot<'a, V: View>(
         return Err(resolve::not_a_file(place, &row)?.into());
     }
     caller.check(&row, Right::Read, || path::show(place))?;
+    key_access::check_customer_key(&view, caller, &row, || path::show(place))?;
     Ok((view, row))
 }
 

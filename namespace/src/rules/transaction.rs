@@ -13,6 +13,7 @@ use crate::model::{
     key,
 };
 use crate::rules::access::AccessContext;
+use crate::rules::request_cipher::RequestCipher;
 
 /// The state with the pending writes of one command, and the effects that it leaves for the leader.
 pub(crate) struct Transaction<'a, V> {
@@ -27,9 +28,11 @@ pub(crate) struct Transaction<'a, V> {
     pub(crate) gateway: Option<SessionId>,
     /// The caller whose permissions apply.
     pub(crate) caller: AccessContext<'a>,
+    /// The cipher of the content that the command stores.
+    pub(crate) cipher: RequestCipher,
     /// The number of the next new inode, if a client has chosen it.
     pub(crate) reserved_inode: Option<InodeId>,
-    /// Exempts the command from the immutability of versions. Only module `versions` sets it, after its own checks.
+    /// Exempts the command from the immutability of versions. Only `SetFileKey` and module `versions` set it.
     pub(crate) changes_versions: bool,
     /// If set, collects the changes of sums above the changed directories, unless a quota needs them at once. See
     /// `accounting::settle`.
@@ -75,6 +78,7 @@ impl<'a, V: View> Transaction<'a, V> {
             versioned_buckets: None,
             journals: None,
             replica_index: None,
+            encryption_keys: None,
         });
         let now = system.time.max(time);
         Ok(Self::at(view, system, now, session, principal))
@@ -92,6 +96,7 @@ impl<'a, V: View> Transaction<'a, V> {
             rows: Overlay::new(view),
             now,
             reserved_inode: None,
+            cipher: RequestCipher::default(),
             caller: AccessContext::new(principal, system.supergroup),
             system,
             session,

@@ -9,7 +9,7 @@ use crate::model::{
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{access, classes, directory_settings, garbage, names, protection, resolve, xattr};
+use crate::rules::{access, classes, directory_settings, file_keys, garbage, names, protection, resolve, xattr};
 
 /// The mode of automatically created parents. The umask applies unless there is a default access control list.
 const PARENT_MODE: u32 = 0o777;
@@ -115,6 +115,7 @@ pub(crate) fn place_file<V: View>(
         resolve::slot(&txn.rows, txn.caller, place)?
     };
     place_in_slot(txn, place, destination.overwrite, &slot, row)?;
+    file_keys::check_new_file(txn, row, || path::show(place))?;
     Ok(slot)
 }
 
@@ -172,7 +173,9 @@ pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &PathRef, to
         return Err(Error::LinkDirectory { place: path::show(from) }.into());
     }
     let home = InodeLocation::at(&slot, &row);
+    let source_directory = slot.directory;
     let slot = empty_slot(txn, to)?;
+    file_keys::prepare_move(txn, &row, (source_directory, slot.directory), to)?;
     names::add(txn, &home, &mut row, &slot, || path::show(from))?;
     accounting::account(txn, slot.directory, EntryCountChange::added(&row.body), UsageChange::default())?;
     Ok(row)
@@ -292,6 +295,7 @@ pub(crate) fn rename<V: View>(
     if let Some(target) = target {
         remove_rename_target(txn, to, &target_slot, &target, is_directory)?;
     }
+    file_keys::prepare_move(txn, &row, (source_slot.directory, target_slot.directory), to)?;
     txn.remove(key::entry(source_slot.directory, &source_slot.name));
     let delta = write_moved_entry(txn, &mut row, &source_slot, &target_slot)?;
     if source_slot.directory == target_slot.directory && !replaces_target {
@@ -338,6 +342,8 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, s
     if !same_directory {
         check_reparent(txn, first, &first_row)?;
         check_reparent(txn, second, &second_row)?;
+        file_keys::prepare_move(txn, &first_row, (first_slot.directory, second_slot.directory), second)?;
+        file_keys::prepare_move(txn, &second_row, (second_slot.directory, first_slot.directory), first)?;
     }
     let first_delta = write_moved_entry(txn, &mut first_row, &first_slot, &second_slot)?;
     let second_delta = write_moved_entry(txn, &mut second_row, &second_slot, &first_slot)?;
@@ -439,6 +445,7 @@ pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, spec: NewFileSpec)
         spread: spec.layout.spread,
         class: spec.layout.class,
         rewrites: None,
+        key: txn.cipher.key(),
     };
     let ownership = txn.caller.ownership(spec.ownership);
     Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, InodeBody::File(file)))

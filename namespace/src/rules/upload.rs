@@ -9,10 +9,11 @@
 
 use types::{ClusterLevel, InodeId};
 
+use crate::model::ciphertext::PART_LIST;
 use crate::model::limits::{MAX_OBJECT_EXTENTS, MAX_PART_LIST, MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
     BlockRequirements, BucketRow, Error, ExtentRow, GarbageRow, InodeBody, InodeRow, Outcome, PartRow, QueryError,
-    QuotaKind, Rows, UploadName, UploadRow, View, ViewError, codec, key,
+    QuotaKind, Rows, StoredValue, StreamSection, UploadName, UploadRow, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket::{self, ObjectKey};
@@ -20,8 +21,6 @@ use crate::rules::key_end::KeyEnd;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, garbage, resolve, xattr};
 
-/// The prefix of the numbered attributes that store the part list of an object.
-const PART_LIST: &str = "trusted.s3.parts.";
 /// The level from which parts must fit into the quotas of their bucket.
 const PARTS_IN_QUOTA: ClusterLevel = ClusterLevel::new(3);
 /// The number of rows in one read.
@@ -191,18 +190,32 @@ pub(crate) fn put_part_list<V: View>(
         let limit = MAX_PART_LIST as u64;
         return Err(Error::XattrTooLarge { place: key.show(), name, limit }.into());
     }
-    for (index, chunk) in list.chunks(MAX_XATTR_VALUE).enumerate() {
-        xattr::put(txn, row, format!("{PART_LIST}{index}").as_bytes(), chunk);
-    }
+    let start = txn.cipher.stream(StreamSection::PartList);
+    let chunks = list.chunks(MAX_XATTR_VALUE).enumerate().map(|(index, chunk)| StoredValue {
+        bytes: chunk.to_vec(),
+        stream: start.map(|start| start.advanced(index * MAX_XATTR_VALUE)),
+    });
+    put_part_chunks(txn, row, chunks);
     Ok(())
 }
 
-/// Returns the part list of an object, which is empty if it was not a multipart upload.
-pub(crate) fn part_list(view: &impl View, row: &InodeRow) -> Result<Vec<u8>, ViewError> {
+/// Stores a part list in the form that [`part_list`] returns.
+pub(crate) fn put_part_chunks<V: View>(
+    txn: &mut Transaction<'_, V>,
+    row: &mut InodeRow,
+    chunks: impl IntoIterator<Item = StoredValue>,
+) {
+    for (index, chunk) in chunks.into_iter().enumerate() {
+        xattr::put_stored(txn, row, format!("{PART_LIST}{index}").as_bytes(), &chunk);
+    }
+}
+
+/// Returns the chunks of the part list of an object, or none if it was not a multipart upload.
+pub(crate) fn part_list(view: &impl View, row: &InodeRow) -> Result<Vec<StoredValue>, ViewError> {
     let mut list = Vec::new();
     for index in 0..MAX_PART_LIST.div_ceil(MAX_XATTR_VALUE) {
-        match xattr::stored(view, row, format!("{PART_LIST}{index}").as_bytes())? {
-            Some(chunk) => list.extend_from_slice(&chunk),
+        match xattr::stored_value(view, row, format!("{PART_LIST}{index}").as_bytes())? {
+            Some(chunk) => list.push(chunk),
             None => break,
         }
     }

@@ -112,11 +112,11 @@ impl FileUnderLease {
             }
         };
         let block = BlockId::new(inode, number);
-        let row = add_block(txn, block, file, targets);
+        let row = add_block(txn, block, file, targets)?;
         let extent = ExtentRow { block, length: ByteSize::ZERO, block_offset: BlockOffset::ZERO };
         txn.put(key::extent(inode, start), &extent);
         self.lease.block = Some(number);
-        Ok(NewBlock { block, generation: row.generation, targets: row.replicas })
+        Ok(NewBlock::of_row(block, row))
     }
 
     /// Returns the row of `block`. Fails unless it is the open block.
@@ -405,12 +405,13 @@ pub(crate) fn add_block<V: View>(
     block: BlockId,
     file: &FileBody,
     targets: &[BlockLocation],
-) -> BlockRow {
+) -> Outcome<BlockRow> {
+    txn.cipher.check(file.key)?;
     let row = BlockRow::new(txn.first_generation(), BlockState::Writing, file.replication, targets.to_vec());
-    let row = BlockRow { spread: file.spread, class: file.class, ..row };
+    let row = BlockRow { spread: file.spread, class: file.class, cipher: txn.cipher.next_block(), ..row };
     txn.put_block(block, &row);
     txn.system.blocks += 1;
-    row
+    Ok(row)
 }
 
 /// Fails if a pipeline is empty, too long, or contains a datanode twice.

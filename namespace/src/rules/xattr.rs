@@ -4,14 +4,16 @@
 //! visible only to the superuser, and `security.` is readable by all and writable by the superuser. Access control
 //! lists appear as `system.posix_acl_access` and `system.posix_acl_default` (module `acl`).
 
+use crate::model::ciphertext::CUSTOMER_KEY_MARK;
 use crate::model::limits::{MAX_XATTR_NAME, MAX_XATTR_VALUE, MAX_XATTRS, SMALL_XATTR, SMALL_XATTRS};
 use crate::model::{
-    DirectoryRow, Error, InodeBody, InodeRow, Outcome, Right, Rows, View, ViewError, Xattr, XattrMode, XattrRow, key,
-    path,
+    DirectoryRow, EncryptionError, Error, InodeBody, InodeRow, Outcome, Right, Rows, StoredValue, StreamPosition, View,
+    ViewError, Xattr, XattrMode, XattrRow, key, path,
 };
 use crate::rules::access::AccessContext;
 use crate::rules::acl_xattr::{self, AclKind};
 use crate::rules::home::InodeLocation;
+use crate::rules::key_access::{self, Decryptor};
 use crate::rules::transaction::Transaction;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,7 +84,7 @@ pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, nam
     let other_xattrs = xattrs.iter().filter(|xattr| xattr.name != name);
     let inline_bytes: usize = other_xattrs.filter_map(|xattr| xattr.value.as_ref().map(Vec::len)).sum();
     let is_small = value.len() <= SMALL_XATTR && inline_bytes + value.len() <= SMALL_XATTRS;
-    let xattr = Xattr { name: name.to_vec(), value: is_small.then(|| value.to_vec()) };
+    let xattr = Xattr { name: name.to_vec(), value: is_small.then(|| value.to_vec()), stream: None };
     let key = key::xattr(inode, name);
     match position {
         Ok(index) => {
@@ -98,6 +100,31 @@ pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, nam
     }
 }
 
+/// Sets an attribute like [`put`], to a value that may be encrypted.
+pub(crate) fn put_stored<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8], value: &StoredValue) {
+    put(txn, row, name, &value.bytes);
+    set_stream(row, name, value.stream);
+}
+
+/// Records the position at which the value of an attribute was encrypted.
+pub(crate) fn set_stream(row: &mut InodeRow, name: &[u8], stream: Option<StreamPosition>) {
+    if let Some(xattr) = row.xattrs.iter_mut().flatten().find(|xattr| xattr.name == name) {
+        xattr.stream = stream;
+    }
+}
+
+/// Refuses to add, change or remove the mark of a customer key, or an attribute that continues it.
+pub(crate) fn check_not_mark<V: View>(
+    txn: &Transaction<'_, V>,
+    name: &[u8],
+    place: impl FnOnce() -> String,
+) -> Outcome<()> {
+    if name.starts_with(CUSTOMER_KEY_MARK) && key_access::is_bound_by_marks(&txn.rows, txn.caller)? {
+        return Err(EncryptionError::ReservedMark { place: place() }.into());
+    }
+    Ok(())
+}
+
 pub(crate) fn remove<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &mut InodeRow,
@@ -108,6 +135,7 @@ pub(crate) fn remove<V: View>(
         return Ok(acl_xattr::remove(txn.caller, row, kind, &place)?);
     }
     check_change(txn.caller, row, name, &place)?;
+    check_not_mark(txn, name, &place)?;
     if take(txn, row, name) {
         Ok(())
     } else {
@@ -186,20 +214,23 @@ pub(crate) fn get(
         XattrNamespace::Trusted => caller.check_superuser(&place)?,
         XattrNamespace::Security => {}
     }
-    stored(view, row, name)?.ok_or_else(|| Error::NoXattr { place: place(), name: path::show_xattr_name(name) }.into())
+    let missing = || Error::NoXattr { place: place(), name: path::show_xattr_name(name) };
+    Decryptor::new(view, caller).value(stored_value(view, row, name)?.ok_or_else(missing)?)
 }
 
-/// Returns the value of an attribute without checking permissions.
+/// Returns the value of an attribute that may be encrypted, without checking permissions.
+pub(crate) fn stored_value(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Option<StoredValue>, ViewError> {
+    let Some(xattr) = row.xattrs.iter().flatten().find(|xattr| xattr.name == name) else { return Ok(None) };
+    let bytes = match &xattr.value {
+        Some(value) => value.clone(),
+        None => view.require::<XattrRow>(&key::xattr(row.inode, name))?.value,
+    };
+    Ok(Some(StoredValue { bytes, stream: xattr.stream }))
+}
+
+/// Returns the value of an attribute that is never encrypted, without checking permissions.
 pub(crate) fn stored(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
-    match row.xattrs.iter().flatten().find(|xattr| xattr.name == name) {
-        Some(Xattr { value: Some(value), .. }) => Ok(Some(value.clone())),
-        Some(Xattr { value: None, .. }) => read_long_value(view, row, name).map(Some),
-        None => Ok(None),
-    }
-}
-
-fn read_long_value(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Vec<u8>, ViewError> {
-    Ok(view.require::<XattrRow>(&key::xattr(row.inode, name))?.value)
+    Ok(stored_value(view, row, name)?.map(|value| value.bytes))
 }
 
 fn check_change(

@@ -53,6 +53,7 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         delete_at: None,
         was_coded: None,
         described_on: None,
+        cipher: None,
     }
 }
 

@@ -45,6 +45,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
         delete_at: None,
         was_coded: None,
         described_on: None,
+        cipher: None,
     }
 }
 

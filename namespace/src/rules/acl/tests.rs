@@ -67,7 +67,7 @@ fn acl() -> impl Strategy<Value = Acl> {
 
 fn principal() -> impl Strategy<Value = Principal> {
     let parts = (0_u32..6, 0_u32..6, prop::collection::vec(0_u32..6, 0..3));
-    parts.prop_map(|(uid, gid, groups)| Principal { uid, gid, groups, path_check: None })
+    parts.prop_map(|(uid, gid, groups)| Principal { uid, gid, groups, path_check: None, verbatim: None })
 }
 
 fn row((uid, gid): (u32, u32), body: InodeBody) -> InodeRow {

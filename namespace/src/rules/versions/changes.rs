@@ -261,8 +261,8 @@ pub(super) fn seal<V: View>(
 pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -> Outcome<InodeRow> {
     let mut row = InodeRow { inode: txn.next_inode(), names: None, xattrs: None, ..original.clone() };
     for attribute in original.xattrs.iter().flatten() {
-        let value = xattr::stored(&txn.rows, original, &attribute.name)?.unwrap_or_default();
-        xattr::put(txn, &mut row, &attribute.name, &value);
+        let value = xattr::stored_value(&txn.rows, original, &attribute.name)?.unwrap_or_default();
+        xattr::put_stored(txn, &mut row, &attribute.name, &value);
     }
     let inode = row.inode;
     if let InodeBody::File(file) = &mut row.body {

@@ -68,7 +68,16 @@ fn append_block(cluster: &mut TestNamespace, session: SessionId, path: &str) {
     let place = at(path);
     let blocks = vec![done];
     let edits = vec![edit];
-    let write = WriteExtents { place, blocks, edits, append: true, min_replicas: 1, terms: TERMS, inline: None };
+    let write = WriteExtents {
+        place,
+        blocks,
+        edits,
+        append: true,
+        min_replicas: 1,
+        terms: TERMS,
+        inline: None,
+        verified: None,
+    };
     cluster.run_in(session, write).expect("appended");
 }
 
@@ -325,7 +334,7 @@ fn delegation_has_the_inherited_class_and_delays_changes() {
     assert_eq!(grant.layout.class, WARM);
     let other = cluster.open_session();
     for command in [Command::from(set_class("/d/f", WARM, 0)), set_policy("/", None).into()] {
-        let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None });
+        let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None, verbatim: None });
         let request = Request { principal, ..cluster.request(Some(other), command) };
         assert!(matches!(cluster.apply(&request).reply, Err(Error::Delegated { .. })));
     }

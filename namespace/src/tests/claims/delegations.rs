@@ -12,7 +12,7 @@ use crate::model::{AttrChange, OwnerAndMode, Principal, Quota};
 use crate::restore;
 
 const fn user(uid: u32) -> Principal {
-    Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None }
+    Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None, verbatim: None }
 }
 
 /// A session that holds /top/held.
@@ -64,6 +64,7 @@ impl DelegationFixture {
             inode: Some(self.reserved_inode(index)),
             principal: user(OWNER.uid),
             command: DeferredCommand::Mkdir(Mkdir { place, ownership, parents: false }),
+            encryption: None,
         }
     }
 

@@ -154,7 +154,8 @@ fn inconsistent_extents_are_reported() {
 #[test]
 fn fsck_requires_superuser() {
     let (cluster, _) = tree();
-    let user = crate::model::principal::Principal { uid: 1000, gid: 1000, groups: vec![], path_check: None };
+    let user =
+        crate::model::principal::Principal { uid: 1000, gid: 1000, groups: vec![], path_check: None, verbatim: None };
     let error =
         Fsck::new(&cluster.state, AccessContext::from(Some(&user)), &at("/a")).expect_err("the request must fail");
     assert!(matches!(error, QueryError::Refused(Error::OnlySuperuser { .. })), "{error}");

@@ -44,7 +44,7 @@ fn register(id: u64, disk: u8, number: Option<u8>) -> Command {
 
 fn put_key(id: &str, user: Option<&str>, number: u8, acts_for: Vec<UidRange>) -> Command {
     let row = AccessKeyRow {
-        principal: Principal { uid: 7, gid: 8, groups: vec![9], path_check: None },
+        principal: Principal { uid: 7, gid: 8, groups: vec![9], path_check: None, verbatim: None },
         sealed: Vec::new(),
         created: Timestamp::EPOCH,
         user: user.map(str::to_owned),
@@ -197,13 +197,13 @@ fn expelled_node_is_drained_and_releases_disks() {
 #[test]
 fn key_pair_follows_user_and_access_key() {
     let mut cluster = TestNamespace::formatted();
-    let principal = Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_check: None };
+    let principal = Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_check: None, verbatim: None };
     cluster.run(user(UserEdit::Add { principal: principal.clone() })).expect("added");
     cluster.run(put_key("KEY1", Some("ann"), 1, Vec::new())).expect("put");
     cluster.run(put_key("KEY2", None, 2, vec![UidRange::ALL])).expect("put");
     let ann = ResolvedIdentity::User { access_key: "KEY1".to_owned(), principal, acts_for: Vec::new() };
     assert_eq!(cluster.identity(1), ann);
-    let gateway = Principal { uid: 7, gid: 8, groups: vec![9], path_check: None };
+    let gateway = Principal { uid: 7, gid: 8, groups: vec![9], path_check: None, verbatim: None };
     let gateway =
         ResolvedIdentity::User { access_key: "KEY2".to_owned(), principal: gateway, acts_for: vec![UidRange::ALL] };
     assert_eq!(cluster.identity(2), gateway);
@@ -236,7 +236,8 @@ fn invalid_or_unprivileged_requests_change_nothing() {
     }
     for command in [invite("dn1", 1, false), expel("dn1"), put_key("KEY", None, 1, Vec::new())] {
         let mut request = cluster.request(None, command);
-        request.principal = Some(Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None });
+        request.principal =
+            Some(Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None, verbatim: None });
         assert_eq!(code(cluster.apply(&request).reply), Code::NotPermitted);
     }
     assert_eq!(cluster.state, before);

@@ -40,7 +40,7 @@ fn reservation_of_a_delegation_ends_at_the_last_number() {
     cluster.run(Mkdir { place: at("/held"), ownership, parents: false }).expect("created");
     let session = cluster.open_session();
     let delegate = Delegate { directory: cluster.stat("/held").inode, layout: LAYOUT, inline_max: ByteSize::new(8) };
-    let principal = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
+    let principal = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None, verbatim: None };
     let request = Request { principal: Some(principal), ..cluster.request(Some(session), delegate) };
     let Ok(Reply::Granted { grant }) = cluster.apply(&request).reply else { panic!("expected a grant") };
     let ranges: Vec<_> = grant.reservation.inodes.iter().map(|range| range.start.get()..range.end.get()).collect();

@@ -30,7 +30,7 @@ struct JournalWriter {
 
 impl TestNamespace {
     fn by_user(&mut self, session: SessionId, uid: u32, command: impl Into<Command>) -> Result<Reply, Error> {
-        let principal = Some(Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None });
+        let principal = Some(Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None, verbatim: None });
         let request = Request { principal, ..self.request(Some(session), command) };
         self.apply(&request).reply
     }
@@ -102,6 +102,7 @@ impl JournalWriter {
             min_replicas: 2,
             terms: TERMS,
             inline: None,
+            verified: None,
         };
         self.checkpoint(checkpoint, Some(write)).expect("committed");
         block

@@ -58,7 +58,7 @@ fn locks_move_to_the_holder_and_back() {
 #[test]
 fn delegation_needs_a_writable_file_that_no_other_session_locks() {
     let (mut cluster, inode, [holder, other]) = file_and_sessions();
-    let principal = Some(Principal { uid: 55, gid: 55, groups: Vec::new(), path_check: None });
+    let principal = Some(Principal { uid: 55, gid: 55, groups: Vec::new(), path_check: None, verbatim: None });
     let by_stranger = Request { principal, ..cluster.request(Some(holder), delegate(inode)) };
     assert_eq!(code(cluster.apply(&by_stranger).reply), Code::Denied);
     assert_eq!(code(cluster.run_in(holder, DelegateLocks { inode, is_contended: true })), Code::NotSupported);

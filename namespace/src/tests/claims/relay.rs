@@ -27,7 +27,8 @@ impl Gateways {
     }
 
     fn send(&mut self, gateway: usize, relay: Option<Relay>, command: impl Into<Command>) -> Result<Reply, Error> {
-        let principal = Some(Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None });
+        let principal =
+            Some(Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None, verbatim: None });
         let request = Request { principal, relay, ..self.cluster.request(Some(self.sessions[gateway]), command) };
         let reply = self.cluster.apply(&request).reply;
         invariants::check(&self.cluster.state);
@@ -69,6 +70,7 @@ impl Gateways {
             min_replicas: 1,
             terms: ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO },
             inline: None,
+            verified: None,
         }
     }
 

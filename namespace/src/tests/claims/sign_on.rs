@@ -26,7 +26,7 @@ fn subject(id: &str) -> Subject {
 }
 
 fn principal(uid: u32, groups: &[u32]) -> Principal {
-    Principal { uid, gid: uid, groups: groups.to_vec(), path_check: None }
+    Principal { uid, gid: uid, groups: groups.to_vec(), path_check: None, verbatim: None }
 }
 
 fn edit(name: &str, order: UserEdit) -> User {

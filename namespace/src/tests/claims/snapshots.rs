@@ -39,7 +39,7 @@ fn with_directory() -> (TestNamespace, SessionId) {
 
 impl TestNamespace {
     pub(super) fn run_as_uid(&mut self, uid: u32, command: impl Into<Command>) -> Result<Reply, Error> {
-        let principal = Some(Principal { uid, gid: 5, groups: Vec::new(), path_check: None });
+        let principal = Some(Principal { uid, gid: 5, groups: Vec::new(), path_check: None, verbatim: None });
         let request = Request { principal, ..self.request(None, command) };
         self.apply(&request).reply
     }
@@ -153,7 +153,7 @@ fn present_and_past_rights_both_apply() {
     }
     let (directory, id) = cluster.snapshot("s");
     cluster.run(change("/top/a/secret", mode(0o644))).expect("changed");
-    let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None };
+    let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None, verbatim: None };
     let read = |cluster: &TestNamespace, name| {
         let caller = AccessContext::from(Some(&stranger));
         let view = SnapshotView::open(&cluster.state, caller, directory, id)?;
@@ -189,7 +189,7 @@ fn snapshot_waits_for_delegations_below() {
     let run = RunSnapshotSchedule { directory: cluster.stat("/top/a").inode, every_nanos: HOUR };
     assert!(matches!(cluster.run(run), Err(Error::Delegated { .. })));
     let other = cluster.open_session();
-    let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None });
+    let principal = Some(Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None, verbatim: None });
     let request = Request { principal, ..cluster.request(Some(other), take("/top/a", "s")) };
     assert!(matches!(cluster.apply(&request).reply, Err(Error::Delegated { .. })));
 }
@@ -254,7 +254,7 @@ fn difference_of_owner(
     cluster: &TestNamespace,
     (directory, from): (InodeId, SnapshotId),
 ) -> Result<Vec<String>, String> {
-    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
+    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None, verbatim: None };
     let mut paths = Vec::new();
     let mut position = Some(Vec::new());
     while let Some(after) = position {
@@ -321,7 +321,7 @@ fn position_of_a_difference_is_no_oracle_for_hidden_names() {
     cluster.run(Mkdir { place: at("/top/a/private"), ownership, parents: false }).expect("created");
     let (directory, from) = cluster.snapshot("s");
     cluster.run(put(to("/top/a/private/m"), b"")).expect("stored");
-    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
+    let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None, verbatim: None };
     let page = |after: &[u8]| {
         query::difference(&cluster.state, AccessContext::from(Some(&owner)), directory, (from, None), after)
     };

@@ -187,7 +187,7 @@ fn ttl_requires_permission_to_remove_subtree() {
     cluster.run(put(to("/f"), b"x")).expect("put");
     let before = cluster.state.clone();
     let mut run_as_user = |command| {
-        let principal = Some(Principal { uid: 1001, gid: 100, groups: vec![], path_check: None });
+        let principal = Some(Principal { uid: 1001, gid: 100, groups: vec![], path_check: None, verbatim: None });
         let request = Request { principal, ..cluster.request(None, command) };
         cluster.apply(&request).reply
     };

@@ -163,7 +163,7 @@ fn noncurrent_versions_are_hidden_and_count_in_quotas() {
     assert_eq!(code(cluster.run(publish("k", None))), Code::QuotaExceeded);
     let listing = query::list(&cluster.state, AccessContext::SYSTEM, &at("/b"), b"\0", 9).expect("listed");
     assert_eq!((listing.entries.len(), cluster.stat("/b").usage.map(|usage| usage.entries)), (1, Some(1)));
-    let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None };
+    let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None, verbatim: None };
     let caller = AccessContext::from(Some(&stranger));
     assert!(query::open(&cluster.state, caller, &noncurrent, 0, 1).is_err());
     assert!(query::open_version(&cluster.state, caller, ("bucket", b"k"), Some(first), (0, 1), false).is_err());

@@ -11,8 +11,14 @@ use crate::model::{codec, key};
 #[test]
 fn paused_tasks_keep_their_bytes() {
     let pause = |task| Command::PauseTask(PauseTask { task, paused: true, by: "r".to_owned() });
-    let request =
-        |command| Request { time: Timestamp::from_nanos(9), origin: None, command, principal: None, relay: None };
+    let request = |command| Request {
+        time: Timestamp::from_nanos(9),
+        origin: None,
+        command,
+        principal: None,
+        relay: None,
+        encryption: None,
+    };
     let batch = LogEntryBatch { requests: BackgroundTask::ALL.map(pause).map(request).into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let tasks = vec![PausedTask { task: BackgroundTask::Trash, since: Timestamp::from_nanos(9), by: "r".to_owned() }];

@@ -106,6 +106,7 @@ fn rows_with_classes_keep_their_bytes() {
         holes: None,
         spread: None,
         class: CLASS,
+        key: None,
     };
     let block = BlockRow::new(GenStamp::FIRST, BlockState::Committed, 3, Vec::new());
     let found = [
@@ -114,7 +115,7 @@ fn rows_with_classes_keep_their_bytes() {
         stored(&file),
         stored(&BlockRow { class: CLASS, committed_at: Some(time), ..block }),
         stored(&DirectoryPolicy { class: CLASS, ..DirectoryPolicy::default() }),
-        stored(&UploadRow { initiated: time, uid: 1, gid: 2, properties: Vec::new(), class: CLASS }),
+        stored(&UploadRow { initiated: time, uid: 1, gid: 2, properties: Vec::new(), class: CLASS, cipher: None }),
         stored(&Error::from(StorageClassError::Unknown { name: "X".to_owned(), known: vec!["W".to_owned()] })),
     ];
     let expected = [

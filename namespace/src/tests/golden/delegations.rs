@@ -17,15 +17,17 @@ fn delegations_keep_their_bytes() {
     let time = Timestamp::from_nanos(9);
     let inline_max = ByteSize::new(8);
     let command = DeferredCommand::Link(Link { from: at("a"), to: at("b") });
-    let principal = Principal { uid: 3, gid: 4, groups: Vec::new(), path_check: None };
-    let changes = vec![DeferredChange { directory, time, inode: Some(start), principal, command }];
+    let principal = Principal { uid: 3, gid: 4, groups: Vec::new(), path_check: None, verbatim: None };
+    let changes = vec![DeferredChange { directory, time, inode: Some(start), principal, command, encryption: None }];
     let commands = [
         Delegate { directory, layout: LAYOUT, inline_max }.into(),
         CommitDeferred { changes, returned: vec![directory], next_inode: start }.into(),
         RevokeDelegations { session }.into(),
     ];
     let batch = LogEntryBatch {
-        requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
+        requests: commands
+            .map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None })
+            .into(),
     };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let inodes = vec![InodeRange { start, end }];

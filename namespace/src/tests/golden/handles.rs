@@ -33,6 +33,7 @@ fn handles_keep_their_bytes() {
         spread: None,
         class: None,
         rewrites: Some(5),
+        key: None,
     };
     let found = [
         codec::encode(&Relay { writer: Some("w".to_owned()), call: None, grant: Some((inode, 8)), conventions: None }),

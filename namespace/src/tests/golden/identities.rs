@@ -33,13 +33,19 @@ fn identities_keep_their_bytes() {
         AdoptNodeKeys { nodes: vec![NodeKey { name: name(), key: KEY }] }.into(),
         RegisterDatanode { node, key: Some(KEY) }.into(),
     ];
-    let request =
-        |command| Request { time: Timestamp::from_nanos(9), origin: None, command, principal: None, relay: None };
+    let request = |command| Request {
+        time: Timestamp::from_nanos(9),
+        origin: None,
+        command,
+        principal: None,
+        relay: None,
+        encryption: None,
+    };
     let batch = LogEntryBatch { requests: commands.map(request).into() };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let created = Timestamp::from_nanos(9);
     let key_pair = Some(UserKeyPair { public: KEY, acts_for: vec![UidRange { first: 1000, last: 1999 }] });
-    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None };
+    let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None, verbatim: None };
     let access_key = AccessKeyRow { principal, sealed: Vec::new(), created, user: None, key_pair };
     let invitation = InvitationRow { key: KEY, expires: created, replaces: false, used_for: Some(OTHER) };
     let actual = [

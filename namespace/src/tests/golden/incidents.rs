@@ -17,7 +17,14 @@ fn incidents_keep_their_bytes() {
     ];
     let batch = LogEntryBatch {
         requests: commands
-            .map(|command| Request { time: last, origin: None, command, principal: None, relay: None })
+            .map(|command| Request {
+                time: last,
+                origin: None,
+                command,
+                principal: None,
+                relay: None,
+                encryption: None,
+            })
             .into(),
     };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));

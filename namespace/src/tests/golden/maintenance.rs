@@ -16,7 +16,9 @@ fn maintenance_records_keep_their_bytes() {
     let commands: [Command; 2] =
         [RecordBackup { completed: Some(completed) }.into(), DrainVolume { storage, drain: true }.into()];
     let batch = LogEntryBatch {
-        requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
+        requests: commands
+            .map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None })
+            .into(),
     };
     assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let aborted = AbortedUploadRow { directory: InodeId::new(2), id: InodeId::new(4099) };

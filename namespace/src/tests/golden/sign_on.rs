@@ -22,7 +22,7 @@ fn subject() -> Subject {
 }
 
 fn principal() -> Principal {
-    Principal { uid: 7, gid: 8, groups: Vec::new(), path_check: None }
+    Principal { uid: 7, gid: 8, groups: Vec::new(), path_check: None, verbatim: None }
 }
 
 fn group() -> GroupRow {

@@ -64,9 +64,10 @@ impl ReferenceModel {
             delete_at: None,
             was_coded: None,
             described_on: None,
+            cipher: None,
         };
         file.blocks.insert(block, row);
-        NewBlock { block, generation: GenStamp::FIRST, targets: targets.to_vec() }
+        NewBlock { block, generation: GenStamp::FIRST, targets: targets.to_vec(), cipher: None }
     }
 
     pub(super) fn current_block(

@@ -201,6 +201,8 @@ impl ReferenceModel {
             allows_snapshots: None,
             object: None,
             quota: self.quotas.get(&inode).copied().filter(|quota| *quota != Quota::default()),
+            key: None,
+            has_customer_key: false,
         }
     }
 

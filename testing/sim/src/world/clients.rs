@@ -241,5 +241,5 @@ impl Simulation {
 }
 
 fn request(origin: Option<CommandOrigin>, command: Command) -> Box<Request> {
-    Box::new(Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
+    Box::new(Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None, encryption: None })
 }

@@ -185,6 +185,7 @@ impl SnapshotTestHistory {
                     min_replicas: 1,
                     terms,
                     inline: None,
+                    verified: None,
                 });
             }
             Action::CloneFromSnapshot if self.snapshots.is_empty() => {}
@@ -276,13 +277,14 @@ impl SnapshotTestHistory {
             }),
         ];
         let mut inode = Some(grant.reservation.inodes[0].start);
-        let principal = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
+        let principal = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None, verbatim: None };
         let change = |command| DeferredChange {
             directory,
             time: grant.reservation.time,
             inode: inode.take(),
             principal: principal.clone(),
             command,
+            encryption: None,
         };
         self.send(CommitDeferred {
             changes: commands.map(change).into(),

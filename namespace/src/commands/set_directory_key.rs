@@ -1,0 +1,46 @@
+use minicbor::{Decode, Encode};
+
+use crate::commands::operation::Operation;
+use crate::model::named_key::NamedKeyRow;
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path};
+use crate::rules::transaction::Transaction;
+use crate::rules::{directory_settings, file_keys, key_access, resolve};
+
+/// Sets or clears the encryption key for new files below a directory.
+///
+/// The owner must be permitted to choose both the old and the new key, and so cannot undo the choice of an operator.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct SetDirectoryKey {
+    #[n(0)]
+    pub place: PathRef,
+    #[n(1)]
+    pub name: Option<String>,
+}
+
+impl Operation for SetDirectoryKey {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::change("SetDirectoryKey").on(&self.place).and(self.name.clone().unwrap_or_default())
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let place = &self.place;
+        let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
+        if row.body != InodeBody::Directory {
+            return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
+        }
+        txn.caller.check_owner(&row, || path::show(place))?;
+        let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
+        let new_key = self.name.as_ref().map(|name| key_access::find(&txn.rows, name)).transpose()?;
+        let new_id = new_key.as_ref().map(|key| key.id);
+        new_key.as_ref().map_or(Ok(()), key_access::check_enabled)?;
+        let effective_key = new_id.or(file_keys::of_directory(txn, directory.parent)?);
+        if effective_key != file_keys::of_directory(txn, row.inode)? {
+            let old_id = directory.policy.and_then(|policy| policy.key);
+            for key in old_id.into_iter().chain(new_id) {
+                key_access::check_may_choose(txn.caller, &NamedKeyRow::load(&txn.rows, key)?)?;
+            }
+        }
+        directory_settings::set_key(txn, row.inode, &mut directory, new_id);
+        Ok(Reply::Attributes { attributes: row.attributes(Some(&directory)) })
+    }
+}

@@ -1,0 +1,97 @@
+//! Keeps files under the encryption keys of their directories.
+//!
+//! 1. A new file below a key is encrypted.
+//! 2. Files share content only if they have the same key.
+//! 3. A file or directory enters the tree of a key only from a directory with that key, or if it has that key itself.
+//! 4. A directory that leaves the tree of a key keeps that key for its new files.
+//!
+//! The trash, noncurrent versions and verbatim copies are exempt from 3 and 4, because they reproduce an earlier state.
+
+use encryption::KeyId;
+use types::InodeId;
+
+use crate::model::named_key::NamedKeyRow;
+use crate::model::{
+    DirectoryRow, EncryptionError, InodeBody, InodeRow, Outcome, PathRef, Rows, View, ViewError, key, path,
+};
+use crate::rules::directory_settings;
+use crate::rules::transaction::Transaction;
+
+/// Returns the key for new files in a directory, and the directory that sets it.
+pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(KeyId, InodeId)>, ViewError> {
+    let mut current = directory;
+    while let Some(row) = view.directory(current)? {
+        if let Some(key) = row.policy.and_then(|policy| policy.key) {
+            return Ok(Some((key, current)));
+        }
+        current = row.parent;
+    }
+    Ok(None)
+}
+
+/// Returns the key for new files in a directory. It reads nothing in a cluster without keys.
+pub(crate) fn of_directory<V: View>(txn: &Transaction<'_, V>, directory: InodeId) -> Result<Option<KeyId>, ViewError> {
+    if txn.system.encryption_keys.is_none() {
+        return Ok(None);
+    }
+    Ok(nearest(&txn.rows, directory)?.map(|(key, _)| key))
+}
+
+/// Checks invariant 1 for a file that has just received its first name.
+pub(crate) fn check_new_file<V: View>(
+    txn: &Transaction<'_, V>,
+    row: &InodeRow,
+    place: impl FnOnce() -> String,
+) -> Outcome<()> {
+    if txn.system.encryption_keys.is_none() || row.encryption_key().is_some() {
+        return Ok(());
+    }
+    let Some(link) = txn.rows.link(row.inode)? else { return Ok(()) };
+    let Some(wanted) = of_directory(txn, link.parent)? else { return Ok(()) };
+    let was_written_unnamed = txn.rows.base().shared(row.inode)?.is_some();
+    if was_written_unnamed { check_same(&txn.rows, Some(wanted), None, place) } else { txn.cipher.check(Some(wanted)) }
+}
+
+/// Fails unless content with the key `found` may become part of `place`, whose key is `wanted` (invariant 2).
+pub(crate) fn check_same(
+    view: &impl View,
+    wanted: Option<KeyId>,
+    found: Option<KeyId>,
+    place: impl FnOnce() -> String,
+) -> Outcome<()> {
+    if wanted == found {
+        return Ok(());
+    }
+    let name = |key: Option<KeyId>| key.map(|key| NamedKeyRow::load(view, key).map(|row| row.name)).transpose();
+    Err(EncryptionError::Mismatch { place: place(), wanted: name(wanted)?, found: name(found)? }.into())
+}
+
+/// Applies invariants 3 and 4 to an inode in the directory `from`, before it gets the name `place` in `to`.
+pub(crate) fn prepare_move<V: View>(
+    txn: &mut Transaction<'_, V>,
+    row: &InodeRow,
+    (from, to): (InodeId, InodeId),
+    place: &PathRef,
+) -> Outcome<()> {
+    if from == to || txn.caller.is_verbatim() {
+        return Ok(());
+    }
+    let source_key = of_directory(txn, from)?;
+    let target_key = of_directory(txn, to)?;
+    if source_key == target_key {
+        return Ok(());
+    }
+    let own_key = match &row.body {
+        InodeBody::File(file) => file.key,
+        InodeBody::Directory => of_directory(txn, row.inode)?,
+        InodeBody::Symlink(_) | InodeBody::Special(_) => return Ok(()),
+    };
+    if target_key.is_some() {
+        return check_same(&txn.rows, target_key, own_key, || path::show(place));
+    }
+    if row.body == InodeBody::Directory {
+        let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
+        directory_settings::set_key(txn, row.inode, &mut directory, own_key);
+    }
+    Ok(())
+}
