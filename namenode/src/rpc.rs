@@ -21,16 +21,19 @@ mod local;
 mod login_connections;
 mod membership;
 mod metadata;
+mod named_keys;
 pub(crate) mod parts;
 mod peer;
 mod peers;
 mod policies;
+mod reencryption;
 mod refusals;
 mod sessions;
 mod sign_on;
 mod snapshots;
 mod space;
 mod status;
+mod streaming;
 mod upgrade;
 mod volumes;
 
@@ -124,7 +127,7 @@ impl ServiceContext {
         let time = wall_clock();
         let requests = commands
             .into_iter()
-            .map(|command| Request { time, origin: None, command, principal: None, relay: None })
+            .map(|command| Request { time, origin: None, command, principal: None, relay: None, encryption: None })
             .collect();
         self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await {
@@ -161,6 +164,7 @@ pub(crate) async fn serve(
     let sign_on =
         SignOnServer::new(sign_on::SignOnService(service.clone())).max_decoding_message_size(sign_on::MAX_REQUEST);
     service.lifetime.tasks.spawn(sign_on::run(service.clone()));
+    service.lifetime.tasks.spawn(named_keys::run(service.clone()));
     let admin = AdminServer::new(admin::AdminService(service)).max_encoding_message_size(limit);
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)

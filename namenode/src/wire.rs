@@ -2,6 +2,7 @@
 
 mod attributes;
 mod audit;
+pub(crate) mod catalog;
 pub(crate) mod classes;
 mod content;
 mod datanodes;
@@ -11,6 +12,7 @@ pub(crate) mod fields;
 mod inherited;
 mod inventory;
 mod journals;
+mod key_options;
 mod keys;
 mod page_size;
 pub(crate) mod relay;
@@ -26,8 +28,8 @@ pub(crate) mod versions;
 
 use namespace::command::{
     Abandon, AbandonBlock, AddBlock, Append, AttrChange, Command, Complete, Create, Exchange, Extend, Link, Mkdir,
-    Mknod, NextGeneration, Principal, PutInline, RecoverLease, RemoveXattr, Rename, SetAttr, SetDirectoryPolicy,
-    SetQuota, SetSupergroup, SetTtl, SetXattr, Symlink, TakeLease, TimeKind, XattrMode,
+    Mknod, NextGeneration, Principal, PutInline, RecoverLease, RemoveXattr, Rename, SetAttr, SetDirectoryKey,
+    SetDirectoryPolicy, SetQuota, SetSupergroup, SetTtl, SetXattr, Symlink, TakeLease, TimeKind, XattrMode,
 };
 use namespace::directory_policy::DirectorySetting;
 use namespace::lock::{LockKind, LockRequest};
@@ -55,6 +57,7 @@ use fields::{
 pub(crate) use inherited::{inherit, intended_path, is_unnamed, spread};
 pub(crate) use inventory::{ReplicaChangeBatch, deltas, digests, page};
 pub(crate) use journals::JournalTail;
+pub(crate) use key_options::{chosen_key, file_target, key_options};
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
 pub(crate) use page_size::fit_page;
 pub(crate) use reply::{
@@ -371,7 +374,7 @@ pub(crate) fn principal(wire: v1::Principal) -> Result<Principal, WireError> {
     if groups.len() > MAX_GROUPS {
         return Err(invalid_field("Hello.principal", "is in more than 1024 groups"));
     }
-    Ok(Principal { uid, gid, groups, path_check: None })
+    Ok(Principal { uid, gid, groups, path_check: None, verbatim: None })
 }
 
 fn special_kind(kind: v1::Kind) -> Result<row::InodeKind, WireError> {
@@ -388,6 +391,7 @@ fn special_kind(kind: v1::Kind) -> Result<row::InodeKind, WireError> {
 
 fn set_directory_policy(set: v1::SetDirectoryPolicy) -> Result<Command, WireError> {
     use v1::set_directory_policy::Setting;
+    let place = place(set.place, "SetDirectoryPolicy.place")?;
     let setting = match set.setting.ok_or(invalid_field("SetDirectoryPolicy.setting", "is missing"))? {
         Setting::Replication(0) => DirectorySetting::Replication { count: None },
         Setting::Replication(count) => {
@@ -396,11 +400,12 @@ fn set_directory_policy(set: v1::SetDirectoryPolicy) -> Result<Command, WireErro
         }
         Setting::Spread(rule) => DirectorySetting::Spread { rule: spread_rule(rule, "SetDirectoryPolicy.spread")? },
         Setting::StorageClass(_) => DirectorySetting::Class { class: None },
+        Setting::EncryptionKey(name) => {
+            let name = fields::label(name, "SetDirectoryPolicy.encryption_key")?;
+            return Ok(SetDirectoryKey { place, name: Some(name).filter(|name| !name.is_empty()) }.into());
+        }
     };
-    Ok(Command::SetDirectoryPolicy(SetDirectoryPolicy {
-        place: place(set.place, "SetDirectoryPolicy.place")?,
-        setting,
-    }))
+    Ok(Command::SetDirectoryPolicy(SetDirectoryPolicy { place, setting }))
 }
 
 #[cfg(test)]

@@ -42,6 +42,6 @@ impl QueryHandler for CompareSnapshots {
         let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
         let compare = if self.with_versions { query::difference_with_versions } else { query::difference };
         let page = compare(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;
-        Ok(ReplyResult::Difference(snapshots::difference(page, ctx.classes)))
+        Ok(ReplyResult::Difference(snapshots::difference(page, ctx.catalog)))
     }
 }

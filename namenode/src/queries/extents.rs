@@ -32,6 +32,6 @@ impl QueryHandler for Extents {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         query::extents(ctx.state, ctx.caller, &self.place, self.offset, self.limit)
-            .map(|map| wire::extents(&map, ctx.classes))
+            .map(|map| wire::extents(&map, ctx.catalog))
     }
 }

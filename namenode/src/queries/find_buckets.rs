@@ -43,6 +43,6 @@ impl QueryHandler for FindBuckets {
             Self::Name(name) => vec![query::bucket(ctx.state, ctx.caller, name)?],
             Self::After(after) => query::buckets(ctx.state, after, PAGE)?,
         };
-        Ok(wire::buckets(buckets, ctx.classes))
+        Ok(wire::buckets(buckets, ctx.catalog))
     }
 }

@@ -29,6 +29,6 @@ impl QueryHandler for FindDirectoryPolicy {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         directory_policy::in_force(ctx.state, ctx.caller, &self.place)
-            .map(|policy| wire::effective_policy(policy, ctx.classes))
+            .map(|policy| wire::effective_policy(policy, ctx.catalog))
     }
 }

@@ -49,7 +49,7 @@ impl QueryHandler for FindSnapshots {
         };
         let totals = query::snapshot_totals(ctx.state)?;
         Ok(ReplyResult::SnapshotDirectories(v1::SnapshotDirectories {
-            directories: found.into_iter().map(|found| snapshots::directory(found, ctx.classes)).collect(),
+            directories: found.into_iter().map(|found| snapshots::directory(found, ctx.catalog)).collect(),
             resume: resume.map(InodeId::get),
             count: totals.count,
             raw_bytes: totals.raw_bytes,

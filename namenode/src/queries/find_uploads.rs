@@ -63,10 +63,10 @@ impl QueryHandler for FindUploads {
         match self {
             Self::Uploads { bucket, prefix, delimiter, after, after_id, max } => {
                 let request = UploadQuery { prefix, delimiter, after, after_id: *after_id, max: *max };
-                query::uploads(ctx.state, ctx.caller, bucket, &request).map(|page| wire::uploads(page, ctx.classes))
+                query::uploads(ctx.state, ctx.caller, bucket, &request).map(|page| wire::uploads(page, ctx.catalog))
             }
             Self::Parts { upload, after, max } => {
-                query::parts(ctx.state, ctx.caller, upload, *after, *max).map(|page| wire::parts(page, ctx.classes))
+                query::parts(ctx.state, ctx.caller, upload, *after, *max).map(|page| wire::parts(page, ctx.catalog))
             }
         }
     }

@@ -38,6 +38,6 @@ impl QueryHandler for List {
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let Self { place, after, limit, searches_itself } = self;
         query::list_for(ctx.state, ctx.caller, place, after, *limit, *searches_itself)
-            .map(|page| wire::listing(page, ctx.classes))
+            .map(|page| wire::listing(page, ctx.catalog))
     }
 }

@@ -45,6 +45,6 @@ impl QueryHandler for ListKeys {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query())
-            .map(|page| wire::key_page(page, ctx.classes))
+            .map(|page| wire::key_page(page, ctx.catalog))
     }
 }

@@ -33,6 +33,6 @@ impl QueryHandler for ListTrash {
     }
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(|page| wire::trash_page(page, ctx.classes))
+        query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(|page| wire::trash_page(page, ctx.catalog))
     }
 }

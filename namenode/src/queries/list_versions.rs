@@ -33,6 +33,6 @@ impl QueryHandler for ListVersions {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let page = version::list(ctx.state, ctx.caller, &self.keys.bucket, &self.keys.query(), self.after_version)?;
-        Ok(ReplyResult::VersionPage(versions::page(page, ctx.classes)))
+        Ok(ReplyResult::VersionPage(versions::page(page, ctx.catalog)))
     }
 }

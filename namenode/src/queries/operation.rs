@@ -1,13 +1,13 @@
 //! The interface of a query, and the macro that generates the enum `ClientQuery` from the list of queries.
 
 use namespace::audit::AuditedOperation;
-use namespace::class::ClassTable;
 use namespace::view::View;
 use namespace::{AccessContext, QueryError};
 use proto::v1;
 use types::SessionId;
 
 use crate::datanodes::DatanodeRegistry;
+use crate::wire::catalog::NameCatalog;
 
 pub(crate) type ReplyResult = v1::reply::Result;
 
@@ -20,8 +20,8 @@ pub(crate) struct QueryInputs<'a, V> {
     pub(crate) caller: AccessContext<'a>,
     pub(crate) session: Option<SessionId>,
     pub(crate) datanodes: &'a DatanodeRegistry,
-    /// The storage classes, which are at least as new as `state`.
-    pub(crate) classes: &'a ClassTable,
+    /// The names of classes and keys, which are at least as new as `state`.
+    pub(crate) catalog: &'a NameCatalog,
 }
 
 /// A client query. It is decoded from its message by `TryFrom`, which validates every field.

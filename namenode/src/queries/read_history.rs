@@ -48,6 +48,6 @@ impl QueryHandler for ReadHistory {
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let page =
             query::history(&ctx.committed, ctx.caller, self.snapshot, self.bucket, &self.selection, &self.after)?;
-        Ok(ReplyResult::HistoryPage(transfers::history(page, ctx.classes)))
+        Ok(ReplyResult::HistoryPage(transfers::history(page, ctx.catalog)))
     }
 }

@@ -66,11 +66,11 @@ impl QueryHandler for ReadSnapshot {
 
     /// No deferred change can affect a snapshot, so this recalls no delegation.
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
-        let QueryInputs { committed, caller, session, datanodes, classes, .. } = *ctx;
+        let QueryInputs { committed, caller, session, datanodes, catalog, .. } = *ctx;
         let view = SnapshotView::open(&committed, caller, self.directory, self.snapshot)?;
         match &self.query {
             SnapshotQuery::Ordinary(query) => {
-                query.execute(&QueryInputs { state: &view, committed: &view, caller, session, datanodes, classes })
+                query.execute(&QueryInputs { state: &view, committed: &view, caller, session, datanodes, catalog })
             }
             SnapshotQuery::PathOf(inode) => {
                 Ok(ReplyResult::Path(v1::Where { base: 0, path: query::path_in_snapshot(&view, caller, *inode)? }))

@@ -37,8 +37,8 @@ impl QueryHandler for RenewLeases {
         let Some(inode) = self.inode else { return Ok(wire::empty_reply()) };
         let file = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
         Ok(match file.grant.filter(|_| self.with_grant) {
-            Some(grant) => wire::relay::granted_file(&file, grant, ctx.classes),
-            None => wire::stat_reply(&file.attributes, ctx.classes),
+            Some(grant) => wire::relay::granted_file(&file, grant, ctx.catalog),
+            None => wire::stat_reply(&file.attributes, ctx.catalog),
         })
     }
 }

@@ -30,6 +30,6 @@ impl QueryHandler for Stat {
 
     fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
         let stat = if self.with_writers { query::stat_with_writers } else { query::stat };
-        stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stat_reply(&row, ctx.classes))
+        stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stat_reply(&row, ctx.catalog))
     }
 }

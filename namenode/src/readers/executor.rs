@@ -17,6 +17,7 @@ use crate::member::progress::RaftProgress;
 use crate::queries::{ClientQuery, QueryInputs};
 use crate::state::store::{RowCache, StateStore};
 use crate::wire;
+use crate::wire::catalog::NameCatalog;
 
 /// The largest batch that an RPC task answers itself. The queries of a larger one share the cost of a hand-off.
 const MAX_DIRECT_QUERIES: usize = 16;
@@ -32,6 +33,8 @@ pub(crate) struct QueryBatch {
     /// The id of the client's stream.
     pub(crate) stream: u64,
     pub(crate) session: Option<SessionId>,
+    /// Whether the client decrypts blocks. Other clients are refused encrypted content.
+    pub(crate) supports_encryption: bool,
 }
 
 #[derive(Debug, Default)]
@@ -92,14 +95,15 @@ impl QueryExecutor {
         let committed = &RowCache::new(snapshot, cached_rows);
         let session = batch.session;
         let datanodes = &*self.datanodes;
-        let classes = &*datanodes.classes();
+        let catalog = &NameCatalog::new(datanodes);
         let ancestry = AncestryCache::default();
         let mut evaluated = EvaluatedQueries::default();
         for (tag, query, principal) in &batch.queries {
             let caller = AccessContext::of_query(committed, principal.as_deref())?;
+            let caller = if batch.supports_encryption { caller.with_secrets(&*datanodes.keyring) } else { caller };
             let guard = DelegationGuard::new(committed)?;
             let state = &CachingView { view: &guard, ancestry: &ancestry };
-            let result = match query.execute(&QueryInputs { state, committed, caller, session, datanodes, classes }) {
+            let result = match query.execute(&QueryInputs { state, committed, caller, session, datanodes, catalog }) {
                 Ok(reply) => reply,
                 Err(QueryError::Refused(error)) => {
                     if let ClientQuery::Watch(watch) = query {

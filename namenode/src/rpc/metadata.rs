@@ -8,6 +8,7 @@
 
 mod decode;
 mod delegations;
+mod encryption;
 mod replies;
 mod requests;
 
@@ -261,7 +262,8 @@ impl ClientStream {
         let level = self.service.state.progress.level.get().get();
         let ranges = self.identity.requester.acts_for().iter();
         let acts_for = ranges.map(|range| v1::UidRange { first: range.first, last: range.last }).collect();
-        let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level, acts_for };
+        let may_encrypt = self.service.datanodes.keyring.may_encrypt();
+        let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level, acts_for, may_encrypt };
         self.send(v1::ReplyBatch { welcome: Some(welcome), ..Default::default() }).await?;
         self.handle_batch(batch.ops).await
     }
@@ -392,7 +394,12 @@ impl ClientStream {
             return None;
         }
         let state = &self.service.state;
-        let batch = QueryBatch { queries, stream: self.stream_id, session: self.identity.session };
+        let batch = QueryBatch {
+            queries,
+            stream: self.stream_id,
+            session: self.identity.session,
+            supports_encryption: self.supports_encryption(),
+        };
         let is_permitted = state.raft.permits_read();
         if is_permitted && let Some(results) = state.executor.try_execute(&batch) {
             self.service.metrics.direct_queries.inc_by(batch.queries.len() as u64);

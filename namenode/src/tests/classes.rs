@@ -30,7 +30,7 @@ async fn list(cluster: &NamenodeCluster, member: u64, with_usage: bool) -> v1::C
 }
 
 fn layout(class: &str) -> Option<v1::Layout> {
-    Some(v1::Layout { replication: 1, block_size: 0, storage_class: class.to_owned() })
+    Some(v1::Layout { replication: 1, block_size: 0, storage_class: class.to_owned(), ..Default::default() })
 }
 
 fn create(path: &str, class: &str) -> Kind {

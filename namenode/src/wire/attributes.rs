@@ -1,19 +1,18 @@
 //! The attributes and the block map of a file, as replies contain them.
 
-use namespace::class::ClassTable;
 use namespace::placement;
 use namespace::query::{OpenedContent, OpenedFile};
 use namespace::row::{self, BlockLocation, BlockState, LocatedExtentRow};
 use namespace::version::{FileVersion, ObjectState};
 use proto::v1;
-use types::storage_class::ClassId;
 use types::token::Right;
 use types::{BlockId, GenStamp};
 
 use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
+use crate::wire::catalog::NameCatalog;
 
-pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Attributes {
+pub(crate) fn attributes(row: &row::Attributes, catalog: &NameCatalog) -> v1::Attributes {
     v1::Attributes {
         inode: row.inode.get(),
         kind: match row.kind {
@@ -52,7 +51,8 @@ pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Att
             Box::new(v1::DirectoryPolicy {
                 replication: policy.replication.map(u32::from),
                 spread: spread_of(policy.spread).into(),
-                storage_class: class_name(policy.class, classes),
+                storage_class: catalog.class(policy.class),
+                encryption_key: catalog.key(policy.key),
             })
         }),
         access_acl: matches!(row.lists, Some(row::AclPresence::Access | row::AclPresence::Both)),
@@ -60,7 +60,9 @@ pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Att
         holes: row.holes.unwrap_or_default().get(),
         no_xattrs: row.no_xattrs,
         allows_snapshots: row.allows_snapshots.is_some(),
-        storage_class: class_name(row.class, classes),
+        storage_class: catalog.class(row.class),
+        encryption_key: catalog.key(row.key),
+        has_customer_key: row.has_customer_key,
         object: row.object.as_deref().map(|state| Box::new(object_state(state))),
     }
 }
@@ -72,11 +74,6 @@ fn object_state(state: &ObjectState) -> v1::ObjectState {
 
 pub(super) fn file_version(FileVersion { id, is_null, lock }: FileVersion) -> v1::FileVersion {
     v1::FileVersion { id: id.get(), is_null, lock: Some(lock.into()) }
-}
-
-/// Returns the name of a class, or an empty string for `None`.
-pub(super) fn class_name(class: Option<ClassId>, classes: &ClassTable) -> String {
-    class.and_then(|class| classes.get(class)).map(|class| class.name.clone()).unwrap_or_default()
 }
 
 pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
@@ -106,6 +103,7 @@ pub(crate) fn opened_parts(file: OpenedFile, reader: &v1::Reader, datanodes: &Da
             writing: block.row.state == BlockState::Writing,
             replicas,
             token: sign(datanodes, (block.block, block.row.generation), Right::Read, &nodes),
+            key: block.key.map(Into::into),
         }
     };
     let (inline, blocks, known_to) = match file.content {
@@ -117,7 +115,7 @@ pub(crate) fn opened_parts(file: OpenedFile, reader: &v1::Reader, datanodes: &Da
     };
     let changes = Some(file.changes);
     v1::Opened {
-        attributes: Some(attributes(&file.attributes, &datanodes.classes())),
+        attributes: Some(attributes(&file.attributes, &NameCatalog::new(datanodes))),
         inline,
         blocks,
         known_to,

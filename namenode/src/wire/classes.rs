@@ -15,6 +15,7 @@ use types::storage_class::{ClassId, StorageClass};
 
 use super::ClientRequest;
 use super::fields::place;
+use super::inherited::requested_layout;
 
 pub(super) fn set_file_class(wire: v1::SetFileClass) -> Result<Command, WireError> {
     Ok(SetFileClass { place: place(wire.place, "SetFileClass.place")?, class: None, offset: wire.offset }.into())
@@ -22,16 +23,8 @@ pub(super) fn set_file_class(wire: v1::SetFileClass) -> Result<Command, WireErro
 
 /// Returns the name of the class that an operation requests, if it requests one.
 pub(crate) fn requested(kind: &Kind) -> Option<&str> {
-    use v1::publish::Content as Published;
     use v1::set_directory_policy::Setting;
     let name = match kind {
-        Kind::Create(v1::Create { layout, .. })
-        | Kind::PutInline(v1::PutInline { layout, .. })
-        | Kind::PutBlocks(v1::PutBlocks { layout, .. })
-        | Kind::OpenHandle(v1::OpenHandle { create: Some(v1::NewOpenFile { layout, .. }), .. })
-        | Kind::Publish(v1::Publish { content: Some(Published::Inline(v1::PutInline { layout, .. })), .. })
-        | Kind::Publish(v1::Publish { content: Some(Published::Copied(v1::CopyOf { layout, .. })), .. })
-        | Kind::CompleteUpload(v1::CompleteUpload { layout, .. }) => &layout.as_ref()?.storage_class,
         Kind::AllocateBlocks(v1::AllocateBlocks { storage_class, .. })
         | Kind::CreateUpload(v1::CreateUpload { storage_class, .. })
         | Kind::SetFileClass(v1::SetFileClass { storage_class, .. })
@@ -39,7 +32,7 @@ pub(crate) fn requested(kind: &Kind) -> Option<&str> {
             setting: Some(Setting::StorageClass(storage_class)),
             ..
         }) => storage_class,
-        _ => return None,
+        other => &requested_layout(other)?.storage_class,
     };
     Some(name.as_str()).filter(|name| !name.is_empty())
 }

@@ -69,6 +69,7 @@ pub(super) fn write(write: v1::WriteExtents, settings: &NamenodeSettings) -> Res
         min_replicas: settings.files.min_replicas,
         terms: terms(write.terms, settings),
         inline: write.inline,
+        verified: None,
     })
 }
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use namespace::audit::AuditedOperation;
-use namespace::class::ClassTable;
 use namespace::command::{
     Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, PathRef, Principal, SoftDelete,
 };
@@ -12,9 +11,10 @@ use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
 use types::{InodeId, Timestamp};
 
-use super::{ClientRequest, ReplyResult, RequestRefusal, classes, inode, invalid_field, layout, request};
+use super::{ClientRequest, ReplyResult, RequestRefusal, chosen_key, classes, inode, invalid_field, layout, request};
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes;
+use crate::wire::catalog::NameCatalog;
 
 /// The operation and the principal of a deferred change, for the audit log.
 pub(crate) type AuditedChange = (AuditedOperation, Arc<Principal>);
@@ -41,8 +41,8 @@ pub(crate) fn commit_deferred(
     for change in wire.changes {
         let op = change.op.ok_or(invalid_field("DeferredChange.op", "is missing"))?;
         // A deferred file gets the layout of the grant.
-        if op.kind.as_ref().and_then(classes::requested).is_some() {
-            return Err(invalid_field("DeferredChange.op", "cannot name a storage class").into());
+        if op.kind.as_ref().is_some_and(|kind| classes::requested(kind).or(chosen_key(kind)).is_some()) {
+            return Err(invalid_field("DeferredChange.op", "cannot name a storage class or a key").into());
         }
         let request = request(op.kind, &settings)?;
         let principal = authorize(op.principal)?;
@@ -53,6 +53,7 @@ pub(crate) fn commit_deferred(
             inode: change.inode.map(InodeId::new),
             principal: Principal::clone(&principal),
             command: to_deferred_command(request).ok_or(invalid_field("DeferredChange.op", "cannot be deferred"))?,
+            encryption: None,
         });
     }
     let returned = wire.returned.into_iter().map(InodeId::new).collect();
@@ -79,17 +80,18 @@ fn to_deferred_command(request: ClientRequest) -> Option<DeferredCommand> {
     })
 }
 
-pub(super) fn grant(grant: DelegationGrant, classes: &ClassTable) -> ReplyResult {
-    let DelegationGrant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
+pub(super) fn grant(grant: DelegationGrant, catalog: &NameCatalog) -> ReplyResult {
+    let DelegationGrant { attributes, path, layout, inline_max, gid, reservation: reserved, key } = grant;
     ReplyResult::Grant(Box::new(v1::Grant {
-        attributes: Some(attributes::attributes(&attributes, classes)),
+        attributes: Some(attributes::attributes(&attributes, catalog)),
         path: path.into_iter().map(|PathRef { base, path }| v1::Where { base: base.get(), path }).collect(),
         layout: Some(v1::Layout {
             replication: layout.replication.into(),
             block_size: layout.block_size.get(),
             ..Default::default()
         }),
-        storage_class: attributes::class_name(layout.class, classes),
+        storage_class: catalog.class(layout.class),
+        encryption_key: catalog.key(key),
         spread: attributes::spread_of(layout.spread).into(),
         inline_max: inline_max.get(),
         gid,

@@ -59,7 +59,7 @@ pub(super) fn ownership(wire: Option<v1::Ownership>) -> Result<OwnerAndMode, Wir
 }
 
 pub(super) fn layout(wire: Option<v1::Layout>, settings: &NamenodeSettings) -> Result<FileLayout, WireError> {
-    let v1::Layout { replication: count, block_size, storage_class: _ } = wire.unwrap_or_default();
+    let v1::Layout { replication: count, block_size, .. } = wire.unwrap_or_default();
     let block_size = if block_size == 0 { settings.files.block_size } else { ByteSize::new(block_size) };
     // A block must end at a chunk boundary for another one to follow it.
     if !block_size.get().is_multiple_of(types::checksum::CHUNK as u64) {

@@ -35,6 +35,21 @@ pub(crate) fn intended_path(kind: &Kind) -> Option<IntendedPath> {
     }
 }
 
+/// Returns the layout that an operation requests for a new file.
+pub(super) const fn requested_layout(kind: &Kind) -> Option<&v1::Layout> {
+    use v1::publish::Content as Published;
+    match kind {
+        Kind::Create(v1::Create { layout, .. })
+        | Kind::PutInline(v1::PutInline { layout, .. })
+        | Kind::PutBlocks(v1::PutBlocks { layout, .. })
+        | Kind::OpenHandle(v1::OpenHandle { create: Some(v1::NewOpenFile { layout, .. }), .. })
+        | Kind::Publish(v1::Publish { content: Some(Published::Inline(v1::PutInline { layout, .. })), .. })
+        | Kind::Publish(v1::Publish { content: Some(Published::Copied(v1::CopyOf { layout, .. })), .. })
+        | Kind::CompleteUpload(v1::CompleteUpload { layout, .. }) => layout.as_ref(),
+        _ => None,
+    }
+}
+
 /// Returns whether an operation creates a file that gets its name later.
 pub(crate) const fn is_unnamed(kind: Option<&Kind>) -> bool {
     matches!(kind, Some(Kind::Create(v1::Create { destination: None, .. })))
@@ -100,7 +115,7 @@ mod tests {
 
     fn layout_of(mut kind: Kind) -> namespace::command::FileLayout {
         let rule = Some(placement::Policy::Spread);
-        inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None });
+        inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None, key: None });
         let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &NamenodeSettings::default()) else {
             panic!("expected a decoded command")
         };
@@ -144,7 +159,8 @@ mod tests {
         let bucket = "bucket".to_owned();
         let key = b"a/k".to_vec();
         let with_replication = |replication| Some(v1::Layout { replication, ..Default::default() });
-        let intended = v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone() });
+        let intended =
+            v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone(), upload: 0 });
         let meant_for = Some(v1::IntendedPath { kind: Some(intended) });
         let create = v1::Create { ownership: ownership(), meant_for, ..Default::default() };
         let put = v1::PutInline { destination: destination("/a/f"), ownership: ownership(), ..Default::default() };

@@ -2,7 +2,6 @@
 
 use namespace::access_key::AccessKeyRow;
 use namespace::bucket::BucketSetting;
-use namespace::class::ClassTable;
 use namespace::command::{
     Attribute, Command, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PublishedContent, PutAccessKey,
     RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, SourceObjectRef,
@@ -24,11 +23,14 @@ use super::{fit_page, trash, versions};
 use crate::datanodes::DatanodeRegistry;
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes::{attributes, opened_parts};
+use crate::wire::catalog::NameCatalog;
 
 type ReplyResult = v1::reply::Result;
 
 /// The maximum total size of the attributes of an object, in bytes.
 const MAX_ATTRIBUTES: usize = 64 << 10;
+/// The same limit for an object with a customer key, whose attributes hold a salt for each part.
+const MAX_CUSTOMER_KEY_ATTRIBUTES: usize = 1 << 20;
 /// The maximum size of an access key's sealed secret, in bytes.
 const MAX_SEALED: usize = 1024;
 
@@ -73,7 +75,9 @@ pub(super) fn object_attributes(
     attributes: Vec<v1::Attribute>,
 ) -> Result<Vec<Attribute>, RequestRefusal> {
     let size: usize = attributes.iter().map(|attribute| attribute.name.len() + attribute.value.len()).sum();
-    if properties.len() > MAX_XATTR || attributes.len() > MAX_SHORT_LIST || size > MAX_ATTRIBUTES {
+    let has_customer_key = attributes.iter().any(|attribute| attribute.name == namespace::CUSTOMER_KEY_MARK);
+    let max_size = if has_customer_key { MAX_CUSTOMER_KEY_ATTRIBUTES } else { MAX_ATTRIBUTES };
+    if properties.len() > MAX_XATTR || attributes.len() > MAX_SHORT_LIST || size > max_size {
         return Err(metadata_too_large());
     }
     let attribute = |wire: v1::Attribute| Ok(Attribute { name: xattr_name(wire.name)?, value: wire.value });
@@ -170,9 +174,9 @@ pub(super) fn object(
     row: &Attributes,
     etag: String,
     version: Option<ObjectVersion>,
-    classes: &ClassTable,
+    catalog: &NameCatalog,
 ) -> ReplyResult {
-    let attributes = Some(attributes(row, classes));
+    let attributes = Some(attributes(row, catalog));
     let version = version.map(versions::version);
     ReplyResult::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
 }
@@ -201,12 +205,12 @@ pub(crate) fn opened_object(
     }))
 }
 
-pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn key_page(page: KeyPage, catalog: &NameCatalog) -> ReplyResult {
     use v1::key_item::Kind;
     let item = |item| {
         let kind = match item {
             KeyItem::Object { key, attributes: row, etag, .. } => {
-                Kind::Key(v1::Key { key, attributes: Some(attributes(&row, classes)), etag })
+                Kind::Key(v1::Key { key, attributes: Some(attributes(&row, catalog)), etag })
             }
             KeyItem::Prefix(prefix) => Kind::Prefix(prefix),
         };
@@ -220,11 +224,11 @@ pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> ReplyResult {
     ReplyResult::KeyPage(v1::KeyPage { items, resume })
 }
 
-pub(crate) fn buckets(summaries: Vec<BucketSummary>, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn buckets(summaries: Vec<BucketSummary>, catalog: &NameCatalog) -> ReplyResult {
     let bucket = |bucket: BucketSummary| v1::Bucket {
         name: bucket.name,
         created: bucket.created.nanos(),
-        attributes: Some(attributes(&bucket.attributes, classes)),
+        attributes: Some(attributes(&bucket.attributes, catalog)),
         settings: bucket.settings.into_iter().map(bucket_setting).collect(),
         versioning: bucket.versioning.map(Into::into),
         lifecycle: if bucket.lifecycle.is_empty() { Vec::new() } else { lifecycle::encode(&bucket.lifecycle) },
@@ -244,7 +248,7 @@ fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetti
 pub(crate) fn access_keys(resolved_keys: Vec<(String, ResolvedAccessKey)>) -> ReplyResult {
     let key = |(id, ResolvedAccessKey { row, disabled }): (String, ResolvedAccessKey)| {
         let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
-        let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
+        let principal = Some(v1::Principal { uid, gid, groups, path_checked: false, verbatim: false });
         let user = row.user.unwrap_or_default();
         let pair = row.key_pair;
         let public_key = pair.as_ref().map_or_else(Vec::new, |pair| pair.public.as_bytes().to_vec());

@@ -1,6 +1,5 @@
 //! Decodes the commands that a gateway relays on behalf of its clients.
 
-use namespace::class::ClassTable;
 use namespace::command::{Command, RecordCall};
 use namespace::query::WrittenFile;
 use namespace::relay::{CallId, HdfsConventions, LeaseGrant, Relay};
@@ -10,6 +9,7 @@ use types::{ClusterLevel, InodeId, Timestamp};
 use super::attributes::attributes;
 use super::fields::invalid_field;
 use crate::MAX_LABEL;
+use crate::wire::catalog::NameCatalog;
 
 /// Decodes and validates the relay information of a command.
 pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> Result<Relay, WireError> {
@@ -51,8 +51,8 @@ pub(super) fn record_call(wire: v1::RecordCall) -> Result<Command, WireError> {
         .into())
 }
 
-pub(crate) fn granted_file(file: &WrittenFile, grant: LeaseGrant, classes: &ClassTable) -> v1::reply::Result {
-    let attributes = Some(attributes(&file.attributes, classes));
+pub(crate) fn granted_file(file: &WrittenFile, grant: LeaseGrant, catalog: &NameCatalog) -> v1::reply::Result {
+    let attributes = Some(attributes(&file.attributes, catalog));
     v1::reply::Result::GrantedFile(v1::GrantedFile {
         attributes,
         number: grant.number,

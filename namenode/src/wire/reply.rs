@@ -1,16 +1,17 @@
 //! Encodes the results of commands and queries as replies.
 
-use namespace::class::ClassTable;
+use encryption::{KeyPurpose, SecretSource as _};
 use namespace::command::{NewBlock, Reply};
 use namespace::directory_policy::EffectivePolicy;
 use namespace::query::{DirectoryListingPage, ExtentMap, OpenedFile};
-use namespace::{StorageClassError, row};
+use namespace::{EncryptionError, StorageClassError, row};
 use proto::v1;
 use types::token::Right;
 use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};
 
 use crate::datanodes::DatanodeRegistry;
-use crate::wire::attributes::{attributes, class_name, opened_parts, sign, spread_of};
+use crate::wire::attributes::{attributes, opened_parts, sign, spread_of};
+use crate::wire::catalog::NameCatalog;
 
 type ReplyResult = v1::reply::Result;
 
@@ -21,23 +22,26 @@ pub(crate) const fn empty_reply() -> ReplyResult {
 
 /// Encodes the result of a command.
 pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &DatanodeRegistry) -> ReplyResult {
-    let classes = &*datanodes.classes();
+    let catalog = &NameCatalog::new(datanodes);
     match outcome {
         Ok(Reply::Done) => empty_reply(),
         Ok(Reply::Session { session }) => ReplyResult::Session(v1::Session { session: session.get() }),
-        Ok(Reply::Attributes { attributes: row }) => ReplyResult::Attributes(attributes(&row, classes)),
-        Ok(Reply::Created { attributes: row, block }) => ReplyResult::Created(v1::Created {
-            attributes: Some(attributes(&row, classes)),
-            block: block.map(|block| new_block(&block, datanodes)),
-        }),
-        Ok(Reply::Block { block }) => ReplyResult::Block(new_block(&block, datanodes)),
+        Ok(Reply::Attributes { attributes: row }) => ReplyResult::Attributes(attributes(&row, catalog)),
+        Ok(Reply::Created { attributes: row, block }) => {
+            let attributes = Some(attributes(&row, catalog));
+            let block = block.map(|block| new_block(&block, datanodes)).transpose();
+            block.map_or_else(key_refusal, |block| ReplyResult::Created(v1::Created { attributes, block }))
+        }
+        Ok(Reply::Block { block }) => new_block(&block, datanodes).map_or_else(key_refusal, ReplyResult::Block),
         Ok(Reply::Generation { generation }) => {
             // Only the request names the block, so `with_write_token` adds the token.
             ReplyResult::Generation(v1::Generation { generation: generation.get(), ..Default::default() })
         }
-        Ok(Reply::Blocks { blocks }) => ReplyResult::Blocks(allocated_blocks(&blocks, datanodes)),
+        Ok(Reply::Blocks { blocks }) => {
+            allocated_blocks(&blocks, datanodes).map_or_else(key_refusal, ReplyResult::Blocks)
+        }
         Ok(Reply::Written { attributes: row, offset, next }) => {
-            ReplyResult::Written(v1::Written { attributes: Some(attributes(&row, classes)), offset, next })
+            ReplyResult::Written(v1::Written { attributes: Some(attributes(&row, catalog)), offset, next })
         }
         Ok(Reply::Lease { recovering }) => ReplyResult::Lease(v1::Lease { recovering }),
         Ok(Reply::Trashed { item, due }) => ReplyResult::Trashed(v1::Trashed { item: item.get(), due: due.nanos() }),
@@ -51,7 +55,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Node { .. } | Reply::Job { .. } | Reply::Expired { .. }) => {
             ReplyResult::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
         }
-        Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version, classes),
+        Ok(Reply::Object { attributes: row, etag, version }) => super::keys::object(&row, etag, version, catalog),
         // Encoded as an object, because older clients accept any known reply type for a deletion.
         Ok(Reply::Version { version }) => {
             let version = Some(super::versions::version(version));
@@ -63,7 +67,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::DelegatedLocks { locks, .. }) => {
             ReplyResult::DelegatedLocks(v1::DelegatedLocks { locks: locks.into_iter().map(Into::into).collect() })
         }
-        Ok(Reply::Granted { grant }) => super::delegations::grant(*grant, classes),
+        Ok(Reply::Granted { grant }) => super::delegations::grant(*grant, catalog),
         Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => {
             ReplyResult::Committed(v1::Committed {
                 applied,
@@ -111,44 +115,57 @@ pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     v1::Error { symlink, known_classes, ..error.rejection().into() }
 }
 
-fn new_block(block: &NewBlock, datanodes: &DatanodeRegistry) -> v1::NewBlock {
-    v1::NewBlock {
+fn key_refusal(error: EncryptionError) -> ReplyResult {
+    ReplyResult::Error(refusal(&error.into()))
+}
+
+/// Encodes a new block. Its key comes from the cipher in the result, so a retry gets the key of the first attempt.
+fn new_block(block: &NewBlock, datanodes: &DatanodeRegistry) -> Result<v1::NewBlock, EncryptionError> {
+    let key = block.cipher.map(|cipher| {
+        let unavailable = || EncryptionError::Unavailable { name: NameCatalog::new(datanodes).key(Some(cipher.key)) };
+        datanodes.keyring.data_key(KeyPurpose::Block, &cipher).ok_or_else(unavailable)
+    });
+    Ok(v1::NewBlock {
         block: Some(block.block.into()),
         generation: block.generation.get(),
         targets: datanodes.for_writer(&block.targets),
         token: sign(datanodes, (block.block, block.generation), Right::Write, &block.targets),
         read_token: None,
-    }
+        key: key.transpose()?.map(Into::into),
+    })
 }
 
 /// Encodes preallocated blocks. A single block on a single datanode also gets a read token, because a test write reads
 /// it back without a file.
-fn allocated_blocks(blocks: &[NewBlock], datanodes: &DatanodeRegistry) -> v1::NewBlocks {
+fn allocated_blocks(blocks: &[NewBlock], datanodes: &DatanodeRegistry) -> Result<v1::NewBlocks, EncryptionError> {
     let wire = |block: &NewBlock| {
         let is_test = blocks.len() == 1 && block.targets.len() == 1;
         let read_token =
             is_test.then(|| sign(datanodes, (block.block, block.generation), Right::Read, &block.targets)).flatten();
-        v1::NewBlock { read_token, ..new_block(block, datanodes) }
+        Ok(v1::NewBlock { read_token, ..new_block(block, datanodes)? })
     };
-    v1::NewBlocks { blocks: blocks.iter().map(wire).collect() }
+    Ok(v1::NewBlocks { blocks: blocks.iter().map(wire).collect::<Result<_, EncryptionError>>()? })
 }
 
 /// Encodes the reply to `Stat`.
-pub(crate) fn stat_reply(row: &row::Attributes, classes: &ClassTable) -> ReplyResult {
-    ReplyResult::Attributes(attributes(row, classes))
+pub(crate) fn stat_reply(row: &row::Attributes, catalog: &NameCatalog) -> ReplyResult {
+    ReplyResult::Attributes(attributes(row, catalog))
 }
 
-pub(crate) fn effective_policy(policy: EffectivePolicy, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn effective_policy(policy: EffectivePolicy, catalog: &NameCatalog) -> ReplyResult {
     let (replication, replication_from) = policy.replication.unzip();
     let (rule, spread_from) = policy.spread.unzip();
     let (class, class_from) = policy.class.unzip();
+    let (key, key_from) = policy.key.unzip();
     ReplyResult::InForce(v1::InForce {
         replication: replication.map(u32::from),
         replication_from: replication_from.unwrap_or_default(),
         spread: spread_of(rule).into(),
         spread_from: spread_from.unwrap_or_default(),
-        storage_class: class_name(class, classes),
+        storage_class: catalog.class(class),
         storage_class_from: class_from.unwrap_or_default(),
+        encryption_key: catalog.key(key),
+        encryption_key_from: key_from.unwrap_or_default(),
     })
 }
 
@@ -156,9 +173,9 @@ pub(crate) const fn supergroup(gid: Option<u32>) -> ReplyResult {
     ReplyResult::Supergroup(v1::Supergroup { gid })
 }
 
-pub(crate) fn listing(listing: DirectoryListingPage, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn listing(listing: DirectoryListingPage, catalog: &NameCatalog) -> ReplyResult {
     let entry =
-        |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row, classes)) };
+        |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row, catalog)) };
     let (entries, is_truncated) = super::fit_page(listing.entries.into_iter().map(entry));
     ReplyResult::Listing(v1::Listing { entries, more: listing.more || is_truncated })
 }
@@ -167,10 +184,10 @@ pub(crate) fn opened(file: OpenedFile, reader: &v1::Reader, datanodes: &Datanode
     ReplyResult::Opened(opened_parts(file, reader, datanodes))
 }
 
-pub(crate) fn extents(map: &ExtentMap, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn extents(map: &ExtentMap, catalog: &NameCatalog) -> ReplyResult {
     let range = |(offset, length): &(u64, ByteSize)| v1::DataRange { offset: *offset, length: length.get() };
     ReplyResult::ExtentMap(v1::ExtentMap {
-        attributes: Some(attributes(&map.attributes, classes)),
+        attributes: Some(attributes(&map.attributes, catalog)),
         data: map.data.iter().map(range).collect(),
         count: map.count,
         more: map.more,

@@ -1,6 +1,5 @@
 //! Converts the messages of snapshots.
 
-use namespace::class::ClassTable;
 use namespace::command::{AllowSnapshots, Command, CreateSnapshot, DeleteSnapshot, RenameSnapshot, ScheduleSnapshots};
 use namespace::query::{ChangedEntry, DifferencePage, DirectorySnapshots, EntryChange, RenamedEntry};
 use namespace::snapshot::{SnapshotOrigin, SnapshotSchedule, Standby, TreeSnapshot};
@@ -10,6 +9,7 @@ use types::{InodeId, SnapshotId, Timestamp};
 use super::attributes::attributes;
 use super::fields::{inode, invalid_field, place};
 use crate::MAX_LABEL;
+use crate::wire::catalog::NameCatalog;
 
 pub(super) fn allow(wire: v1::AllowSnapshots) -> Result<Command, WireError> {
     Ok(AllowSnapshots { place: place(wire.place, "AllowSnapshots.place")?, limit: wire.limit }.into())
@@ -75,7 +75,7 @@ pub(super) fn snapshot(snapshot: TreeSnapshot) -> v1::TreeSnapshot {
     }
 }
 
-pub(crate) fn directory(found: DirectorySnapshots, classes: &ClassTable) -> v1::SnapshotDirectory {
+pub(crate) fn directory(found: DirectorySnapshots, catalog: &NameCatalog) -> v1::SnapshotDirectory {
     let schedule = |SnapshotSchedule { every_nanos: every, keep, by_superuser, next }| v1::SnapshotSchedule {
         every,
         keep,
@@ -83,7 +83,7 @@ pub(crate) fn directory(found: DirectorySnapshots, classes: &ClassTable) -> v1::
         next: next.nanos(),
     };
     v1::SnapshotDirectory {
-        attributes: Some(attributes(&found.attributes, classes)),
+        attributes: Some(attributes(&found.attributes, catalog)),
         path: found.path,
         limit: found.settings.limit,
         count: found.settings.count,
@@ -97,11 +97,11 @@ pub(crate) fn directory(found: DirectorySnapshots, classes: &ClassTable) -> v1::
     }
 }
 
-pub(crate) fn difference(page: DifferencePage, classes: &ClassTable) -> v1::Difference {
+pub(crate) fn difference(page: DifferencePage, catalog: &NameCatalog) -> v1::Difference {
     let renamed = |RenamedEntry { path, is_listed, is_modified }| v1::RenamedEntry { path, is_listed, is_modified };
     let entry = |entry: ChangedEntry| v1::ChangedEntry {
         path: entry.path,
-        attributes: Some(attributes(&entry.attributes, classes)),
+        attributes: Some(attributes(&entry.attributes, catalog)),
         renamed: entry.renamed.map(renamed),
     };
     let change = |EntryChange { directory, before, after }| v1::EntryChange {

@@ -1,6 +1,5 @@
 //! Converts the messages of restores and mirrors.
 
-use namespace::class::ClassTable;
 use namespace::command::{Command, ImportVersion, PurgeVersion, ReleaseVersion, SealVersion, SetImplicit, SetStandby};
 use namespace::query::{HistoryItem, HistoryPage, HistoryState};
 use namespace::version::FileVersion;
@@ -9,6 +8,7 @@ use types::{Timestamp, VersionId};
 
 use super::attributes::{attributes, file_version};
 use super::fields::{inode, invalid_field, key, place};
+use crate::wire::catalog::NameCatalog;
 
 pub(super) fn set_standby(wire: v1::SetStandby) -> Result<Command, WireError> {
     let v1::SetStandby { is_standby, has_classes, has_own_quota, .. } = wire;
@@ -52,7 +52,7 @@ fn version(wire: v1::FileVersion) -> Result<FileVersion, WireError> {
     Ok(FileVersion { id: VersionId::new(wire.id), is_null: wire.is_null, lock })
 }
 
-pub(crate) fn history(page: HistoryPage, classes: &ClassTable) -> v1::HistoryPage {
+pub(crate) fn history(page: HistoryPage, catalog: &NameCatalog) -> v1::HistoryPage {
     let item = |HistoryItem { key, version, state }| {
         let deleted = v1::HistoryItem { key, version: Some(file_version(version)), ..Default::default() };
         match state {
@@ -61,7 +61,7 @@ pub(crate) fn history(page: HistoryPage, classes: &ClassTable) -> v1::HistoryPag
                 v1::HistoryItem { since: since.nanos(), marker_uid: Some(uid), ..deleted }
             }
             HistoryState::Noncurrent { since, attributes: row } => {
-                v1::HistoryItem { since: since.nanos(), attributes: Some(attributes(&row, classes)), ..deleted }
+                v1::HistoryItem { since: since.nanos(), attributes: Some(attributes(&row, catalog)), ..deleted }
             }
         }
     };

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use namespace::class::ClassTable;
 use namespace::command::{Command, EmptyTrash, RestoreTrash, SoftDelete, Trash};
 use namespace::query::TrashItem;
 use proto::{WireError, v1};
@@ -12,6 +11,7 @@ use super::fields::trash_item;
 use super::{ReplyResult, fit_page, place};
 use crate::settings::NamenodeSettings;
 use crate::wire::attributes::attributes;
+use crate::wire::catalog::NameCatalog;
 
 /// The maximum number of items that one command purges.
 const PURGE_LIMIT: u32 = 1000;
@@ -50,14 +50,14 @@ pub(super) fn empty(wire: &v1::EmptyTrash) -> Command {
     Command::EmptyTrash(EmptyTrash { uid: wire.uid, item, limit: PURGE_LIMIT })
 }
 
-pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassTable) -> ReplyResult {
+pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), catalog: &NameCatalog) -> ReplyResult {
     let item = |item: TrashItem| v1::TrashItem {
         uid: item.uid,
         item: item.item.get(),
         from: Some(v1::Where { base: item.row.from.base.get(), path: item.row.from.path }),
         removed: item.row.removed.nanos(),
         due: item.row.due.nanos(),
-        attributes: Some(attributes(&item.attributes, classes)),
+        attributes: Some(attributes(&item.attributes, catalog)),
     };
     let (items, is_truncated) = fit_page(items.into_iter().map(item));
     ReplyResult::TrashPage(v1::TrashPage { items, more: more || is_truncated })

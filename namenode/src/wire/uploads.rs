@@ -1,6 +1,5 @@
 //! Converts multipart uploads to and from their wire form.
 
-use namespace::class::ClassTable;
 use namespace::command::{
     AbortUpload, Command, CompleteUpload, Completion, CreateUpload, NewPart, PartContent, PartName, PutPart,
 };
@@ -8,12 +7,12 @@ use namespace::query::{PartSummary, UploadItem, UploadPage, UploadPartPage, Uplo
 use proto::{WireError, v1};
 use types::{ByteSize, InodeId, Timestamp};
 
-use super::attributes::class_name;
 use super::fields::condition;
 use super::fields::{key, label, part_number, upload_name};
 use super::keys::{metadata_too_large, object_attributes};
 use super::{MAX_XATTR, RequestRefusal, block_done, inode, invalid_field, layout, ownership};
 use crate::settings::NamenodeSettings;
+use crate::wire::catalog::NameCatalog;
 use crate::wire::keys::source;
 
 type ReplyResult = v1::reply::Result;
@@ -97,17 +96,18 @@ pub(super) fn part_stored(inode: InodeId, length: ByteSize, modified: Timestamp)
     ReplyResult::Part(v1::Part { inode, length, modified, ..Default::default() })
 }
 
-fn upload(upload: UploadSummary, classes: &ClassTable) -> v1::Upload {
-    let UploadSummary { key, id, initiated, uid, gid, properties, class } = upload;
-    let storage_class = class_name(class, classes);
-    v1::Upload { id: id.get(), initiated: initiated.nanos(), key, uid, gid, properties, storage_class }
+fn upload(upload: UploadSummary, catalog: &NameCatalog) -> v1::Upload {
+    let UploadSummary { key, id, initiated, uid, gid, properties, class, encryption_key } = upload;
+    let encryption_key = catalog.key(encryption_key);
+    let storage_class = catalog.class(class);
+    v1::Upload { id: id.get(), initiated: initiated.nanos(), key, uid, gid, properties, storage_class, encryption_key }
 }
 
-pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn uploads(page: UploadPage, catalog: &NameCatalog) -> ReplyResult {
     use v1::upload_item::Kind;
     let item = |item| {
         let kind = match item {
-            UploadItem::Upload(summary) => Kind::Upload(upload(summary, classes)),
+            UploadItem::Upload(summary) => Kind::Upload(upload(summary, catalog)),
             UploadItem::Prefix(prefix) => Kind::Prefix(prefix),
         };
         v1::UploadItem { kind: Some(kind) }
@@ -116,7 +116,7 @@ pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> ReplyResult {
     ReplyResult::FoundUploads(v1::FoundUploads { items, more: page.more, ..Default::default() })
 }
 
-pub(crate) fn parts(page: UploadPartPage, classes: &ClassTable) -> ReplyResult {
+pub(crate) fn parts(page: UploadPartPage, catalog: &NameCatalog) -> ReplyResult {
     let part = |part: PartSummary| {
         let PartSummary { number, inode, length, modified, etag, properties } = part;
         let inode = inode.get();
@@ -126,7 +126,7 @@ pub(crate) fn parts(page: UploadPartPage, classes: &ClassTable) -> ReplyResult {
     };
     ReplyResult::FoundUploads(v1::FoundUploads {
         items: Vec::new(),
-        upload: Some(upload(page.upload, classes)),
+        upload: Some(upload(page.upload, catalog)),
         parts: page.parts.into_iter().map(part).collect(),
         more: page.more,
     })

@@ -1,15 +1,14 @@
 //! Converts the messages of object versions, object lock and lifecycle rules.
 
-use namespace::class::ClassTable;
 use namespace::command::{Command, DeleteVersion, SetLifecycle, SetObjectLock, SetVersioning};
 use namespace::version::{LockChange, ObjectVersion, VersionItem, VersionPage};
 use proto::{WireError, v1};
 use types::{Code, VersionId, lifecycle};
 
-use super::attributes::class_name;
 use super::fields::{condition, invalid_field, key, label};
 use super::{RequestRefusal, trash};
 use crate::settings::NamenodeSettings;
+use crate::wire::catalog::NameCatalog;
 
 pub(super) fn set_versioning(wire: v1::SetVersioning) -> Result<Command, WireError> {
     let versioning = wire.versioning.ok_or(invalid_field("SetVersioning.versioning", "is missing"))?.try_into()?;
@@ -58,7 +57,7 @@ pub(crate) fn version(version: ObjectVersion) -> v1::ObjectVersion {
     }
 }
 
-pub(crate) fn page(page: VersionPage, classes: &ClassTable) -> v1::VersionPage {
+pub(crate) fn page(page: VersionPage, catalog: &NameCatalog) -> v1::VersionPage {
     let item = |item| match item {
         VersionItem::Prefix(key) => v1::VersionItem { key, ..Default::default() },
         VersionItem::Version { key, version: found, length, etag, class } => v1::VersionItem {
@@ -66,7 +65,7 @@ pub(crate) fn page(page: VersionPage, classes: &ClassTable) -> v1::VersionPage {
             version: Some(v1::ObjectVersion { lock: None, ..version(found) }),
             length: length.get(),
             etag,
-            storage_class: class_name(class, classes),
+            storage_class: catalog.class(class),
         },
     };
     let (resume, resume_version) = page.resume.unzip();

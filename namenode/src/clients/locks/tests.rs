@@ -76,7 +76,7 @@ impl Fixture {
         let rows = u64::try_from(self.state.rows().len()).expect("the count fits");
         let sequence = Sequence::new(rows * 1000 + 1);
         let origin = session.map(|session| CommandOrigin { session, sequence });
-        self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
+        self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None, encryption: None })
     }
 
     fn run(&mut self, request: &Request) -> Result<Reply, namespace::Error> {
@@ -100,8 +100,14 @@ impl Fixture {
         let inode = InodeId::new(inode);
         let kind = lock.kind.expect("the request is not an unlock");
         let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
-        let request =
-            Request { time: Timestamp::EPOCH, origin, command: command(inode, lock), principal: None, relay: None };
+        let request = Request {
+            time: Timestamp::EPOCH,
+            origin,
+            command: command(inode, lock),
+            principal: None,
+            relay: None,
+            encryption: None,
+        };
         let sender = self.completions.0.clone();
         let on_complete = Box::new(move |outcome| {
             let text = match outcome {

@@ -179,7 +179,7 @@ impl Requester {
             Some(_) => groups.clone(),
             None => claimed.groups.into_iter().filter(is_member).collect(),
         };
-        Ok(Principal { uid: *uid, gid, groups, path_check: None })
+        Ok(Principal { uid: *uid, gid, groups, path_check: None, verbatim: None })
     }
 
     /// Returns the users for whom the requester's key acts besides its own.

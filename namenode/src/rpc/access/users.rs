@@ -31,12 +31,12 @@ impl AuthenticatedUser {
             // Unlisted users are common in OCI containers. The uid is safe as a gid only if no listed group has it.
             let gid = if name_service::group_name(uid)?.is_none() { uid } else { NOGROUP };
             return Ok(Self {
-                principal: Principal { uid, gid, groups: Vec::new(), path_check: None },
+                principal: Principal { uid, gid, groups: Vec::new(), path_check: None, verbatim: None },
                 name: None,
                 key: None,
             });
         };
-        let principal = Principal { uid, gid: user.gid, groups: user.groups()?, path_check: None };
+        let principal = Principal { uid, gid: user.gid, groups: user.groups()?, path_check: None, verbatim: None };
         Ok(Self { principal, name: Some(user.name), key: None })
     }
 
@@ -146,6 +146,7 @@ impl UserKey {
                 gid: NOGROUP,
                 groups: Vec::new(),
                 path_check: None,
+                verbatim: None,
             });
         }
         let is_allowed = |group: &u32| Some(*group) != self.supergroup && (*group != 0 || owner == 0);
@@ -155,6 +156,7 @@ impl UserKey {
             gid,
             groups: claimed.groups.into_iter().filter(is_allowed).collect(),
             path_check: None,
+            verbatim: None,
         })
     }
 

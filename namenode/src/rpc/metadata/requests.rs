@@ -11,8 +11,9 @@ use namespace::command::{
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
 use namespace::relay;
+use namespace::request_encryption::KeyOptions;
 use namespace::user::UserEdit;
-use namespace::{AccessContext, Error, QueryError, class, query};
+use namespace::{AccessContext, Error, QueryError, class, named_key, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
 use tracing::warn;
@@ -77,6 +78,7 @@ impl ClientStream {
             if let (Some(kind), Some(policy)) = (&mut kind, inherited_policy) {
                 wire::inherit(kind, policy);
             }
+            let key_options = self.key_options(kind.as_ref());
             let result = self.decode(tag, kind, &settings).and_then(|mut request| {
                 if let DecodedOp::Request(request) = &mut request {
                     if let (ClientRequest::Command(command, _), Some(policy)) = (&mut *request, inherited_policy) {
@@ -94,7 +96,7 @@ impl ClientStream {
                 if class.is_some() && self.service.state.progress.level.get() < class::SINCE {
                     return Err(refusal_with(Code::NotSupported, NOT_FINALIZED));
                 }
-                self.dispatch(tag, (op.sequence, op.relay), request, principal, &mut batch)
+                self.dispatch(tag, (op.sequence, op.relay, key_options?), request, principal, &mut batch)
             });
             if let Err(RequestRefusal { class, message }) = result {
                 let result = Some(v1::reply::Result::Error(proto::error(class, message)));
@@ -180,6 +182,8 @@ impl ClientStream {
         let is_path_checked = claimed.path_checked
             && self.identity.principal.as_ref().is_some_and(|stream_principal| stream_principal.uid == 0)
             && self.service.state.progress.level.get() >= PathCheck::SINCE;
+        let verbatim =
+            (claimed.verbatim && self.service.state.progress.level.get() >= named_key::SINCE).then_some(true);
         let claimed = wire::principal(claimed)?;
         let is_own =
             self.identity.principal.as_ref().is_some_and(|stream_principal| stream_principal.uid == claimed.uid);
@@ -190,7 +194,11 @@ impl ClientStream {
             ));
         }
         let principal = self.identity.requester.acting_for(claimed)?;
-        Ok(Some(Arc::new(Principal { path_check: is_path_checked.then_some(PathCheck::Kernel), ..principal })))
+        Ok(Some(Arc::new(Principal {
+            path_check: is_path_checked.then_some(PathCheck::Kernel),
+            verbatim,
+            ..principal
+        })))
     }
 
     fn dispatch_query(
@@ -221,7 +229,7 @@ impl ClientStream {
     fn dispatch(
         &self,
         tag: u64,
-        (sequence, relay): (u64, Option<v1::Relay>),
+        (sequence, relay, key_options): (u64, Option<v1::Relay>, Option<KeyOptions>),
         op: DecodedOp,
         principal: Option<Arc<Principal>>,
         batch: &mut RequestBatch,
@@ -268,13 +276,19 @@ impl ClientStream {
             ClientRequest::OpenSession { client } => {
                 self.identity.requester.check_is_client()?;
                 let command = Command::OpenSession(OpenSession { client, owner: self.session_owner() });
-                batch.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
+                batch.updates.push((
+                    tag,
+                    Request { time, origin: None, command, principal: None, relay: None, encryption: None },
+                ));
             }
             ClientRequest::CloseSession => {
                 let session = self.require_session()?;
                 // No origin is needed: a repeated close finds the session gone, which is also a valid result.
                 let command = Command::CloseSession(CloseSession { session });
-                batch.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
+                batch.updates.push((
+                    tag,
+                    Request { time, origin: None, command, principal: None, relay: None, encryption: None },
+                ));
             }
             ClientRequest::Command(mut command, targets) => {
                 self.identity.requester.check_command(&command)?;
@@ -331,9 +345,21 @@ impl ClientStream {
                         return Err(refusal_with(Code::NoDatanodes, error));
                     }
                 }
-                batch
-                    .updates
-                    .push((tag, Request { time, origin: Some(origin), command, principal: Some(principal), relay }));
+                let mut request = Request {
+                    time,
+                    origin: Some(origin),
+                    command,
+                    principal: Some(principal),
+                    relay,
+                    encryption: None,
+                };
+                match key_options.map_or(Ok(()), |options| self.encrypt(&mut request, &options)) {
+                    Ok(()) => batch.updates.push((tag, request)),
+                    Err(error) => {
+                        let applied = self.service.state.progress.applied.get();
+                        batch.replies.push(v1::Reply { tag, applied, result: Some(v1::reply::Result::Error(*error)) });
+                    }
+                }
             }
         }
         Ok(())
@@ -359,8 +385,14 @@ impl ClientStream {
         let session = self.require_session()?;
         let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
         let principal = Some(principal);
-        let request =
-            Request { time: wall_clock(), origin, command: locks::command(inode, lock), principal, relay: None };
+        let request = Request {
+            time: wall_clock(),
+            origin,
+            command: locks::command(inode, lock),
+            principal,
+            relay: None,
+            encryption: None,
+        };
         let completion_tx = self.channel.completion_tx.clone();
         let progress = self.service.state.progress.clone();
         let on_complete = Box::new(move |outcome| {

@@ -241,8 +241,14 @@ impl RaftDriver {
         let commands: Vec<Command> =
             vec![Format { cluster, owner: Some(owner) }.into(), SetLevel { level: ClusterLevel::HIGHEST }.into()];
         let time = wall_clock();
-        let requests =
-            commands.into_iter().map(|command| Request { time, origin: None, command, principal: None, relay: None });
+        let requests = commands.into_iter().map(|command| Request {
+            time,
+            origin: None,
+            command,
+            principal: None,
+            relay: None,
+            encryption: None,
+        });
         info!(%cluster, "formatting the namespace");
         self.core.submit(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });
     }

@@ -99,7 +99,7 @@ impl ImportRules {
         groups.retain(|other| *other != gid);
         groups.sort_unstable();
         groups.dedup();
-        Principal { uid: user.uid, gid, groups, path_check: None }
+        Principal { uid: user.uid, gid, groups, path_check: None, verbatim: None }
     }
 }
 
@@ -204,7 +204,13 @@ fn plan_users(plan: &mut SyncPlan, known: &KnownAccounts, listing: &Listing, rul
 fn common_groups(user: &Principal, other: &Principal) -> Principal {
     let is_common = |gid: &u32| *gid == other.gid || other.groups.contains(gid);
     let gid = if is_common(&user.gid) { user.gid } else { NOBODY };
-    Principal { uid: user.uid, gid, groups: user.groups.iter().copied().filter(is_common).collect(), path_check: None }
+    Principal {
+        uid: user.uid,
+        gid,
+        groups: user.groups.iter().copied().filter(is_common).collect(),
+        path_check: None,
+        verbatim: None,
+    }
 }
 
 fn plan_groups(plan: &mut SyncPlan, known: &KnownAccounts, listing: &Listing, rules: &ImportRules) {

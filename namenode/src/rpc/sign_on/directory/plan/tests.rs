@@ -9,7 +9,7 @@ fn rules(admin_group: Option<&str>) -> ImportRules {
 }
 
 fn principal(uid: u32, gid: u32, groups: &[u32]) -> Principal {
-    Principal { uid, gid, groups: groups.to_vec(), path_check: None }
+    Principal { uid, gid, groups: groups.to_vec(), path_check: None, verbatim: None }
 }
 
 fn row(principal: Principal) -> UserRow {
