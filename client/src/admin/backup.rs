@@ -14,10 +14,11 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The stream of a metadata backup, created by [`Admin::backup`].
 #[derive(Debug)]
-pub struct Backup {
-    chunks: Streaming<v1::BackupChunk>,
-    master_keys: Vec<String>,
-}
+pub struct Backup(
+    Streaming<v1::BackupChunk>,
+    /// The names of the master keys.
+    Vec<String>,
+);
 
 impl Admin {
     /// Starts a backup of all metadata, from which `ashlar restore` can rebuild a cluster.
@@ -49,12 +50,12 @@ impl Admin {
 
 impl Backup {
     fn new(reply: tonic::Response<Streaming<v1::BackupChunk>>) -> Self {
-        Self { chunks: reply.into_inner(), master_keys: Vec::new() }
+        Self(reply.into_inner(), Vec::new())
     }
 
     /// Returns the names of the master keys that a restored cluster needs for encrypted content. They arrive with the first bytes.
     pub fn master_keys(&self) -> &[String] {
-        &self.master_keys
+        &self.1
     }
 
     /// Returns the next bytes of the backup file, or `None` at its end.
@@ -64,7 +65,7 @@ impl Backup {
     /// Returns [`Code::Io`] or [`Code::TimedOut`] if the namenode fails or stops. The data received so far is
     /// incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.message()).await {
+        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.0.message()).await {
             Ok(chunk) => chunk.map_err(|status| fault_from_status(&status)),
             Err(_) => Err(Fault::NoAnswer {
                 after: CHUNK_TIMEOUT,
@@ -72,7 +73,7 @@ impl Backup {
             }),
         };
         let Some(chunk) = chunk.map_err(backup_error)? else { return Ok(None) };
-        self.master_keys.extend(chunk.master_keys);
+        self.1.extend(chunk.master_keys);
         Ok(Some(chunk.data))
     }
 }
