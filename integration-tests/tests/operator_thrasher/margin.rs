@@ -40,7 +40,9 @@ impl MarginSurvey {
         let stripes = stripes_in(items(&lines))?;
         let is_stored = |line: &&Value| line["path"].as_str().is_some_and(|path| world.stored.contains_key(path));
         let mut survey = Self { hosts: i64::MAX, racks: i64::MAX, blocks: Vec::new() };
-        for block in items(&lines).iter().filter(is_stored).map(|line| &line["block"]) {
+        // Plaintext below a key has a line of its own, without a block.
+        let block_lines = items(&lines).iter().filter(is_stored).filter(|line| line["encryption"].is_null());
+        for block in block_lines.map(|line| &line["block"]) {
             // Releases up to 0.3.0 report only the margin of a stripe, and the replicas.
             let hosts = block["margin"]["hosts"].as_i64().or_else(|| block["stripe"]["margin"].as_i64());
             survey.hosts = survey.hosts.min(hosts.unwrap_or_else(|| items(&block["replicas"]).len() as i64 - 1));
