@@ -177,6 +177,13 @@ impl DatanodeOrders {
         self.tasks().checks.keys(..).any(|(storage, ..)| volumes.contains(storage))
     }
 
+    /// Sends the verifications of a restarted datanode again. Unlike other orders, they are not repeated at an interval.
+    pub(crate) fn resend_checks(&self, node: NodeId) {
+        let mut tasks = self.tasks();
+        tasks.checks.resend(node);
+        tasks.awaited_checks.resend(node);
+    }
+
     /// Records the result of a verification.
     pub(super) fn finish_check(&self, storage: StorageId, block: BlockId, generation: GenStamp, error: Option<Code>) {
         let mut tasks = self.tasks();

@@ -52,7 +52,10 @@ impl v1::datanodes_server::Datanodes for DatanodeService {
         let peer = request.extensions().get::<RpcPeer>().cloned();
         let node = NodeId::new(request.get_ref().node);
         let result = match self.register_node(request.into_inner(), key_identity).await {
-            Ok(node) => v1::register_reply::Result::Node(node.get()),
+            Ok(node) => {
+                self.0.leader.orders.resend_checks(node);
+                v1::register_reply::Result::Node(node.get())
+            }
             Err(error) => v1::register_reply::Result::Error(self.record_refusal(peer, node, error)),
         };
         Ok(Response::new(v1::RegisterReply { result: Some(result), namenodes: self.namenode_addresses() }))

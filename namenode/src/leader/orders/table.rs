@@ -83,6 +83,11 @@ impl<K: Ord + Copy, T> OrderTable<K, T> {
         }
     }
 
+    /// Marks the orders of a datanode as not sent.
+    pub(super) fn resend(&mut self, node: NodeId) {
+        self.nodes.get_mut(&node).into_iter().flatten().for_each(|(_, order)| order.sent = None);
+    }
+
     /// Returns the orders of a datanode that are new or due for a retry. Each counts as sent once the iterator has returned it.
     pub(super) fn send(&mut self, node: NodeId, now: Instant, retry: Duration) -> impl Iterator<Item = (K, &T)> {
         let orders = self.nodes.get_mut(&node).into_iter().flatten();

@@ -208,3 +208,15 @@ fn queue_limit_depends_on_urgency_and_cluster_size() {
     orders.set_volumes(MIN_ORDERS);
     assert_eq!(has_capacity(), [false, true, true]);
 }
+
+#[test]
+fn verification_is_sent_again_after_its_datanode_restarts() {
+    let orders = DatanodeOrders::default();
+    assert!(orders.check(LOCATION, block(1), GenStamp::FIRST, ByteSize::new(10)));
+    let first = orders.dispatch(LOCATION.node, BUDGET);
+    assert_eq!(first.len(), 1);
+    orders.resend_checks(NodeId::new(2));
+    assert_eq!(orders.dispatch(LOCATION.node, BUDGET), []);
+    orders.resend_checks(LOCATION.node);
+    assert_eq!(orders.dispatch(LOCATION.node, BUDGET), first);
+}
