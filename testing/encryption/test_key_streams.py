@@ -252,7 +252,7 @@ def test_two_restores_of_one_backup(cluster, file):
         shutil.rmtree(cluster.root / "nn1")
         cluster.run("restore", "-c", cluster.root / "node-nn1.toml", backup)
         cluster.start_servers()
-        wait_until("the datanodes have registered", lambda: cluster.status().get("datanodes", {}).get("alive") == 3)
+        wait_until("the datanodes have registered", lambda: (cluster.status().get("datanodes") or {}).get("alive") == 3)
         cluster.run("admin", "safemode", "leave")
         del file.content[PIECE:]
         file.append()
