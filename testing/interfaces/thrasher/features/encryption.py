@@ -164,6 +164,10 @@ class Encryption(Feature):
             return names_encryption or error.errno in (errno.EOPNOTSUPP, errno.EXDEV)
         return self.may_cross_keys(operation) and (names_encryption or error.errno == errno.EXDEV)
 
+    def excuses_writer(self, step: Step, error: OSError) -> bool:
+        """A released mount may open a file without a request, so that only its first write is refused."""
+        return step.interface == "old-mount" and self.excuses(step, error)
+
     def finish(self) -> None:
         if self.only_key:
             check_keys(self.trial, "", self.only_key)
