@@ -94,7 +94,7 @@ async fn apply_change(
         KeyChange::Rotate => return wrapping::rotate(service, name, token).await,
         KeyChange::State(NamedKeyState::Destroyed) => return uses::destroy(service, name).await.map(|()| Vec::new()),
         // These wait neither for the key service nor for the end of safe mode.
-        KeyChange::State(state) => SetKeyState { key: find(service, name)?.id, state }.into(),
+        KeyChange::State(state) => SetKeyState { key: find(service, name)?.id, state, revision: None }.into(),
         KeyChange::Allow(choosers) => SetKeyChoosers { key: find(service, name)?.id, choosers }.into(),
     };
     jobs::submit(service, command).await.map(|_| Vec::new())

@@ -54,6 +54,7 @@ impl Operation for CreateNamedKey {
             active_version: Some(1),
             choosers,
             created: txn.now,
+            revision: None,
         };
         txn.put(key::named_key(id), &row);
         txn.put(key::key_version(id, 1), &KeyVersionRow { wrapped, token });

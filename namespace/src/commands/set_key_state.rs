@@ -15,6 +15,9 @@ pub struct SetKeyState {
     pub key: KeyId,
     #[n(1)]
     pub state: NamedKeyState,
+    /// The revision that the key must still have: that at which the leader has found no locked version.
+    #[n(2)]
+    pub revision: Option<u64>,
 }
 
 impl Operation for SetKeyState {
@@ -25,6 +28,9 @@ impl Operation for SetKeyState {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let mut row = named_keys::load_for_change(txn, self.key)?;
+        if self.revision.is_some_and(|revision| revision != row.revision()) {
+            return named_keys::refuse(NamedKeyError::Outdated);
+        }
         if self.state == NamedKeyState::Destroyed {
             if row.state != NamedKeyState::Disabled {
                 return named_keys::refuse(NamedKeyError::NotDisabled { name: row.name });
@@ -34,7 +40,7 @@ impl Operation for SetKeyState {
             }
         }
         row.state = self.state;
-        txn.put(key::named_key(self.key), &row);
+        txn.put(key::named_key(self.key), &row.into_next_revision());
         Ok(Reply::Done)
     }
 }

@@ -38,6 +38,9 @@ pub struct NamedKeyRow {
     pub choosers: KeyChoosers,
     #[n(5)]
     pub created: Timestamp,
+    /// Counts the changes of the state, and the object locks that were set while the key was disabled; absent rather than zero.
+    #[n(6)]
+    pub(crate) revision: Option<u64>,
 }
 
 /// The state of a named key.
@@ -74,6 +77,15 @@ impl NamedKeyRow {
     /// Returns the key of this name, if there is one.
     pub fn find(view: &impl View, name: &str) -> Result<Option<Self>, ViewError> {
         view.row(&key::named_key_id(name))?.map(|id| Self::load(view, id)).transpose()
+    }
+
+    /// Returns a number that changes whenever a scan for locked versions under the disabled key becomes outdated.
+    pub fn revision(&self) -> u64 {
+        self.revision.unwrap_or(0)
+    }
+
+    pub(crate) fn into_next_revision(self) -> Self {
+        Self { revision: Some(self.revision() + 1), ..self }
     }
 }
 

@@ -92,7 +92,7 @@ impl EncryptingLeader {
     }
 
     fn set_state(&mut self, key: KeyId, state: NamedKeyState) {
-        self.cluster.run(SetKeyState { key, state }).expect("changed");
+        self.cluster.run(SetKeyState { key, state, revision: None }).expect("changed");
     }
 
     fn rekey_command(&mut self, path: &str, key: KeyId) -> Option<Command> {

@@ -21,6 +21,6 @@ refusals! {
             ("the encryption key {name} is enabled"), remedy ("disable it first: ashlar admin encryption disable {name}");
         /// The command is based on another state of the keys.
         Outdated = 7 => Code::PreconditionFailed,
-            ("another operation has changed the encryption keys"), remedy ("try again");
+            ("another operation has changed the encryption keys or locked their content"), remedy ("try again");
     }
 }

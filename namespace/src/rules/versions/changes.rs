@@ -46,7 +46,8 @@ pub(crate) fn put<V: View>(
     let mut key_versions = KeyVersions::load(&txn.rows, txn.caller, bucket, key)?;
     supersede(txn, &mut key_versions, versioning, bucket, key)?;
     if versioning != Versioning::Suspended {
-        row.version = Some(Box::new(FileVersion { id: next_id(txn, bucket.inode)?, is_null: false, lock }));
+        let id = next_id(txn, bucket.inode)?;
+        lock::set_version(txn, row, FileVersion { id, is_null: false, lock })?;
         count_version(txn, slot.directory, 1)?;
     }
     tree::place_in_slot(txn, &key.place(bucket), true, &slot, row)?;
@@ -405,7 +406,8 @@ pub(crate) fn change_lock<V: View>(
         set_null(txn, &mut key_versions, None);
     }
     let (_, mut row) = seal(txn, key_versions.bucket, &slot, row)?;
-    row.version.iter_mut().for_each(|version| version.lock = lock);
+    let version = row.version.as_deref().copied().expect("a sealed file is a version");
+    lock::set_version(txn, &mut row, FileVersion { lock, ..version })?;
     txn.put_entry(slot.directory, &slot.name, &row);
     if let Some((id, history)) = found.history.filter(|_| txn.level() >= PORTABLE_VERSIONS) {
         let revision = Some(history.revision.unwrap_or(0).wrapping_add(1));

@@ -213,7 +213,7 @@ impl TransferredKey {
             (Some(StoredVersion { file: Some((slot, mut row)), history: Some((id, history)), version }), _) => {
                 let lock = merge_locks(version.lock, original.lock, txn.now);
                 let revision = history.revision.max((lock != version.lock).then(|| txn.now.nanos()));
-                row.version = Some(Box::new(FileVersion { lock, ..original }));
+                lock::set_version(txn, &mut row, FileVersion { lock, ..original })?;
                 txn.put_entry(slot.directory, &slot.name, &row);
                 txn.put(
                     key::version(self.versions.bucket, &self.versions.key, id),
@@ -281,7 +281,7 @@ impl TransferredKey {
         changes::check_closed(txn, &row, &self.key)?;
         let (sealed_id, mut row) = changes::seal(txn, self.versions.bucket, &slot, row)?;
         let id = id.unwrap_or(sealed_id);
-        row.version = Some(Box::new(FileVersion { id, is_null, lock }));
+        lock::set_version(txn, &mut row, FileVersion { id, is_null, lock })?;
         txn.put_entry(slot.directory, &slot.name, &row);
         changes::record_id(txn, self.versions.bucket, id)?;
         if is_null {
@@ -335,7 +335,7 @@ impl TransferredKey {
         txn.caller.check_owner(&row, || path::show(place))?;
         tree::check_remove(txn, place, &slot, &row)?;
         changes::check_closed(txn, &row, &self.key)?;
-        row.version = Some(Box::new(original));
+        lock::set_version(txn, &mut row, original)?;
         let history_slot = changes::add_row(txn, &self.versions, original.id, &row, since);
         changes::relocate(txn, &row, &slot, &history_slot)?;
         Ok(row)

@@ -3,7 +3,8 @@
 use types::Timestamp;
 use types::versioning::{ObjectLock, Retention, RetentionMode, Versioning};
 
-use crate::model::{BucketRow, Outcome, VersionError, View};
+use crate::model::named_key::{NamedKeyRow, NamedKeyState};
+use crate::model::{BucketRow, FileVersion, InodeRow, Outcome, VersionError, View, key};
 use crate::rules::bucket::ObjectKey;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions;
@@ -43,6 +44,22 @@ pub(super) fn check_deletion<V: View>(
 /// Returns whether a lock prevents a deletion that does not bypass it.
 pub(crate) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
     lock.legal_hold == Some(true) || lock.retention.is_some_and(|retention| retention.until > now)
+}
+
+/// Sets the version of a file, including its lock. A lock aborts a running destruction of the file's encryption key.
+pub(super) fn set_version<V: View>(
+    txn: &mut Transaction<'_, V>,
+    row: &mut InodeRow,
+    version: FileVersion,
+) -> Outcome<()> {
+    row.version = Some(Box::new(version));
+    if let Some(id) = row.encryption_key().filter(|_| is_locked(version.lock, txn.now)) {
+        let named_key = NamedKeyRow::load(&txn.rows, id)?;
+        if named_key.state == NamedKeyState::Disabled {
+            txn.put(key::named_key(id), &named_key.into_next_revision());
+        }
+    }
+    Ok(())
 }
 
 /// Refuses to end or weaken a retention that is in force.

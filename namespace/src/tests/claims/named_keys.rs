@@ -35,7 +35,7 @@ fn rewrap() -> RewrapKeys {
 }
 
 fn set_state(state: NamedKeyState) -> SetKeyState {
-    SetKeyState { key: KEY, state }
+    SetKeyState { key: KEY, state, revision: None }
 }
 
 fn allow(users: usize) -> SetKeyChoosers {
@@ -87,7 +87,7 @@ fn table_follows_the_writes() {
 
 #[test]
 fn outdated_command_replaces_no_secret() {
-    let unknown = SetKeyState { key: KeyId::new(2), state: Disabled };
+    let unknown = SetKeyState { key: KeyId::new(2), ..set_state(Disabled) };
     let creates = [1, 3].map(|id| Command::from(create_key(id, "other")));
     for command in creates.into_iter().chain([0, 1, 3].map(|version| rotate(version).into())).chain([unknown.into()]) {
         assert_eq!(with_key().run(command), Err(NamedKeyError::Outdated.into()));

@@ -1,10 +1,16 @@
+use types::versioning::Versioning;
+
 use super::*;
-use crate::command::{CompleteUpload, Create, CreateBucket, CreateUpload, Publish, PutPart, RemoveXattr};
+use crate::command::{
+    CompleteUpload, Create, CreateBucket, CreateUpload, Publish, PutPart, RemoveXattr, SetObjectLock, SetVersioning,
+};
 use crate::invariants;
 use crate::model::ciphertext::CUSTOMER_KEY_MARK;
 use crate::model::{
-    Attribute, Completion, NewPart, PartContent, PartName, Publication, PublishedContent, SourceObjectRef, UploadName,
+    Attribute, Completion, LockChange, NamedKeyError, NewPart, PartContent, PartName, Publication, PublishedContent,
+    SourceObjectRef, UploadName,
 };
+use crate::named_key::NamedKeyRow;
 use crate::query::OpenedObject;
 use crate::request_encryption::FileTarget;
 
@@ -111,4 +117,27 @@ fn ciphertext_of_a_customer_key_needs_a_verbatim_caller() {
     leader.run(RemoveXattr { place: at("/plain/o"), name: CUSTOMER_KEY_MARK.to_vec() }).expect_err("the mark stays");
     leader.principal.verbatim = Some(true);
     assert_eq!(leader.read("/plain/o"), Ok(b"x".to_vec()));
+}
+
+#[test]
+fn destruction_fails_if_its_scan_for_locks_is_outdated() {
+    let mut leader = EncryptingLeader::with_buckets();
+    for versioning in [Versioning::Enabled, Versioning::Locking { default: None }] {
+        leader.run(SetVersioning { bucket: "red".to_owned(), versioning }).expect("set");
+    }
+    leader.run(put("/red/o", MARKER)).expect("stored");
+    leader.set_state(RED, NamedKeyState::Disabled);
+    let revision = NamedKeyRow::load(&leader.cluster.state, RED).expect("loaded").revision();
+    let destruction = SetKeyState { key: RED, state: NamedKeyState::Destroyed, revision: Some(revision) };
+
+    let mut locked = leader.clone();
+    let change = LockChange::LegalHold { is_on: true };
+    locked.run(SetObjectLock { bucket: "red".to_owned(), key: "o".into(), version: None, change }).expect("locked");
+    let mut reused = leader.clone();
+    reused.set_state(RED, NamedKeyState::Enabled);
+    reused.set_state(RED, NamedKeyState::Disabled);
+    for mut changed in [locked, reused] {
+        assert_eq!(changed.cluster.run(destruction.clone()), Err(NamedKeyError::Outdated.into()));
+    }
+    leader.cluster.run(destruction).expect("destroyed");
 }

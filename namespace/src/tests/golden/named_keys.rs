@@ -26,9 +26,18 @@ fn commands_keep_their_bytes() {
 fn rows_keep_their_bytes() {
     let CreateNamedKey { key: id, name, choosers, wrapped, token } = create_key(1, "k");
     let created = Timestamp::from_nanos(3);
-    let row = NamedKeyRow { id, name, state: NamedKeyState::Enabled, active_version: Some(2), choosers, created };
+    let row = NamedKeyRow {
+        id,
+        name,
+        state: NamedKeyState::Enabled,
+        active_version: Some(2),
+        choosers,
+        created,
+        revision: None,
+    };
     for (key, value, expected) in [
         (key::named_key(id), codec::encode(&row), "246b00000001 018601616b000283f4808003"),
+        (key::named_key(id), codec::encode(&row.into_next_revision()), "246b00000001 018701616b000283f480800301"),
         (key::named_key_id("k"), codec::encode(&KeyId::new(1)), "246e6b 0101"),
         (
             key::key_version(id, 2),
