@@ -322,9 +322,18 @@ def test_released_program_cannot_read_with_a_customer_key(world, marked, interfa
         released.read("object")
 
 
-def test_plaintext_blocks_of_the_released_program_are_deleted_without_grace(monkeypatch, tmp_path):
-    """It fills preallocated blocks before it names their file, so the cluster can refuse only the commit."""
-    monkeypatch.setitem(world_module.SETTINGS, "ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")
+def is_on_a_volume(world, marker):
+    for path in world.root.glob("dn?/**/*"):
+        with suppress(FileNotFoundError):
+            if path.is_file() and marker in path.read_bytes():
+                return True
+    return False
+
+
+@pytest.mark.parametrize(("is_refused_at_once", "holdoff"), [("false", "0s"), ("true", "1h")])
+def test_released_program_leaves_no_plaintext_block(monkeypatch, tmp_path, is_refused_at_once, holdoff):
+    """It fills preallocated blocks before it names their file. They are deleted without grace, or with the setting never stored."""
+    monkeypatch.setitem(world_module.SETTINGS, "ASHLAR_NAMENODE__DELETE_HOLDOFF", holdoff)
     marker = new_marker()
     content = marker * (SMALL // len(marker))
     for number in range(4):
@@ -332,12 +341,17 @@ def test_plaintext_blocks_of_the_released_program_are_deleted_without_grace(monk
     with world_module.running_world(os.environ["ASHLAR"]) as world:
         world.create_encryption_key("main")
         world.create_encrypted_directory("/secret", "main")
+        mount = INTERFACES["old-mount"](world, "/secret", ROOT)
+        monkeypatch.setitem(world_module.SETTINGS, "ASHLAR_NAMENODE__ENCRYPTION__REFUSE_OLDER_CLIENTS", is_refused_at_once)
+        world.kill("nn1")
+        world.start_servers()
+        wait_until("the cluster is healthy", lambda: world.status().get("health") == "healthy")
         INTERFACES["cli"](world, "/secret", ROOT).write("file", bytes(SMALL))
         with pytest.raises(OSError, match="encrypt"):
             INTERFACES["old-cli"](world, "/secret", ROOT).run("fs", "put", "--recursive", str(tmp_path), "/secret/tree")
         with pytest.raises(OSError, match="not supported"):
-            INTERFACES["old-mount"](world, "/secret", ROOT).append("file", content)
-        wait_until("the plaintext is deleted", lambda: not any(marker in data for _, data in replicas(world.root)))
+            mount.append("file", content)
+        wait_until("no volume has the plaintext", lambda: not is_on_a_volume(world, marker))
 
 
 def test_replica_decrypts_with_openssl(world, bucket, marked):

@@ -22,6 +22,8 @@ pub struct EncryptionSettings {
     /// The interval at which all secrets are unwrapped again, so that a revocation takes effect.
     #[serde(with = "types::duration")]
     pub refresh_interval: Duration,
+    /// Whether clients without support for encryption are also refused plaintext files.
+    pub refuse_older_clients: bool,
 }
 
 /// The location of one master key. Exactly one field must be set.
@@ -67,7 +69,7 @@ const fn default_timeout() -> Duration {
 
 impl Default for EncryptionSettings {
     fn default() -> Self {
-        Self { master_key_file: None, vault: None, previous: Vec::new(), refresh_interval: Duration::from_secs(300) }
+        Self { master_key_file: None, vault: None, previous: Vec::new(), refresh_interval: Duration::from_secs(300), refuse_older_clients: false }
     }
 }
 

@@ -143,7 +143,7 @@ struct StreamIdentity {
     requester: Requester,
     /// The default principal. Operations that need permission checks are refused without one.
     principal: Option<Arc<Principal>>,
-    /// Why the client may not act for the principal that it named.
+    /// Why the client may not act for the principal that it named, or for any.
     refusal: Option<RequestRefusal>,
     session: Option<SessionId>,
     /// Whether the client named a session that it does not own.
@@ -224,14 +224,15 @@ impl ClientStream {
         }
         let principal = hello.principal.map(wire::principal).transpose();
         let principal = principal.map_err(|error| StreamEnd::Status(Status::invalid_argument(error.to_string())))?;
-        match principal.map(|claimed| self.identity.requester.acting_for(claimed)).transpose() {
+        self.level = ClusterLevel::reported(hello.level);
+        let principal = principal.map(|claimed| self.identity.requester.acting_for(claimed)).transpose();
+        match self.check_client_version().and(principal) {
             Ok(principal) => self.identity.principal = principal.map(Arc::new),
             // Each operation gets this error, because clients would retry a refused stream.
             Err(refusal) => self.identity.refusal = Some(refusal),
         }
         let leadership = *self.leadership.borrow_and_update();
         self.reads_only = hello.reads_only;
-        self.level = ClusterLevel::reported(hello.level);
         if self.reads_only && hello.session != 0 {
             return Err(StreamEnd::Status(Status::invalid_argument("a read-only stream cannot have a session")));
         }

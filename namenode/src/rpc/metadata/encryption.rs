@@ -9,11 +9,21 @@ use types::Code;
 
 use super::ClientStream;
 use crate::salt::random_salt;
-use crate::wire;
+use crate::wire::{self, RequestRefusal};
 
 impl ClientStream {
     pub(super) fn supports_encryption(&self) -> bool {
         self.level >= named_key::SINCE
+    }
+
+    /// Applies `refuse_older_clients`. Such clients store blocks before they name the file, so a later refusal is too late.
+    pub(super) fn check_client_version(&self) -> Result<(), RequestRefusal> {
+        let settings = self.service.member.config.settings.keys.encryption.as_ref();
+        if self.supports_encryption() || !settings.is_some_and(|settings| settings.refuse_older_clients) {
+            return Ok(());
+        }
+        let message = "this cluster accepts only clients that support encryption; use Ashlar 0.4.0 or later".to_owned();
+        Err(RequestRefusal { class: Code::NotSupported.into(), message })
     }
 
     /// Returns the inputs for the choice of an operation's key, or `None` if no key can apply.
