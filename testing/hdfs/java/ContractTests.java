@@ -74,6 +74,7 @@ public class ContractTests {
 
     public static class Open extends AbstractContractOpenTest {
         @Override protected AbstractFSContract createContract(Configuration conf) { return new Contract(conf); }
+        @Override protected boolean areZeroByteFilesEncrypted() { return !System.getenv().getOrDefault("ASHLAR_TEST_ENCRYPTED", "").isEmpty(); }
     }
 
     public static class PathHandle extends AbstractContractPathHandleTest {
