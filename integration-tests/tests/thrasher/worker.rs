@@ -71,7 +71,11 @@ impl FileWorker {
                 self.record_failure(task, &error);
             }
         }
-        Ok(self.client.close().await?)
+        match self.client.close().await {
+            // The election after the last fault can outlast the short timeout. The session then expires.
+            Err(error) if !self.must_succeed && error.code() == Code::TimedOut => Ok(()),
+            result => Ok(result?),
+        }
     }
 
     /// Draws a task, and prefers the kinds that lag. By chance alone, a short run can have too few of a rare kind.
