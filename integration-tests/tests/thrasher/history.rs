@@ -42,12 +42,20 @@ impl SnapshotHistory {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.run_state.is_over() {
             let result = self.take_and_compare().await;
-            self.run_state.count("snapshot", &result);
+            self.record("snapshot", &result);
             let result = self.mirror_and_verify().await;
-            self.run_state.count("mirror", &result);
+            self.record("mirror", &result);
             ticks.tick().await;
         }
         self
+    }
+
+    #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
+    fn record(&self, task: &'static str, result: &Result<(), Error>) {
+        self.run_state.count(task, result);
+        if let Err(error) = result {
+            println!("{:.1}s: {task}: {error}", self.run_state.elapsed().as_secs_f64());
+        }
     }
 
     /// Checks everything once more in the healed cluster, and deletes all snapshots.
