@@ -69,7 +69,13 @@ const fn default_timeout() -> Duration {
 
 impl Default for EncryptionSettings {
     fn default() -> Self {
-        Self { master_key_file: None, vault: None, previous: Vec::new(), refresh_interval: Duration::from_secs(300), refuse_older_clients: false }
+        Self {
+            master_key_file: None,
+            vault: None,
+            previous: Vec::new(),
+            refresh_interval: Duration::from_secs(300),
+            refuse_older_clients: false,
+        }
     }
 }
 
