@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use proto::v1::op::Kind as Op;
 use tokio::time::Instant;
-use types::Code;
+use types::{CLOSE_GRACE, Code};
 
 use crate::model::error::Fault;
 
-const GRACE: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns whether the cluster refuses an operation while a mount has its file open for writing.
@@ -27,9 +26,9 @@ pub(super) const fn applies_to(op: &Op) -> bool {
     )
 }
 
-/// Repeats an attempt while it fails with [`Code::LeaseHeld`], for at most [`GRACE`].
+/// Repeats an attempt while it fails with [`Code::LeaseHeld`], for at most [`CLOSE_GRACE`].
 pub(crate) async fn retry<T, F: Future<Output = Result<T, Fault>>>(attempt: impl Fn() -> F) -> Result<T, Fault> {
-    let deadline = Instant::now() + GRACE;
+    let deadline = Instant::now() + CLOSE_GRACE;
     loop {
         match attempt().await {
             Err(fault) if fault.code() == Code::LeaseHeld && Instant::now() < deadline => {}

@@ -38,6 +38,9 @@ pub mod versioning;
 /// Watchers of the inode itself are always notified.
 pub const WATCHED_NAMES: u32 = 32;
 
+/// The time for which an operation waits for a file to be closed. A mount reports a close after close(2) has returned.
+pub const CLOSE_GRACE: std::time::Duration = std::time::Duration::from_secs(2);
+
 /// The name under which a directory shows its snapshots. No listing includes it.
 pub const SNAPSHOT_DIRECTORY: &str = ".snapshot";
 

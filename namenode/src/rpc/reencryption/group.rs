@@ -13,7 +13,7 @@ use proto::v1;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tonic::Status;
-use types::ByteSize;
+use types::{ByteSize, CLOSE_GRACE};
 
 use super::report::ProgressReporter;
 use crate::rpc::ServiceContext;
@@ -34,6 +34,7 @@ pub(super) struct FileGroup<'a> {
     /// The key that the operator has named.
     key: Option<KeyId>,
     files: Vec<UnfinishedFile>,
+    started: Instant,
 }
 
 struct UnfinishedFile {
@@ -55,6 +56,8 @@ enum FileVerdict {
     Removed,
     Keyless,
     Encrypted,
+    /// The file is open for writing, but a program may have closed it already.
+    Closing,
     Skipped(String),
     Outdated(VersionedKey, ByteSize),
 }
@@ -71,7 +74,7 @@ impl<'a> FileGroup<'a> {
         files.sort_by_key(|file| file.inode);
         files.dedup_by_key(|file| file.inode);
         let files = files.into_iter().map(|file| UnfinishedFile { file, rounds: 0, first_recall: None, failure: None });
-        Self { service, key, files: files.collect() }
+        Self { service, key, files: files.collect(), started: Instant::now() }
     }
 
     pub(super) fn encrypt(mut self, reporter: &mut ProgressReporter<'_>) -> Result<(), Status> {
@@ -82,15 +85,16 @@ impl<'a> FileGroup<'a> {
                 reporter.poll()?;
             }
             self.rewrite_blocks(&mut round, reporter)?;
-            self.files = round.into_iter().map(|file| file.state).collect();
-            if self.files.iter().any(|file| file.failure.is_some()) {
+            let awaits_close = !self.files.is_empty();
+            self.files.extend(round.into_iter().map(|file| file.state));
+            if awaits_close || self.files.iter().any(|file| file.failure.is_some()) {
                 std::thread::sleep(POLL_INTERVAL);
             }
         }
         Ok(())
     }
 
-    /// Reports the files that are done or skipped, and returns the others.
+    /// Reports the files that are done or skipped, keeps those that may be closing, and returns the others.
     fn begin_round(&mut self, reporter: &mut ProgressReporter<'_>) -> Result<Vec<FileRound>, Status> {
         let mut round = Vec::new();
         for state in std::mem::take(&mut self.files) {
@@ -100,6 +104,7 @@ impl<'a> FileGroup<'a> {
                 FileVerdict::Keyless => progress.keyless_files += 1,
                 FileVerdict::Encrypted if state.rounds == 0 => progress.current_files += 1,
                 FileVerdict::Encrypted => progress.changed_files += 1,
+                FileVerdict::Closing => self.files.push(state),
                 FileVerdict::Skipped(reason) => {
                     progress.skipped.push(v1::SkippedFile { path: state.file.path, reason })
                 }
@@ -126,6 +131,8 @@ impl<'a> FileGroup<'a> {
         };
         Ok(if ciphers.is_entirely_under(target) {
             FileVerdict::Encrypted
+        } else if ciphers.is_open_for_writing && self.started.elapsed() < CLOSE_GRACE {
+            FileVerdict::Closing
         } else if ciphers.is_open_for_writing {
             FileVerdict::Skipped("it is open for writing".to_owned())
         } else if *rounds == MAX_ROUNDS {
