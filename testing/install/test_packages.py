@@ -2,15 +2,13 @@
 
 import os
 import shutil
-import signal
-import subprocess
 import time
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from commands import ASHLAR, CHECKOUT, LAST_RELEASE, TOOLS, blocks, run
-from stores import wait_until
+from nspawn import boot, mount_copy
 
 PAGE = "docs/operations/install.md"
 # Packing is not what is tested, and takes long.
@@ -33,10 +31,7 @@ class Machine:
     """A copy of the Debian system with the packages in the home directory of ann, who may use sudo."""
 
     def __init__(self, directory, dist):
-        self.root = directory / "root"
-        for name in ("root", "upper", "work"):
-            (directory / name).mkdir()
-        run("mount", "-t", "overlay", "-o", f"lowerdir={TOOLS}/debian,upperdir={directory}/upper,workdir={directory}/work", "debian", self.root)
+        self.root = mount_copy(TOOLS / "debian", directory)
         run("chroot", self.root, "useradd", "--create-home", "--shell=/bin/bash", "ann")
         (self.root / "etc/sudoers.d/ann").write_text("Defaults !fqdn\nann ALL=(ALL) NOPASSWD: ALL\n")
         for package in dist.glob("ashlar*"):
@@ -45,29 +40,9 @@ class Machine:
 
     @contextmanager
     def booted(self):
-        # Its control groups are below one of its own, so that several machines can run at a time.
-        groups = [Path(path) / f"ashlar-test-{os.getpid()}" for path in ("/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/systemd")]
-        groups = [group for group in groups if (group.parent / "cgroup.procs").exists()]
-        for group in groups:
-            group.mkdir()
-        enter = "".join(f"echo $$ >{group}/cgroup.procs; " for group in groups) + 'exec "$@"'
-        options = ["--boot", "--register=no", "--keep-unit", "--private-network", "--console=pipe", f"--machine=m{os.getpid()}"]
-        with self.log.open("w") as log:
-            command = ["sh", "-c", enter, "-", "systemd-nspawn", "--directory", self.root, *options]
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        try:
-            self.pid = wait_until("systemd has started", lambda: self.find_systemd(process), timeout=120)
+        with boot(self.root, self.log, "--private-network") as self.pid:
             self.shell("sudo systemctl is-system-running --wait || true")
             yield self
-        finally:
-            process.send_signal(signal.SIGTERM)
-            process.wait(180)
-            run("find", *groups, "-depth", "-type", "d", "-delete")
-
-    def find_systemd(self, process):
-        assert process.poll() is None, self.log.read_text()
-        children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
-        return next((pid for pid in children if Path(f"/proc/{pid}/root/run/systemd/private").exists()), None)
 
     def shell(self, script):
         """Runs commands in a login shell of ann."""
