@@ -1,7 +1,7 @@
 //! Generates the messages from `proto/`.
 
 fn main() -> std::io::Result<()> {
-    let files = ["proto/rpc.proto", "proto/blocks.proto", "proto/files.proto"];
+    let files = ["proto/rpc.proto", "proto/blocks.proto", "proto/files.proto", "proto/inotify.proto"];
     for file in files {
         println!("cargo::rerun-if-changed={file}");
     }

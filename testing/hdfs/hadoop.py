@@ -190,13 +190,15 @@ class HdfsCluster(Cluster):
         return properties
 
     def serve_controls(self, command: list[str], environment: dict[str, str] | None = None) -> None:
-        """Runs a program that prints `CONTROL restart` or `CONTROL kill NAME|PORT|leader`, and waits for a line after each."""
+        """Runs a program that prints `CONTROL restart`, `CONTROL ashlar ARGUMENT...` or `CONTROL kill NAME|PORT|leader`, and waits for a line after each."""
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1, env=os.environ | (environment or {})) as process:
             for line in process.stdout:
                 print(line, end="", flush=True)
                 match line.split():
                     case ["CONTROL", "restart"]:
                         self.start()
+                    case ["CONTROL", "ashlar", *arguments]:
+                        self.run(*arguments)
                     case ["CONTROL", "kill", "leader"]:
                         self.kill(self.leader())
                     case ["CONTROL", "kill", target]:

@@ -59,12 +59,13 @@ def warehouse(ashlar: str, scratch: Path) -> None:
         claims.run(WarehouseClaims(cluster, scratch).all())
 
 
-def faults(ashlar: str, scratch: Path) -> None:
+def faults(ashlar: str, scratch: Path, *classes: str) -> None:
+    classes = classes or ("InotifyTests", "FaultTests")
     with HdfsCluster(ashlar, scratch / "cluster", nodes=3, gateways=3) as cluster:
         cluster.start()
         hadoop = Hadoop(scratch / "hadoop", cluster.properties())
-        hadoop.compile("FaultTests")
-        cluster.serve_controls(hadoop.command("-XX:TieredStopAtLevel=1", "org.junit.runner.JUnitCore", "FaultTests"))
+        hadoop.compile(*classes)
+        cluster.serve_controls(hadoop.command("-XX:TieredStopAtLevel=1", "org.junit.runner.JUnitCore", *classes))
 
 
 def in_namenodes(ashlar: str, scratch: Path) -> None:

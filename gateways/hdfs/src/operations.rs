@@ -6,6 +6,7 @@ mod block_pool;
 pub(crate) mod checksum_format;
 mod cluster;
 mod differences;
+mod inotify;
 mod listing;
 mod locations;
 mod names;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use client::{Acl, Attributes};
+use client::{Acl, Attributes, InodeId, Place};
 use types::acl::{AclEntries, Named, Permissions};
 
 use super::listing::MODE_BITS;
@@ -73,8 +73,8 @@ fn edit(mut list: Entries, operation: AclEdit, request: &Entries, fallback: Opti
 
 impl Call {
     /// Returns a file with its access list and its default list.
-    async fn lists(&self, path: &str) -> Result<(Attributes, Acl, Option<Acl>)> {
-        let file = self.client().stat(place(path)?).await?;
+    async fn lists(&self, target: Place) -> Result<(Attributes, Acl, Option<Acl>)> {
+        let file = self.client().stat(target).await?;
         let access = if file.access_acl { self.client().acl(file.inode).await? } else { Acl::of_mode(file.mode) };
         let default = if file.default_acl { self.client().default_acl(file.inode).await? } else { None };
         Ok((file, access, default))
@@ -106,7 +106,7 @@ impl Call {
 
     async fn edit_acl(&self, request: AclRequest, operation: AclEdit) -> Result<Empty> {
         let [for_access, for_default] = self.parse_entries(&request.entries).await?;
-        let (file, access, default) = self.lists(&request.path).await?;
+        let (file, access, default) = self.lists(place(&request.path)?).await?;
         if !for_default.is_empty() && !file.is_directory() && operation != AclEdit::Remove {
             return Err(ExceptionClass::Acl.with("Invalid ACL: only directories may have a default ACL"));
         }
@@ -155,18 +155,15 @@ impl Call {
     }
 
     pub(crate) async fn remove_acl(&self, request: PathRequest) -> Result<Empty> {
-        let (file, access, _) = self.lists(&request.path).await?;
+        let (file, access, _) = self.lists(place(&request.path)?).await?;
         let minimal = Acl::of_mode(access.owner().bits() << 6 | access.group().bits() << 3 | access.others().bits());
         self.store_lists(&request.path, &file, Some(minimal), Some(None)).await
     }
 
-    /// Lists the entries that the mode does not show.
-    pub(crate) async fn acl_status(&self, request: PathRequest) -> Result<AclResponse> {
-        let (file, access, default) = self.lists(&request.path).await?;
-        let mut extended = entries_of(&access);
-        extended.retain(|key, _| access.is_extended() && ![OWNER, MASK, OTHER].contains(key));
+    /// Converts an access list and a default list to the entries of HDFS.
+    async fn named_entries(&self, access: Entries, default: Option<&Acl>) -> Result<Vec<AclEntry>> {
         let mut entries = Vec::new();
-        for (is_default, list) in [(false, extended), (true, default.as_ref().map(entries_of).unwrap_or_default())] {
+        for (is_default, list) in [(false, access), (true, default.map(entries_of).unwrap_or_default())] {
             for ((kind, id), permissions) in list {
                 let name = match id {
                     Some(uid) if kind == AclKind::User => Some(self.user_name(uid).await?),
@@ -176,6 +173,24 @@ impl Call {
                 entries.push(AclEntry { kind: kind.into(), is_default, permissions: permissions.bits(), name });
             }
         }
+        Ok(entries)
+    }
+
+    /// Returns all entries of a file, or none if it has only a mode.
+    pub(super) async fn full_acl(&self, inode: InodeId) -> Result<Vec<AclEntry>> {
+        let (_, access, default) = self.lists(inode.into()).await?;
+        if !access.is_extended() && default.is_none() {
+            return Ok(Vec::new());
+        }
+        self.named_entries(entries_of(&access), default.as_ref()).await
+    }
+
+    /// Lists the entries that the mode does not show.
+    pub(crate) async fn acl_status(&self, request: PathRequest) -> Result<AclResponse> {
+        let (file, access, default) = self.lists(place(&request.path)?).await?;
+        let mut extended = entries_of(&access);
+        extended.retain(|key, _| access.is_extended() && ![OWNER, MASK, OTHER].contains(key));
+        let entries = self.named_entries(extended, default.as_ref()).await?;
         let owner = self.user_name(file.uid).await?;
         let group = self.accounts().group_name(file.gid).await?;
         let permission = Some(Permission { mode: file.mode & MODE_BITS });

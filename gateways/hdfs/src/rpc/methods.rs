@@ -32,7 +32,7 @@ pub(super) fn find(protocol: &str, method: &str) -> Result<(&'static str, Handle
 }
 
 /// The methods that are not served, with the alternative.
-const REFUSED: [(&[&str], &str); 5] = [
+const REFUSED: [(&[&str], &str); 4] = [
     (
         &[
             "finalizeUpgrade",
@@ -72,7 +72,6 @@ const REFUSED: [(&[&str], &str); 5] = [
         NO_ERASURE_CODING,
     ),
     (&["reencryptEncryptionZone"], "use `ashlar admin encryption rotate` and `ashlar fs encrypt`"),
-    (&["getCurrentEditLogTxid", "getEditsFromTxid"], "there is no inotify; compare snapshots instead"),
 ];
 
 macro_rules! methods {
@@ -118,10 +117,12 @@ methods! {
     "getBatchedListing" => batched_listing,
     "getBlockLocations" => block_locations,
     "getContentSummary" => content_summary,
+    "getCurrentEditLogTxid" => current_txid,
     "getDataEncryptionKey" => data_key,
     "getDatanodeReport" => datanode_report,
     "getDelegationToken" => get_token,
     "getEZForPath" => zone_of,
+    "getEditsFromTxid" => edits,
     "getEnclosingRoot" => enclosing_root,
     "getErasureCodingCodecs" => empty_response,
     "getErasureCodingPolicies" => empty_response,
