@@ -8,7 +8,7 @@ cargo := . scripts/env.sh && cargo
 flags := --locked --ignore-rust-version
 debug_binary := $(CARGO_TARGET_DIR)/debug/ashlar
 optimized_binary := $(CARGO_TARGET_DIR)/release/ashlar
-tiers := test-cli test-cluster test-encryption test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
+tiers := test-cli test-cluster test-encryption test-exports test-hdfs test-install test-interfaces test-library test-mount test-nbd test-python test-s3 test-sign-on test-upgrade test-web
 
 .PHONY: help setup run debug build client release deb dist wheel demo bench bench-docs picture docs quick test check $(tiers) test-cookbook test-long thrash fuzz
 .DEFAULT_GOAL := help
@@ -72,7 +72,7 @@ bench: build ## measure this machine and the store on it
 	"$(optimized_binary)" bench meta
 
 bench-docs: build wheel ## run the benchmarks (or SUITES) as root, and write their tables into docs/benchmarks/ and the README
-	@scripts/tools.sh bench hdfs interfaces
+	@scripts/tools.sh bench exports hdfs interfaces
 	@ASHLAR="$(optimized_binary)" scripts/isolate.sh testing/bench/publish.py $(SUITES)
 
 picture: debug ## take the README's picture of the web page
@@ -94,6 +94,7 @@ check: test
 test-cli: ## the command line and the manual
 test-cluster: ## clusters of real processes under faults
 test-encryption: ## encryption at rest, with Vault as the key service
+test-exports: ## NFS and SMB, with nfs-ganesha and Samba on a mount
 test-hdfs: ## the HDFS gateway, with Hadoop and other clients
 test-install: ## packages, the image, the Helm chart and the CSI driver
 test-interfaces: ## random steps of four users through all interfaces, compared with a local file system

@@ -28,7 +28,7 @@ test_release() {
             -E 'binary(=upgrade) | test(/^(delegations|journal)::/) | test(/^reasons::released_/)'
 }
 
-step "tools" scripts/tools.sh nextest cluster mount hdfs_programs hdfs_warehouse packaging thrasher keycloak
+step "tools" scripts/tools.sh nextest cluster mount exports hdfs_programs hdfs_warehouse packaging thrasher keycloak
 step "build" scripts/binary.sh
 step "last release" scripts/released.sh "$(<integration-tests/released/NEWEST)"
 [ "$step_status" -eq 0 ] || finish_steps
@@ -56,6 +56,7 @@ step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" clu
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
 step "large limits" cargo test "${workspace[@]}" --test limits -- --ignored
 step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::
+step "reopened listings" search ASHLAR_LISTED_NAMES=100000 mount reopened_listing_is_linear
 for mode in close fsync; do
     step "fsx, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode "ASHLAR_FSX_SECONDS=$((seconds / 6))" testing/mount/fsx.sh
     step "programs, durability=$mode" env ASHLAR_MOUNT_DURABILITY=$mode ASHLAR_LONG=1 testing/mount/mount-programs.sh
@@ -76,6 +77,7 @@ for suite in fsx mount-programs; do
 done
 for suite in kubelet_long kubelet_upgrade kubelet_sign_on; do step "Kubernetes, $suite" scripts/isolate.sh testing/install/run.sh $suite -s; done
 for suite in keycloak engines sts_rates rates directory_scale; do step "sign-on, $suite" scripts/isolate.sh testing/sign-on/run.sh $suite -s; done
+step "NFS and SMB, large listings" env ASHLAR_EXPORTS_NAMES=20000 scripts/isolate.sh testing/exports/run.sh -k listing
 step "cookbook" testing/cookbook/run.sh
 step "all packages" make --no-print-directory dist
 step "their installation" env ASHLAR_DIST=dist scripts/isolate.sh testing/install/run.sh packages

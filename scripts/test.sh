@@ -124,7 +124,7 @@ quick)
     test_if_built quick
     ;;
 all)
-    prepare "lint deny cluster s3 hdfs nbd python thrasher sign_on encryption web packaging mount semver" binary release
+    prepare "lint deny cluster s3 hdfs nbd python thrasher sign_on encryption web packaging mount exports semver" binary release
     prepare_wheel
     start_steps check_at_low_priority
     test_if_built default
@@ -145,6 +145,10 @@ s3 | hdfs | nbd | web)
 mount)
     prepare "cluster mount" binary release
     test_if_built mount
+    ;;
+exports)
+    prepare exports binary
+    test_if_built exports
     ;;
 install)
     prepare packaging binary release
@@ -181,7 +185,7 @@ upgrade)
     test_if_built upgrade
     ;;
 *)
-    echo "usage: $0 quick|all|cli|cluster|encryption|hdfs|install|interfaces|library|mount|nbd|python|s3|sign-on|upgrade|web" >&2
+    echo "usage: $0 quick|all|cli|cluster|encryption|exports|hdfs|install|interfaces|library|mount|nbd|python|s3|sign-on|upgrade|web" >&2
     exit 2
     ;;
 esac

@@ -234,6 +234,15 @@ install_packaging() {
     optional once csi_sidecars csi-sidecars v5.2.0 v8.2.0
 }
 
+# The NFS and SMB servers get a Debian system of their own: their packages start services and add accounts.
+install_exports() {
+    # These tests need root.
+    [ "$(id -u)" -eq 0 ] || return 0
+    scripts/packages.sh debootstrap libnfs13 python3-venv systemd-container
+    optional once from_pypi exports pytest==9.2.0 smbprotocol==1.17.0
+    optional once debian_root file-server systemd dbus nfs-ganesha nfs-ganesha-vfs samba samba-vfs-modules smbclient samba-testsuite
+}
+
 install_bench() {
     scripts/packages.sh curl git iproute2 libfuse3-3 postgresql
     once conda_environment minio minio-server=2025.01.20.14.49.07

@@ -127,6 +127,11 @@ fn nbd_serves_qemu_libnbd_and_ext4() -> Result<()> {
 }
 
 #[test]
+fn exports_serve_nfs_and_smb_clients() -> Result<()> {
+    run("exports/run.sh", &[])
+}
+
+#[test]
 fn python_package_serves_data_tools() -> Result<()> {
     run("python/run.sh", &[])
 }
