@@ -2,8 +2,9 @@
 
 from importlib.metadata import version
 
+from ._feeds import EventIterator
 from ._files import FileReader, FileWriter
 from ._filesystem import AshlarFileSystem
 
-__all__ = ["AshlarFileSystem", "FileReader", "FileWriter"]
+__all__ = ["AshlarFileSystem", "EventIterator", "FileReader", "FileWriter"]
 __version__ = version("ashlar-fs")

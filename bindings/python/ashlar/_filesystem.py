@@ -9,6 +9,7 @@ from ._async_files import AsyncFileReader, AsyncFileWriter
 from ._block_cache import BlockCacheReader
 from ._bulk import BulkOperations
 from ._execution import complete
+from ._feeds import FeedOperations
 from ._files import FileReader, FileWriter
 from ._native import Operation, Writer
 from ._operations import StrPath
@@ -16,7 +17,7 @@ from ._transaction import LocalTransaction
 from ._wrappers import CompressedWriter, TextWriter
 
 
-class AshlarFileSystem(BulkOperations):
+class AshlarFileSystem(BulkOperations, FeedOperations):
     """The files of a cluster. It connects on first use, and can be pickled and used after `fork`.
 
     Parameters

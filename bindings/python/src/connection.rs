@@ -5,23 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use client::{AppendOptions, AttrChange, Attributes, Client, InodeStatus, Kind};
+use client::{AppendOptions, AttrChange, Attributes, Client, FeedRetention, InodeStatus, Kind};
 use client_config::{ClientSettings, ConfigError};
 use nonpoison::Mutex;
 use pyo3::buffer::PyBuffer;
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use tokio::sync::OnceCell;
-use types::{Code, Path};
+use types::{ByteSize, Code, Path};
 
 use crate::copy::copy_file;
 use crate::destination::{self, FILE_MODE, WriteDestination};
 use crate::error::OperationError;
+use crate::feeds::{EventPageInfo, FeedInfo, parse_start};
 use crate::operation::Operation;
 use crate::process::{self, ProcessLocal};
 use crate::reader::{self, Reader, SliceBounds};
 use crate::rename::rename;
-use crate::values::{FileInfo, PathArgument, SnapshotInfo, name_to_text};
+use crate::values::{FileInfo, PathArgument, SnapshotInfo, duration, name_to_text};
 use crate::writer::Writer;
 
 const MAX_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -258,6 +259,44 @@ impl Connection {
         self.operation(py, |client| async move {
             let snapshots = client.snapshots(path.0).await?.map(|directory| directory.snapshots).unwrap_or_default();
             Ok(snapshots.into_iter().map(SnapshotInfo::from).collect::<Vec<_>>())
+        })
+    }
+
+    fn enable_feed(
+        &self,
+        py: Python<'_>,
+        path: PathArgument,
+        max_age: Option<f64>,
+        max_size: Option<u64>,
+    ) -> PyResult<Operation> {
+        let max_age = max_age.map(|seconds| duration("max_age", seconds)).transpose()?;
+        let retention = FeedRetention { max_age, max_bytes: max_size.map(ByteSize::new) };
+        self.change(py, move |client| async move { client.enable_feed(path.0, retention).await })
+    }
+
+    fn disable_feed(&self, py: Python<'_>, path: PathArgument) -> PyResult<Operation> {
+        self.change(py, |client| async move { client.disable_feed(path.0).await })
+    }
+
+    fn feeds(&self, py: Python<'_>) -> PyResult<Operation> {
+        self.operation(py, |client| async move {
+            Ok(client.feeds().await?.into_iter().map(FeedInfo::from).collect::<Vec<_>>())
+        })
+    }
+
+    fn read_events(
+        &self,
+        py: Python<'_>,
+        path: PathArgument,
+        cursor: Option<String>,
+        snapshot: Option<String>,
+        oldest: bool,
+        wait: f64,
+    ) -> PyResult<Operation> {
+        let start = parse_start(cursor, snapshot, oldest)?;
+        let wait = duration("wait", wait)?;
+        self.operation(py, move |client| async move {
+            Ok(EventPageInfo::new(&path.0, client.read_events(&path.0, start, wait).await?))
         })
     }
 }

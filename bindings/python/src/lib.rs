@@ -8,6 +8,7 @@ mod connection;
 mod copy;
 mod destination;
 mod error;
+mod feeds;
 mod operation;
 mod process;
 mod reader;

@@ -2,10 +2,12 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::time::Duration;
 
 use client::{Attributes, InodeStatus, Kind, Snapshot};
+use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
-use types::{Name, Path, Timestamp};
+use types::{ByteSize, Name, Path, Timestamp};
 
 use crate::error::OperationError;
 
@@ -27,8 +29,24 @@ pub(crate) fn name_to_text(name: &Name) -> OsString {
     OsString::from_vec(name.as_bytes().to_vec())
 }
 
-fn seconds(time: Timestamp) -> f64 {
+pub(crate) fn seconds(time: Timestamp) -> f64 {
     time.signed_nanos() as f64 / 1e9
+}
+
+/// Converts the seconds of the argument `name`.
+pub(crate) fn duration(name: &str, seconds: f64) -> PyResult<Duration> {
+    Duration::try_from_secs_f64(seconds)
+        .map_err(|_| PyValueError::new_err(format!("{name}: {seconds} is not a number of seconds")))
+}
+
+/// Returns the `type` and the `size` of an entry in the terms of fsspec.
+pub(crate) fn type_and_size(kind: Kind, length: ByteSize) -> (&'static str, u64) {
+    match kind {
+        Kind::File => ("file", length.get()),
+        Kind::Directory => ("directory", 0),
+        Kind::Symlink => ("link", 0),
+        _ => ("other", 0),
+    }
 }
 
 /// The attributes of a file, under the keys that fsspec uses for local files.
@@ -55,12 +73,7 @@ impl FileInfo {
 
 impl From<InodeStatus> for FileInfo {
     fn from(InodeStatus { attributes, encryption_key, .. }: InodeStatus) -> Self {
-        let (kind, size) = match attributes.kind {
-            Kind::File => ("file", attributes.length.get()),
-            Kind::Directory => ("directory", 0),
-            Kind::Symlink => ("link", 0),
-            _ => ("other", 0),
-        };
+        let (kind, size) = type_and_size(attributes.kind, attributes.length);
         let Attributes { mode, uid, gid, mtime, inode, .. } = attributes;
         let islink = attributes.kind == Kind::Symlink;
         Self { kind, size, mode, uid, gid, mtime: seconds(mtime), ino: inode.get(), islink, encryption_key }
