@@ -8,12 +8,13 @@ use std::collections::BTreeSet;
 
 use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, StorageId, Timestamp};
 
+use crate::model::feed::FeedRow;
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{
     BlockRow, HeldLock, JournalRow, LockFamily, Overlay, Policy, PolicyRow, PolicyValue, RowWrite, Rows, SessionRow,
     View, ViewError, codec, key,
 };
-use crate::rules::{inode_numbers, locks, replica_index};
+use crate::rules::{feeds, inode_numbers, locks, replica_index};
 
 /// An upper bound for the number of ids of one kind that a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
@@ -90,6 +91,12 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     ];
     writes.extend(cancel_removals(view)?);
     writes.extend(end_lock_delegations(view)?);
+    // Readers may have seen events that the restore undoes, so all cursors must expire.
+    for (directory, feed) in feeds::all(view)? {
+        let next = skip(feed.next, now);
+        writes.push(write(&key::retired_feed(feed.id, feed.next), codec::encode(&feed)));
+        writes.push(write(&key::feed(directory), codec::encode(&FeedRow { first: next, next, bytes: 0, ..feed })));
+    }
     for (key, _) in preallocated_rows {
         let block = key::block(key::pending_block(&key)?);
         writes.extend([key, block].map(|key| RowWrite { key, value: None }));

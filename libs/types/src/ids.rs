@@ -69,6 +69,10 @@ number_id!(
     InodeId, "ino_", "an inode id such as ino_42"
 );
 number_id!(
+    /// A change feed. A directory gets a new one each time that its feed is enabled.
+    FeedId, "feed_", "a feed id such as feed_7"
+);
+number_id!(
     /// The generation of a block: recovery raises it, and replicas of an older one are refused everywhere.
     GenStamp, "gen_", "a generation stamp such as gen_3"
 );

@@ -13,6 +13,7 @@ pub mod checksum;
 pub mod deferred;
 pub mod duration;
 mod error;
+pub mod feed;
 mod ids;
 pub mod inventory;
 pub mod journal;
@@ -51,7 +52,7 @@ pub use error::{Code, ErrorClass, ErrorKind, Reason};
 #[doc(hidden)]
 pub use error::{RejectedPlace, Rejection};
 pub use ids::{
-    BlockId, ClusterId, DiskId, GenStamp, InodeId, JobId, LogIndex, NodeId, ParseIdError, Sequence, SessionId,
+    BlockId, ClusterId, DiskId, FeedId, GenStamp, InodeId, JobId, LogIndex, NodeId, ParseIdError, Sequence, SessionId,
     SnapshotId, StorageId, StripeId, Term, TrashId, VersionId,
 };
 pub use level::ClusterLevel;

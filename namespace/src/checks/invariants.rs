@@ -3,6 +3,8 @@
 mod ciphers;
 mod classes;
 mod decoded_rows;
+mod feed_replica;
+mod feeds;
 mod journals;
 mod named_keys;
 mod protection;
@@ -14,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{BlockId, InodeId, NodeId, SessionId};
 
 use self::decoded_rows::DecodedRows;
+pub use self::feed_replica::FeedReplica;
 use crate::checks::fsck::{FindingKind, Fsck, PathFinding};
 use crate::checks::replica_index::IndexCheck;
 use crate::model::{BlockState, FileData, InodeBody, InodeKind, LockKind, MemoryView, PathRef, SystemRow, Usage, key};
@@ -60,6 +63,7 @@ pub fn check(state: &MemoryView) {
     check_identities(&rows);
     sign_on::check(state, &rows);
     named_keys::check(state, system);
+    feeds::check(state, &rows, system);
     check_delegations(&rows, system);
     protection::check(state);
     check_fsck(state);

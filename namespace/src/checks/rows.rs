@@ -7,6 +7,7 @@ use crate::model::background_task::PausedTasksRow;
 use crate::model::backup::BackupsRow;
 use crate::model::class::ClassTable;
 use crate::model::codec::{self, EMPTY};
+use crate::model::feed::{EventRow, FeedRow};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::incident::IncidentsRow;
 use crate::model::key;
@@ -148,6 +149,11 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::key_version_of(key)?;
             rewrite::<KeyVersionRow>
         }
+        Some(b'!') if key.starts_with(key::EVENT_PREFIX) => {
+            key::feed_of_event(key)?;
+            rewrite::<EventRow>
+        }
+        Some(b'!') => rewrite::<FeedRow>,
         Some(b'2') => rewrite::<ClassTable>,
         Some(b'%') => rewrite::<LifecycleRow>,
         Some(b'r') if value != EMPTY => {

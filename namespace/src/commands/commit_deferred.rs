@@ -2,6 +2,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use minicbor::{Decode, Encode};
+use types::feed::EventCause;
 use types::{ClusterLevel, InodeId, Timestamp};
 
 use crate::commands::link::Link;
@@ -21,7 +22,7 @@ use crate::model::{
 };
 use crate::rules::request_cipher::RequestCipher;
 use crate::rules::transaction::Transaction;
-use crate::rules::{accounting, delegations, file_keys, protection, quota};
+use crate::rules::{accounting, delegations, events, file_keys, protection, quota};
 
 /// Applies changes that the holder of delegations has already acknowledged, in their order, up to the first one that is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -183,6 +184,7 @@ impl DeferredChange {
         self.command.apply(&mut step, &coverage.row)?;
         protection::check_writes(&step)?;
         quota::check_all(&step)?;
+        events::record(&mut step, EventCause::Request)?;
         walks.unsettled.extend(step.unsettled.take().unwrap_or_default());
         if moves_tree {
             walks.ancestry.clear();

@@ -105,7 +105,7 @@ fn free_directory<V: View>(
     match (is_last_page, is_first_page) {
         (true, true) => {
             let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
-            directory_settings::forget(txn, directory, &row);
+            directory_settings::forget(txn, directory, &row)?;
             txn.remove(key::directory(directory));
             txn.remove(key::garbage(directory));
             *budget -= 1;

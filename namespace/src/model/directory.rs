@@ -42,6 +42,9 @@ pub(crate) struct DirectoryRow {
     /// The restrictions from snapshots and versions. `None` instead of the default. Needs level 3.
     #[n(10)]
     pub(crate) protection: Option<DirectoryProtection>,
+    /// Present, and `true`, if the directory has a change feed. Needs level 4.
+    #[n(11)]
+    pub(crate) has_feed: Option<bool>,
 }
 
 /// The snapshots and versions that restrict changes to a directory.

@@ -26,6 +26,7 @@ mod sessions;
 // These have enums and numbers of their own.
 mod class;
 mod encryption;
+mod feed;
 mod journal;
 mod named_key;
 mod snapshot;
@@ -46,6 +47,7 @@ use crate::model::path;
 use crate::model::principal::Right;
 use crate::model::usage::QuotaKind;
 pub use class::StorageClassError;
+pub use feed::FeedError;
 pub use journal::JournalError;
 pub use named_key::NamedKeyError;
 pub use snapshot::SnapshotError;
@@ -62,6 +64,7 @@ merge_subjects!([access attributes blocks cluster content identities objects pat
     nested Class(StorageClassError) = 340;
     nested Encryption(EncryptionError) = 422;
     nested NamedKey(NamedKeyError) = 421;
+    nested Feed(FeedError) = 440;
 });
 
 /// Formats the end of a lease's soft limit as a clause of an error message.

@@ -376,6 +376,10 @@ impl InodeRow {
         }
     }
 
+    pub(crate) const fn is_directory(&self) -> bool {
+        matches!(self.body, InodeBody::Directory)
+    }
+
     pub(crate) fn has_customer_key(&self) -> bool {
         matches!(self.body, InodeBody::File(_))
             && self.xattrs.iter().flatten().any(|xattr| xattr.name == CUSTOMER_KEY_MARK)

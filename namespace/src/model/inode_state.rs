@@ -56,6 +56,8 @@ pub(crate) fn of_directory(row: &DirectoryRow) -> impl PartialEq + use<> {
         usage: _,
         subdirectories: _,
         protection: _,
+        // A feed belongs to the live directory, and is neither restored nor mirrored.
+        has_feed: _,
     } = *row;
     (mtime, ctime, quota, implicit, ttl_nanos, policy)
 }

@@ -76,9 +76,13 @@
 //! | `$` `n` name | the id of the encryption key |
 //! | `$` `v` key version | [`KeyVersionRow`](crate::model::named_key::KeyVersionRow): a wrapped secret |
 //! | `$` `d` directory | nothing: a directory that sets an encryption key |
+//! | `!` `f` directory | [`FeedRow`](crate::model::feed::FeedRow): a change feed |
+//! | `!` `e` feed sequence | [`EventRow`](crate::model::feed::EventRow) |
+//! | `!` `r` feed end | [`FeedRow`](crate::model::feed::FeedRow): a retired feed, whose events await deletion |
 
 mod decode;
 mod encryption;
+mod feeds;
 mod journals;
 mod relay;
 mod replica_index;
@@ -96,6 +100,7 @@ use crate::model::identity::PublicKey;
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 pub(crate) use decode::*;
+pub(crate) use feeds::*;
 pub(crate) use journals::*;
 pub(crate) use relay::*;
 pub(crate) use replica_index::*;
@@ -195,6 +200,10 @@ pub(crate) fn successor(key: &[u8]) -> Vec<u8> {
 
 pub(crate) fn xattr(inode: InodeId, name: &[u8]) -> Vec<u8> {
     tagged(b'x', &[&inode.get().to_be_bytes(), name])
+}
+
+pub(crate) fn xattrs(inode: InodeId) -> KeyRange {
+    KeyRange::with_prefix(number(b'x', inode.get()))
 }
 
 pub(crate) fn directory(inode: InodeId) -> Vec<u8> {

@@ -39,8 +39,11 @@ pub(crate) const MAX_PARTS: u16 = 10_000;
 pub(crate) const MAX_OBJECT_EXTENTS: usize = if cfg!(test) { 64 } else { 1 << 16 };
 /// The maximum size of the stored part list of an object, in bytes.
 pub(crate) const MAX_PART_LIST: usize = 1 << 20;
-/// The maximum number of extended attributes of an inode.
+/// The number of extended attributes that an inode may have regardless of their size.
 pub(crate) const MAX_XATTRS: usize = 128;
+/// The maximum total size of more than [`MAX_XATTRS`] attributes: their values, and their names with a terminator. Linux
+/// lists at most 64 KiB of names, which include those that the cluster adds.
+pub(crate) const MAX_XATTRS_SIZE: usize = 60 << 10;
 pub(crate) const MAX_XATTR_NAME: usize = 255;
 pub(crate) const MAX_XATTR_VALUE: usize = 64 << 10;
 /// The maximum length of an attribute value in the inode row, in bytes. Longer values get separate rows.
@@ -128,3 +131,13 @@ pub(crate) const MAX_EXPIRED: usize = 256;
 pub(crate) const MAX_SEALED: usize = if cfg!(test) { 3 } else { 1000 };
 /// The maximum number of write journals in the cluster. A snapshot examines each of them.
 pub(crate) const MAX_JOURNALS: u64 = 4096;
+/// The maximum number of change feeds.
+pub(crate) const MAX_FEEDS: u32 = if cfg!(test) { 8 } else { 1024 };
+/// The maximum number of change feeds that a user other than the superuser enables. It bounds the events of one change.
+pub(crate) const MAX_FEEDS_OF_USER: u32 = if cfg!(test) { 3 } else { 16 };
+/// The maximum number of hard links under which a change of a file is reported.
+pub(crate) const MAX_REPORTED_LINKS: usize = 128;
+/// The maximum number of different restrictions on the path of an event. With more, only the superuser sees it.
+pub(crate) const MAX_RESTRICTIONS: usize = 64;
+/// The maximum number of events that one query examines.
+pub(crate) const MAX_EXAMINED_EVENTS: usize = if cfg!(test) { 5 } else { 10_000 };

@@ -18,6 +18,7 @@ pub(crate) mod directory_policy;
 pub(crate) mod effect;
 pub(crate) mod erasures;
 pub(crate) mod error;
+pub(crate) mod feed;
 pub(crate) mod garbage;
 pub mod identity;
 pub mod incident;
@@ -77,7 +78,8 @@ pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
 pub(crate) use error::{
-    EncryptionError, Error, JournalError, NamedKeyError, SnapshotError, StorageClassError, StripeError, VersionError,
+    EncryptionError, Error, FeedError, JournalError, NamedKeyError, SnapshotError, StorageClassError, StripeError,
+    VersionError,
 };
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inline_content::InlineContent;

@@ -1,6 +1,6 @@
 //! The result type of operations, which fail with a refusal or because the state is unreadable.
 
-use crate::model::error::{EncryptionError, Error, JournalError, SnapshotError, VersionError};
+use crate::model::error::{EncryptionError, Error, FeedError, JournalError, SnapshotError, VersionError};
 use crate::model::view::ViewError;
 
 /// The result of an operation that can be refused.
@@ -47,6 +47,12 @@ impl From<JournalError> for QueryError {
 
 impl From<EncryptionError> for QueryError {
     fn from(error: EncryptionError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<FeedError> for QueryError {
+    fn from(error: FeedError) -> Self {
         Error::from(error).into()
     }
 }

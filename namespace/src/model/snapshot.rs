@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::{ClusterId, InodeId, SnapshotId, Timestamp};
+use types::{ClusterId, FeedId, InodeId, SnapshotId, Timestamp};
 
 use crate::model::inode::InodeRow;
 
@@ -140,6 +140,9 @@ pub(crate) struct SnapshotRow {
     /// Users no longer see it, and garbage collection releases its rows.
     #[n(2)]
     pub(crate) is_deleted: bool,
+    /// The nearest change feed, and the number of its first event after the snapshot. Needs level 4.
+    #[n(3)]
+    pub(crate) feed_position: Option<(FeedId, u64)>,
 }
 
 /// For each directory, the newest of its snapshots that may contain an inode.

@@ -53,6 +53,9 @@ pub(crate) struct SystemRow {
     /// The number of named keys that were ever created; absent rather than zero. Needs level 4.
     #[n(16)]
     pub(crate) encryption_keys: Option<u32>,
+    /// The number of change feeds; absent rather than zero. Needs level 4.
+    #[n(17)]
+    pub(crate) feeds: Option<u32>,
 }
 
 /// The blocks that the replica index contains.

@@ -1,11 +1,14 @@
 //! Read-only queries of the state. Any member can serve them.
 
 mod accounts;
+mod ancestors;
 mod blocks;
 mod classes;
 mod cluster;
 mod difference;
 mod encrypted_directories;
+pub(crate) mod events;
+pub(crate) mod feeds;
 mod file_ciphers;
 mod file_walk;
 mod files;
@@ -28,6 +31,7 @@ pub use crate::rules::logins::removable_logins;
 pub use accounts::{
     are_logins_of_one_user, group, group_with_gid, groups, login, user_of_subject, user_with_name, user_with_uid,
 };
+pub use ancestors::{NameAncestors, ancestors};
 pub use blocks::{
     all_extents, block, blocks, due_deletes, extents_of_file, garbage_pending, next_volume_with_removals,
     protected_data, removals, removals_with_lengths, was_allocated,

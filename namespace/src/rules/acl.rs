@@ -15,23 +15,34 @@ pub(crate) const PERMISSIONS: u32 = 0o777;
 
 /// Returns whether the inode grants the principal all requested permissions (invariant 2).
 pub(crate) fn grants(principal: &Principal, row: &InodeRow, requested: Permissions) -> bool {
-    let Some(acl) = &row.acl else {
+    rights_grant(principal, (row.uid, row.gid), row.mode, row.acl.as_deref(), requested)
+}
+
+/// Like [`grants`], for the owner, group, mode and list that an inode has or had.
+pub(crate) fn rights_grant(
+    principal: &Principal,
+    (uid, gid): (u32, u32),
+    mode: u32,
+    acl: Option<&Acl>,
+    requested: Permissions,
+) -> bool {
+    let Some(acl) = acl else {
         // Only the owner bits apply to the owner, even if other bits grant more.
-        let shift = match principal.uid == row.uid {
+        let shift = match principal.uid == uid {
             true => 6,
-            false if principal.is_in(row.gid) => 3,
+            false if principal.is_in(gid) => 3,
             false => 0,
         };
-        return Permissions::of_bits(row.mode >> shift).contain(requested);
+        return Permissions::of_bits(mode >> shift).contain(requested);
     };
-    if principal.uid == row.uid {
+    if principal.uid == uid {
         return acl.owner().contain(requested);
     }
     let mask = acl.mask().unwrap_or(Permissions::ALL);
     if let Ok(index) = acl.users().binary_search_by_key(&principal.uid, |user| user.id) {
         return acl.users()[index].permissions.and(mask).contain(requested);
     }
-    let owning_group = principal.is_in(row.gid).then(|| acl.group());
+    let owning_group = principal.is_in(gid).then(|| acl.group());
     let named_groups = acl.groups().iter().filter(|group| principal.is_in(group.id)).map(|group| group.permissions);
     let mut groups = owning_group.into_iter().chain(named_groups).peekable();
     match groups.peek() {

@@ -305,10 +305,10 @@ pub(crate) fn unlisted_tree(view: &impl View, root: &InodeRow) -> Result<Option<
 }
 
 impl DirectoryRow {
-    /// Returns whether the directory exists only for the keys in it. One with a policy, snapshots or versioning does
-    /// not.
+    /// Returns whether the directory exists only for the keys in it. One with a policy, snapshots, versioning or a
+    /// feed does not.
     const fn is_disposable(&self) -> bool {
-        self.implicit && self.policy.is_none() && self.protection.is_none()
+        self.implicit && self.policy.is_none() && self.protection.is_none() && self.has_feed.is_none()
     }
 }
 

@@ -3,7 +3,8 @@
 use encryption::KeyId;
 use types::InodeId;
 
-use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, View, key};
+use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, View, ViewError, key};
+use crate::rules::feeds;
 use crate::rules::transaction::Transaction;
 
 /// Changes one field of a directory's policy and stores the directory.
@@ -54,7 +55,11 @@ fn store_policy<V: View>(
 }
 
 /// Removes the rows and counts that belong to the settings of a directory which is being removed.
-pub(crate) fn forget<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, directory: &DirectoryRow) {
+pub(crate) fn forget<V: View>(
+    txn: &mut Transaction<'_, V>,
+    inode: InodeId,
+    directory: &DirectoryRow,
+) -> Result<(), ViewError> {
     if directory.ttl_nanos.is_some() {
         txn.remove(key::ttl_directory(inode));
     }
@@ -67,6 +72,10 @@ pub(crate) fn forget<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, dire
     if directory.protection().allows_snapshots {
         txn.remove(key::snapshot_settings(inode));
     }
+    if directory.has_feed.is_some() {
+        feeds::end(txn, inode)?;
+    }
+    Ok(())
 }
 
 fn decrement_policy_count<V: View>(txn: &mut Transaction<'_, V>) {

@@ -25,7 +25,7 @@ use crate::model::{
 };
 use crate::rules::access::AccessContext;
 use crate::rules::transaction::Transaction;
-use crate::rules::{accounting, garbage, resolve};
+use crate::rules::{accounting, feeds, garbage, resolve};
 
 /// A directory that allows snapshots.
 pub(crate) struct SnapshotDirectory {
@@ -113,7 +113,8 @@ impl SnapshotDirectory {
             is_protected: schedule.is_some_and(|schedule| schedule.by_superuser),
             origin,
         };
-        let row = SnapshotRow { snapshot: snapshot.clone(), top: self.row.clone(), is_deleted: false };
+        let feed_position = feeds::covering(&txn.rows, directory)?.first().map(|feed| (feed.row.id, feed.row.next));
+        let row = SnapshotRow { snapshot: snapshot.clone(), top: self.row.clone(), is_deleted: false, feed_position };
         txn.put(key::snapshot(directory, id), &row);
         txn.put(key::snapshot_name(directory, name), &id);
         holders::record(txn, directory, &[(directory, id)].into())?;

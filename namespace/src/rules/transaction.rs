@@ -79,6 +79,7 @@ impl<'a, V: View> Transaction<'a, V> {
             journals: None,
             replica_index: None,
             encryption_keys: None,
+            feeds: None,
         });
         let now = system.time.max(time);
         Ok(Self::at(view, system, now, session, principal))

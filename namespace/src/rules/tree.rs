@@ -62,6 +62,7 @@ pub(crate) fn add_directory<V: View>(
         ttl_nanos: None,
         policy: None,
         protection: None,
+        has_feed: None,
     };
     txn.put_directory(inode, &directory);
     accounting::account(txn, slot.directory, EntryCountChange::added(&row.body), UsageChange::directory(&directory))?;
@@ -239,7 +240,7 @@ pub(crate) fn detach<V: View>(
             xattr::drop_all(txn, row);
             let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
             if directory.usage.entries == 0 {
-                directory_settings::forget(txn, row.inode, &directory);
+                directory_settings::forget(txn, row.inode, &directory)?;
                 txn.remove(key::directory(row.inode));
             } else if recursive {
                 directory.parent = InodeId::NONE;

@@ -102,4 +102,8 @@ reasons! {
     KeyMismatch = 23, NotSupported as EXDEV, "the encryption keys differ";
     /// The object is encrypted with a customer key, which only an S3 request can supply.
     CustomerKeyRequired = 24, NotPermitted as ENOKEY, "the object needs its customer key";
+    /// Neither the directory nor one above it has a change feed.
+    NoFeed = 25, InvalidArgument, "the directory has no change feed";
+    /// The events after a cursor are no longer stored, or the cursor belongs to another feed. The reader must list the directory again.
+    CursorExpired = 26, PreconditionFailed as ESTALE, "the cursor has expired";
 }

@@ -221,7 +221,7 @@ pub(super) fn read(state: &MemoryView) -> DecodedRows {
             b'N' => drop(decode::<NodeRow>(key, value)),
             b'Y' => check_token_keys(&decode(key, value)),
             b'C' | b'Z' | b'=' | b'#' | b'O' | b'+' | b'y' | b'%' | b'L' | b'G' | b'0' | b'1' | b'2' | b'9' | b'&' => {}
-            b'4'..=b'7' | b'$' => {}
+            b'4'..=b'7' | b'$' | b'!' => {}
             tag => panic!("unknown row tag {tag}"),
         }
     }

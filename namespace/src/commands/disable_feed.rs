@@ -1,0 +1,30 @@
+use minicbor::{Decode, Encode};
+
+use crate::commands::operation::Operation;
+use crate::model::{AuditedOperation, DirectoryRow, FeedError, Outcome, PathRef, Reply, Rows, View, key, path};
+use crate::rules::transaction::Transaction;
+use crate::rules::{feeds, snapshots};
+
+/// Ends the change feed of a directory. All its cursors expire. Requires the owner.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct DisableFeed {
+    #[n(0)]
+    pub place: PathRef,
+}
+
+impl Operation for DisableFeed {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::change("DisableFeed").on(&self.place)
+    }
+
+    fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
+        let directory = snapshots::find_directory(&txn.rows, txn.caller, &self.place)?;
+        if feeds::changeable(txn, &directory, &self.place)?.is_none() {
+            return Err(FeedError::NoFeed { place: path::show(&self.place) }.into());
+        }
+        let row: DirectoryRow = txn.rows.require(&key::directory(directory.inode))?;
+        txn.put_directory(directory.inode, &DirectoryRow { has_feed: None, ..row });
+        feeds::end(txn, directory.inode)?;
+        Ok(Reply::Done)
+    }
+}

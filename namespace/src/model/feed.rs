@@ -1,0 +1,135 @@
+//! The rows of change feeds (`docs/formats/feeds.md`).
+
+use std::time::Duration;
+
+use minicbor::{Decode, Encode};
+use types::acl::Acl;
+use types::feed::{EventCause, EventKind};
+use types::{ByteSize, FeedId, InodeId, Timestamp, VersionId};
+
+use crate::model::inode::InodeKind;
+
+/// The settings and the extent of a change feed.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct FeedRow {
+    #[n(0)]
+    pub id: FeedId,
+    /// The number of the oldest stored event. It equals `next` if there is none.
+    #[n(1)]
+    pub first: u64,
+    #[n(2)]
+    pub next: u64,
+    /// The size of the keys and values of the stored events.
+    #[n(3)]
+    pub bytes: u64,
+    #[n(4)]
+    pub max_age_nanos: u64,
+    #[n(5)]
+    pub max_bytes: ByteSize,
+    /// The user who has enabled the feed, or `None` for the superuser.
+    #[n(6)]
+    pub creator: Option<u32>,
+}
+
+impl FeedRow {
+    pub(crate) const fn max_age(&self) -> Duration {
+        Duration::from_nanos(self.max_age_nanos)
+    }
+}
+
+/// One change, as one feed stores it.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct EventRow {
+    #[n(0)]
+    pub(crate) time: Timestamp,
+    /// The uid of the requester; 0 for the cluster itself.
+    #[n(1)]
+    pub(crate) actor: u32,
+    #[n(2)]
+    pub(crate) cause: EventCause,
+    #[n(3)]
+    pub(crate) kind: EventKind,
+    /// A set of [`ChangedAttribute`](types::feed::ChangedAttribute).
+    #[n(4)]
+    pub(crate) changed: u32,
+    /// Whether another inode was at `to`.
+    #[n(5)]
+    pub(crate) replaces: bool,
+    #[n(6)]
+    pub(crate) subject: EventSubject,
+    /// The place of the entry after the change. It is absent for a removal, and for a move out of the feed.
+    #[n(7)]
+    pub(crate) to: Option<EventPlace>,
+    /// The place that the entry has left, if it is in the feed.
+    #[n(8)]
+    pub(crate) from: Option<EventPlace>,
+}
+
+/// The attributes of an inode after a change, or before its removal.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub struct EventSubject {
+    #[n(0)]
+    pub inode: InodeId,
+    #[n(1)]
+    pub kind: InodeKind,
+    #[n(2)]
+    pub mode: u32,
+    #[n(3)]
+    pub uid: u32,
+    #[n(4)]
+    pub gid: u32,
+    #[n(5)]
+    pub length: ByteSize,
+    #[n(6)]
+    pub mtime: Timestamp,
+    #[n(7)]
+    pub replication: u8,
+    /// Whether a writer holds the lease.
+    #[n(8)]
+    pub is_writing: bool,
+    /// Whether the inode is a directory with entries.
+    #[n(9)]
+    pub is_tree: bool,
+    #[n(10)]
+    pub etag: Option<String>,
+    #[n(11)]
+    pub version: Option<VersionId>,
+    /// The target of a symbolic link.
+    #[n(12)]
+    #[cbor(with = "minicbor::bytes")]
+    pub target: Option<Vec<u8>>,
+}
+
+/// A path in a feed, with the permissions that protected it at the time of the event.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct EventPlace {
+    /// The names below the directory of the feed, each preceded by a slash.
+    #[n(0)]
+    #[cbor(with = "minicbor::bytes")]
+    pub(crate) path: Vec<u8>,
+    #[n(1)]
+    pub(crate) restrictions: Vec<PathRestriction>,
+}
+
+/// The permissions of a directory on a path that not every user may list.
+#[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct PathRestriction {
+    /// The length of the directory's own path in the feed, or `None` for a directory above the feed.
+    #[n(0)]
+    pub(crate) position: Option<usize>,
+    #[n(1)]
+    pub(crate) rights: DirectoryRights,
+}
+
+/// The fields of a directory that decide access. The default admits only the superuser.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct DirectoryRights {
+    #[n(0)]
+    pub(crate) uid: u32,
+    #[n(1)]
+    pub(crate) gid: u32,
+    #[n(2)]
+    pub(crate) mode: u32,
+    #[n(3)]
+    pub(crate) acl: Option<Box<Acl>>,
+}

@@ -1,0 +1,49 @@
+//! The keys of change feeds. They share one tag, and a second byte selects the kind.
+
+use std::ops::Range;
+
+use types::{FeedId, InodeId};
+
+use super::decode::{KeyReader, number_of};
+use super::{KeyRange, tagged};
+use crate::model::view::ViewError;
+
+pub(crate) const EVENT_PREFIX: &[u8] = b"!e";
+
+pub(crate) fn feed(directory: InodeId) -> Vec<u8> {
+    tagged(b'!', &[b"f", &directory.get().to_be_bytes()])
+}
+
+pub(crate) fn feeds() -> KeyRange {
+    KeyRange::with_prefix(b"!f".to_vec())
+}
+
+/// Returns the directory in a key built by [`feed`].
+pub(crate) fn feed_directory_of(key: &[u8]) -> Result<InodeId, ViewError> {
+    number_of(key.get(1..).unwrap_or_default()).map(InodeId::new)
+}
+
+pub(crate) fn retired_feed(feed: FeedId, end: u64) -> Vec<u8> {
+    tagged(b'!', &[b"r", &feed.get().to_be_bytes(), &end.to_be_bytes()])
+}
+
+pub(crate) fn retired_feeds() -> KeyRange {
+    KeyRange::with_prefix(b"!r".to_vec())
+}
+
+pub(crate) fn event(feed: FeedId, sequence: u64) -> Vec<u8> {
+    tagged(b'!', &[b"e", &feed.get().to_be_bytes(), &sequence.to_be_bytes()])
+}
+
+pub(crate) fn events(feed: FeedId, sequences: Range<u64>) -> KeyRange {
+    KeyRange { from: event(feed, sequences.start), to: event(feed, sequences.end) }
+}
+
+/// Returns the feed in a key built by [`event`].
+pub(crate) fn feed_of_event(key: &[u8]) -> Result<FeedId, ViewError> {
+    let mut reader = KeyReader::new(key);
+    reader.take::<1>()?;
+    let feed = FeedId::new(reader.u64()?);
+    reader.u64()?;
+    reader.end(feed)
+}

@@ -1,0 +1,60 @@
+use types::feed::{EventCause, EventKind};
+use types::{ByteSize, FeedId, InodeId, Timestamp, VersionId};
+
+use super::hex;
+use crate::command::{Command, DisableFeed, EnableFeed, TrimFeeds};
+use crate::model::feed::{DirectoryRights, EventPlace, EventRow, EventSubject, FeedRow, PathRestriction};
+use crate::model::{Error, FeedError, InodeKind, codec, key};
+use crate::tests::at;
+
+fn event() -> EventRow {
+    let subject = EventSubject {
+        inode: InodeId::new(5),
+        kind: InodeKind::File,
+        mode: 6,
+        uid: 7,
+        gid: 8,
+        length: ByteSize::new(9),
+        mtime: Timestamp::from_nanos(10),
+        replication: 3,
+        is_writing: true,
+        is_tree: false,
+        etag: Some("e".to_owned()),
+        version: Some(VersionId::new(11)),
+        target: Some(b"t".to_vec()),
+    };
+    let restriction =
+        PathRestriction { position: Some(0), rights: DirectoryRights { uid: 1, gid: 2, mode: 3, acl: None } };
+    EventRow {
+        time: Timestamp::from_nanos(1),
+        actor: 3,
+        cause: EventCause::Trash,
+        kind: EventKind::Renamed,
+        changed: 4,
+        replaces: true,
+        subject,
+        to: Some(EventPlace { path: b"/b".to_vec(), restrictions: vec![restriction] }),
+        from: Some(EventPlace { path: b"/a".to_vec(), restrictions: Vec::new() }),
+    }
+}
+
+#[test]
+fn feeds_keep_their_bytes() {
+    let id = FeedId::new(1);
+    let feed =
+        FeedRow { id, first: 2, next: 3, bytes: 4, max_age_nanos: 5, max_bytes: ByteSize::new(6), creator: Some(7) };
+    let enable = EnableFeed { place: at("/d"), max_age_nanos: Some(5), max_bytes: Some(ByteSize::new(6)) };
+    for (bytes, golden) in [
+        (codec::encode(&Command::from(enable)), "01821901b8838201422f640506"),
+        (codec::encode(&Command::from(DisableFeed { place: at("/d") })), "01821901b9818201422f64"),
+        (codec::encode(&Command::from(TrimFeeds { limit: 1, space: ByteSize::new(2) })), "01821901ba820102"),
+        (codec::encode(&Error::from(FeedError::TooMany { limit: 2 })), "01821901b88182018102"),
+        (codec::encode(&feed), "018701020304050607"),
+        (codec::encode(&event()), "01890103050204f58d0500060708090a03f5f461650b417482422f628182008301020382422f6180"),
+        (key::feed(InodeId::new(2)), "21660000000000000002"),
+        (key::event(id, 3), "216500000000000000010000000000000003"),
+        (key::retired_feed(id, 3), "217200000000000000010000000000000003"),
+    ] {
+        assert_eq!(hex(&bytes), golden);
+    }
+}
