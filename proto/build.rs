@@ -16,6 +16,7 @@ fn main() -> std::io::Result<()> {
         "classes",
         "describe",
         "encryption",
+        "feeds",
         "space",
         "identities",
         "health",

@@ -1,5 +1,6 @@
 //! The unreplicated state that a namenode keeps for connected clients and servers.
 
+pub(crate) mod feed_signals;
 pub(crate) mod locks;
 pub(crate) mod server_reports;
 pub(crate) mod sessions;

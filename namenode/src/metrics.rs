@@ -1,6 +1,7 @@
 //! The metrics of a namenode. They are created at startup and passed to each component. Gauges that no component
 //! updates are refreshed by [`crate::Probe::observe`].
 
+mod feeds;
 mod journals;
 mod keyring;
 mod leader;
@@ -281,6 +282,7 @@ mod tests {
         metrics.leader.add_step("repair", Duration::ZERO);
         metrics.leader.add_scanned("audit", 0);
         metrics.observed.snapshots.add_example();
+        metrics.observed.feeds.add_example();
         let redundancy = Some(v1::Redundancy { margin: Some(v1::Margin::default()), ..Default::default() });
         metrics.observed.set(&v1::StatusReply { redundancy, ..Default::default() }, 0, false, &[("copy", 0)]);
         assert_eq!(missing_metrics(&telemetry::text(&registry), "ashlar_namenode_"), Vec::<&str>::new());

@@ -208,6 +208,8 @@ section! {
             delete_holdoff: Duration = Duration::from_secs(60),
             /// The age at which an incomplete multipart upload is aborted and its parts are deleted.
             upload_expiry: Duration = Duration::from_secs(7 * 24 * 3600),
+            /// The limit on the events of all change feeds together. Beyond it, the largest feeds lose their oldest events.
+            feed_space: ByteSize = ByteSize::gib(8),
         }
 
         /// How files in many short extents are rewritten.
@@ -267,7 +269,7 @@ section! {
 const MASS_FAILURE_SHARE: u8 = 10;
 
 /// The keys with a default that members before 0.4.0 lack.
-const NEWER_KEYS: [&str; 3] = ["mass_failure_share", "login_lifetime", "first_id"];
+const NEWER_KEYS: [&str; 4] = ["mass_failure_share", "login_lifetime", "first_id", "feed_space"];
 
 /// The keys that may differ between members, because they describe a member's location or hardware.
 const LOCAL_KEYS: [&str; 11] = [
@@ -605,6 +607,16 @@ mod tests {
         let absolute = std::env::current_dir().expect("a working directory").join("ca.pem").display().to_string();
         assert!(provider("https://a", "./ca.pem")["oidc"].contains(&absolute));
         assert_ne!(provider("https://a", "/ca.pem"), provider("https://b", "/ca.pem"));
+    }
+
+    #[test]
+    fn refuse_older_clients_is_compared_between_members() {
+        let shared = |line: &str| {
+            let text = format!("[encryption]\nmaster_key_file = \"/key\"\n{line}");
+            toml::from_str::<NamenodeSettings>(&text).expect("valid settings").shared()
+        };
+        assert_eq!(shared("refuse_older_clients = false"), shared(""));
+        assert_ne!(shared("refuse_older_clients = true"), shared(""));
     }
 
     #[test]

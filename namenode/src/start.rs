@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
+use crate::clients::feed_signals::FeedSignals;
 use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::SessionActivity;
@@ -96,6 +97,7 @@ pub(crate) fn open(
 
     let progress = Arc::new(RaftProgress::with_counters(metrics.log.clone()));
     let watches = Arc::new(Watches::default());
+    let feed_signals = Arc::new(FeedSignals::new());
     let executor = QueryExecutor {
         store: store.clone(),
         progress: progress.clone(),
@@ -131,6 +133,7 @@ pub(crate) fn open(
         roster: member.roster.clone(),
         quarantine: member.quarantine.clone(),
         watches: watches.clone(),
+        feed_signals: feed_signals.clone(),
         metrics: metrics.clone(),
     };
     let log = raft::open_log(&member_dir)?;
@@ -173,6 +176,7 @@ pub(crate) fn open(
             sessions,
             locks,
             watches,
+            feed_signals,
             access,
             audit,
             certificates: ServerReports::default(),

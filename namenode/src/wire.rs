@@ -8,6 +8,7 @@ mod content;
 mod datanodes;
 mod delegations;
 mod descriptions;
+pub(crate) mod feeds;
 pub(crate) mod fields;
 mod inherited;
 mod inventory;
@@ -161,6 +162,8 @@ pub(crate) fn request(
         Kind::RenameSnapshot(wire) => snapshots::rename(wire)?,
         Kind::DeleteSnapshot(wire) => snapshots::delete(wire)?,
         Kind::ScheduleSnapshots(wire) => snapshots::schedule(wire)?,
+        Kind::EnableFeed(wire) => feeds::enable(wire)?,
+        Kind::DisableFeed(wire) => feeds::disable(wire)?,
         Kind::SetStandby(wire) => transfers::set_standby(wire)?,
         Kind::SetImplicit(wire) => transfers::set_implicit(wire)?,
         Kind::ReleaseVersion(wire) => transfers::release(wire)?,

@@ -8,6 +8,7 @@
 mod classes;
 mod convert;
 mod errors;
+mod feeds;
 mod legacy;
 mod local;
 mod locks;

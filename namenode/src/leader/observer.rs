@@ -14,6 +14,7 @@ use namespace::view::{RowWrite, ViewError};
 use types::{BlockId, InodeId, SessionId, StorageId};
 
 use super::{LeaderEvent, LeaderStatus};
+use crate::clients::feed_signals::FeedSignals;
 use crate::clients::locks::LockQueue;
 use crate::clients::watches::Watches;
 use crate::datanodes::DatanodeRegistry;
@@ -32,6 +33,7 @@ pub(crate) struct ApplyObserver {
     pub(crate) roster: Arc<Roster>,
     pub(crate) quarantine: Quarantine,
     pub(crate) watches: Arc<Watches>,
+    pub(crate) feed_signals: Arc<FeedSignals>,
     pub(crate) metrics: Arc<NamenodeMetrics>,
 }
 
@@ -73,6 +75,7 @@ impl StateObserver for ApplyObserver {
     }
 
     fn stored(&mut self, writes: &[RowWrite]) -> Result<(), ViewError> {
+        namespace::feed::advanced_by(writes)?.into_iter().for_each(|feed| self.feed_signals.notify(feed));
         if self.status.candidates.is_open() {
             self.status.candidates.add(WorkCandidates::written_by(writes, &self.datanodes.classes())?);
         }

@@ -5,6 +5,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use proto::v1;
 
+use super::feeds::FeedGauges;
 use super::journals::JournalGauges;
 use super::snapshots::SnapshotGauges;
 use super::stripes::StripeGauges;
@@ -18,6 +19,7 @@ pub(crate) struct ObservedGauges {
     stripes: StripeGauges,
     pub(crate) journals: JournalGauges,
     pub(crate) snapshots: SnapshotGauges,
+    pub(crate) feeds: FeedGauges,
     pub(crate) clients_with_kept_writes: Gauge,
     pub(crate) clients_with_lost_writes: Gauge,
     pub(crate) files_with_stuck_locks: Gauge,
@@ -69,6 +71,7 @@ impl ObservedGauges {
     pub(super) fn register(&self, registry: &mut Registry) {
         self.journals.register(registry);
         self.snapshots.register(registry);
+        self.feeds.register(registry);
         self.stripes.register(registry);
         registry.register("term", "The Raft term", self.member.term.clone());
         registry.register("leads", "1 if this member is the leader and serves requests", self.member.is_leader.clone());

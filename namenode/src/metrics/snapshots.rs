@@ -12,8 +12,8 @@ use telemetry::LabelText;
 use types::{InodeId, Timestamp};
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct DirectoryLabel {
-    directory: LabelText,
+pub(super) struct DirectoryLabel {
+    pub(super) directory: LabelText,
 }
 
 type DirectorySeconds = Family<DirectoryLabel, Gauge<f64, AtomicU64>>;

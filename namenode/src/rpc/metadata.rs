@@ -9,6 +9,7 @@
 mod decode;
 mod delegations;
 mod encryption;
+mod feed_waits;
 mod replies;
 mod requests;
 
@@ -28,6 +29,7 @@ use namespace::view::ViewError;
 use proto::v1::metadata_server;
 use proto::{MessageStream, v1};
 use tokio::sync::{Notify, mpsc, watch};
+use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Response, Status, Streaming};
 use tracing::debug;
@@ -50,6 +52,9 @@ const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sessions have owners from this level on.
 const SESSION_OWNERS: ClusterLevel = ClusterLevel::new(2);
+
+/// A query with its reply tag and its principal.
+type TaggedQuery = (u64, ClientQuery, Option<Arc<Principal>>);
 
 pub(super) struct MetadataService(pub(super) Arc<ServiceContext>);
 
@@ -171,6 +176,8 @@ struct InFlightOperations {
     deferred: HashMap<u64, Vec<AuditedChange>>,
     /// The entries that have yet to be sent to the audit log.
     audit_records: Vec<AuditRecord>,
+    /// The queries that wait for an event.
+    feed_waits: JoinSet<TaggedQuery>,
 }
 
 impl ClientStream {
@@ -277,6 +284,7 @@ impl ClientStream {
                 () = self.service.lifetime.stop.cancelled() => Err(StreamEnd::NotLeader),
                 _ = key_checks.tick(), if has_key => self.check_key(),
                 () = self.changed.notified() => self.send_changes().await,
+                Some(query) = self.work.feed_waits.join_next() => self.resume_feed_read(query).await,
                 changed = self.leadership.changed() => self.check_leadership(changed.is_ok()),
                 completion = self.channel.completion_rx.recv() => match completion {
                     Some(completion) => self.handle_completions(completion).await,
@@ -390,7 +398,7 @@ impl ClientStream {
     ///
     /// Their watches must be registered already. The state that is read then includes every entry which the apply
     /// thread has executed without seeing them.
-    fn read(&self, queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>) -> Option<QueryResults> {
+    fn read(&self, queries: Vec<TaggedQuery>) -> Option<QueryResults> {
         if queries.is_empty() {
             return None;
         }

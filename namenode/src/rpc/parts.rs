@@ -11,6 +11,7 @@ use tonic::transport::{Channel, Endpoint, Error};
 
 use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
+use crate::clients::feed_signals::FeedSignals;
 use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
 use crate::clients::sessions::SessionActivity;
@@ -69,6 +70,7 @@ pub(crate) struct ConnectedClients {
     pub(crate) sessions: Arc<SessionActivity>,
     pub(crate) locks: Arc<LockQueue>,
     pub(crate) watches: Arc<Watches>,
+    pub(crate) feed_signals: Arc<FeedSignals>,
     pub(crate) access: Arc<AccessControl>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) certificates: ServerReports,

@@ -15,15 +15,7 @@ use crate::wire::catalog::NameCatalog;
 pub(crate) fn attributes(row: &row::Attributes, catalog: &NameCatalog) -> v1::Attributes {
     v1::Attributes {
         inode: row.inode.get(),
-        kind: match row.kind {
-            row::InodeKind::File => v1::Kind::File,
-            row::InodeKind::Directory => v1::Kind::Directory,
-            row::InodeKind::Symlink => v1::Kind::Symlink,
-            row::InodeKind::Fifo => v1::Kind::Fifo,
-            row::InodeKind::Socket => v1::Kind::Socket,
-            row::InodeKind::CharDevice => v1::Kind::CharDevice,
-            row::InodeKind::BlockDevice => v1::Kind::BlockDevice,
-        } as i32,
+        kind: inode_kind(row.kind) as i32,
         mode: row.mode,
         uid: row.uid,
         gid: row.gid,
@@ -64,6 +56,18 @@ pub(crate) fn attributes(row: &row::Attributes, catalog: &NameCatalog) -> v1::At
         encryption_key: catalog.key(row.key),
         has_customer_key: row.has_customer_key,
         object: row.object.as_deref().map(|state| Box::new(object_state(state))),
+    }
+}
+
+pub(super) const fn inode_kind(kind: row::InodeKind) -> v1::Kind {
+    match kind {
+        row::InodeKind::File => v1::Kind::File,
+        row::InodeKind::Directory => v1::Kind::Directory,
+        row::InodeKind::Symlink => v1::Kind::Symlink,
+        row::InodeKind::Fifo => v1::Kind::Fifo,
+        row::InodeKind::Socket => v1::Kind::Socket,
+        row::InodeKind::CharDevice => v1::Kind::CharDevice,
+        row::InodeKind::BlockDevice => v1::Kind::BlockDevice,
     }
 }
 

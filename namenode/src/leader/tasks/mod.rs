@@ -7,6 +7,7 @@ pub(super) mod compaction;
 mod delegations;
 mod deletion;
 mod disabled_keys;
+mod feeds;
 mod garbage;
 mod indexing;
 mod inventory;
@@ -128,6 +129,7 @@ impl Lane {
                 ("reconciliation", Box::new(reconciliation::Reconciliation::default())),
                 ("calls", Box::new(calls::CallExpiry::new(poll))),
                 ("logins", Box::new(logins::LoginExpiry::new(poll))),
+                ("feeds", Box::new(feeds::FeedRetentionTask::new(poll, settings.removal.feed_space))),
                 ("uploads", Box::new(uploads::UploadExpiry::new(now))),
                 ("deletion", Box::new(deletion::Deletion::new(now))),
                 ("compaction", Box::new(compaction::Compaction::new(now, settings.compaction.compaction_interval))),

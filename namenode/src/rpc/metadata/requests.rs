@@ -21,7 +21,7 @@ use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
 use super::decode::DecodedOp;
-use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
+use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd, TaggedQuery};
 use crate::clients::locks::{self, LockWait, LockWaitOutcome};
 use crate::clients::watches::MAX_WATCHES_PER_STREAM;
 use crate::clock::wall_clock;
@@ -37,7 +37,7 @@ use crate::wire::{self, ClientRequest, RequestRefusal, TargetConstraints};
 #[derive(Default)]
 struct RequestBatch {
     updates: Vec<(u64, Request)>,
-    reads: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
+    reads: Vec<TaggedQuery>,
     /// The replies that are ready immediately, mostly refusals.
     replies: Vec<v1::Reply>,
     lock_wait_count: usize,
@@ -111,6 +111,7 @@ impl ClientStream {
         }));
         self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.lock_wait_count;
         self.propose(batch.updates);
+        self.park_feed_reads(&mut batch.reads);
         let direct_results = self.read(batch.reads);
         self.reply(batch.replies).await?;
         match direct_results {
