@@ -1,6 +1,7 @@
 //! The operations of [`Client`](crate::Client) on files and directories.
 
 pub(crate) mod acl;
+pub(crate) mod ancestors;
 pub(crate) mod checked_paths;
 pub(crate) mod content;
 pub(crate) mod content_handle;
@@ -8,6 +9,8 @@ pub(crate) mod copy;
 pub(crate) mod deferral;
 pub(crate) mod difference;
 pub(crate) mod directory_policy;
+pub(crate) mod event_stream;
+pub(crate) mod feeds;
 pub(crate) mod leases;
 pub(crate) mod listing;
 pub(crate) mod locations;

@@ -91,10 +91,12 @@ pub use admin::users::{NamedUser, UserChange};
 pub use admin::volumes::{VolumeDetails, VolumeDrain};
 pub use admin::writable::{Writable, WriteRefusal};
 pub use client::Client;
+pub use files::ancestors::Ancestors;
 pub use files::checked_paths::PATH_CHECKS_ATTRIBUTE;
 pub use files::content::{Edit, ExtentMap, Written};
 pub use files::content_handle::LocatedContent;
 pub use files::difference::{ChangeKind, SnapshotChange, SnapshotDifference};
+pub use files::event_stream::EventStream;
 pub use files::leases::LeasedFile;
 pub use files::listing::Listing;
 pub use files::locations::{ExtentLocation, LocatedFile};
@@ -113,6 +115,7 @@ pub use model::account::{Account, AccountSource, Group, Subject};
 pub use model::attributes::{Attributes, Defaults, Durability, Entry, Kind, ParseDurabilityError, Quota, Usage};
 pub use model::config::{Config, ReadFrom, User};
 pub use model::error::Error;
+pub use model::feed::{EventPage, Feed, FeedEvent, FeedRetention};
 pub use model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
 pub use model::named_key::EncryptedDirectory;
 pub use model::options::ContentOptions;
@@ -138,10 +141,11 @@ pub use bytes::Bytes;
 pub use proto::LocalNamenode;
 pub use tls::{Credentials, KeyPair, PublicKey};
 pub use types::acl::Acl;
+pub use types::feed::{ChangedAttribute, EventCause, EventKind, FeedCursor, FeedStart, ParseCursorError};
 pub use types::storage_class::{ClassError, ClassStage, CodeChoice, ErasureCode, Medium, StorageClass};
 pub use types::{
-    BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorClass, ErrorKind, GenStamp, InodeId, JobId, Name,
-    NodeId, Path, Reason, SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,
+    BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorClass, ErrorKind, FeedId, GenStamp, InodeId, JobId,
+    Name, NodeId, Path, Reason, SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,
 };
 
 /// Compiles the examples of the manual.

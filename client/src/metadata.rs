@@ -264,6 +264,10 @@ impl Metadata {
         self.session.is_none_or(|bound_session| bound_session == session)
     }
 
+    pub(crate) fn op_timeout(&self) -> Duration {
+        self.op_timeout
+    }
+
     pub(crate) fn cluster(&self) -> ClusterId {
         self.cluster
     }
@@ -552,7 +556,10 @@ impl Metadata {
             v1::reply::Result::InodeNames(_) => "names of an inode",
             v1::reply::Result::ClassProgress(_) => "class progress",
             v1::reply::Result::NewFileKey(_) => "key of a new file",
+            v1::reply::Result::Ancestors(_) => "ancestors",
             v1::reply::Result::EncryptedDirectories(_) => "encrypted directories",
+            v1::reply::Result::FeedPage(_) => "feed page",
+            v1::reply::Result::EventPage(_) => "event page",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }

@@ -5,6 +5,7 @@ pub(crate) mod attributes;
 pub(crate) mod config;
 pub(crate) mod content_pin;
 pub(crate) mod error;
+pub(crate) mod feed;
 pub(crate) mod lock;
 pub(crate) mod machine;
 pub(crate) mod named_key;

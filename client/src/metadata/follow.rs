@@ -178,10 +178,14 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::RestoreTrash(op) => [op.to.as_mut(), None],
         Op::SetAttr(op) => [op.place.as_mut(), None],
         Op::SetDirectoryPolicy(op) => [op.place.as_mut(), None],
+        Op::FindAncestors(op) => [op.place.as_mut(), None],
         Op::FindDirectoryPolicy(op) => [op.place.as_mut(), None],
         Op::SetFileClass(op) => [op.place.as_mut(), None],
         Op::FindClassProgress(op) => [op.place.as_mut(), None],
         Op::SetTtl(op) => [op.place.as_mut(), None],
+        Op::EnableFeed(op) => [op.place.as_mut(), None],
+        Op::DisableFeed(op) => [op.place.as_mut(), None],
+        Op::ReadEvents(op) => [op.place.as_mut(), None],
         Op::SetQuota(op) => [op.place.as_mut(), None],
         Op::SetXattr(op) => [op.place.as_mut(), None],
         Op::RemoveXattr(op) => [op.place.as_mut(), None],
@@ -248,6 +252,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         | Op::FindCall(_)
         | Op::RenewLeases(_)
         | Op::ListLeases(_)
+        | Op::ListFeeds(_)
         | Op::ListEncryptedDirectories(_)
         | Op::OpenJournal(_)
         | Op::CheckpointJournal(_)

@@ -15,7 +15,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::read_snapshot::Query;
 use proto::v1::reply::Result as Reply;
-use types::{Code, InodeId, Rejection, SNAPSHOT_DIRECTORY, SessionId};
+use types::{Code, InodeId, Reason, Rejection, SNAPSHOT_DIRECTORY, SessionId};
 
 use super::{Metadata, Scope, SessionReply, follow};
 use crate::boxed;
@@ -88,6 +88,9 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
             metadata.call_untranslated(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
         }
         (Op::FindNewFileKey(_), _) => Err(Fault::ReadOnly),
+        (Op::ReadEvents(_), _) => {
+            Err(Fault::refused(Reason::NoFeed, "a snapshot never changes, and has no change feed"))
+        }
         (Op::FindSnapshots(_), _) => Ok((Reply::SnapshotDirectories(v1::SnapshotDirectories::default()), NO_SESSION)),
         (Op::Access(access), [ResolvedPlace::InSnapshot(_) | ResolvedPlace::List(_)]) if access.mask & 2 != 0 => {
             Err(Fault::ReadOnly)

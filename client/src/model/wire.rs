@@ -79,8 +79,8 @@ pub(crate) const fn kind(kind: Kind) -> v1::Kind {
     }
 }
 
-pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
-    let kind = match wire.kind() {
+pub(crate) fn file_kind(wire: v1::Kind) -> Result<Kind, Fault> {
+    Ok(match wire {
         v1::Kind::File => Kind::File,
         v1::Kind::Directory => Kind::Directory,
         v1::Kind::Symlink => Kind::Symlink,
@@ -89,7 +89,11 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
         v1::Kind::CharDevice => Kind::CharDevice,
         v1::Kind::BlockDevice => Kind::BlockDevice,
         v1::Kind::Unspecified => return Err(protocol_fault("unknown file type")),
-    };
+    })
+}
+
+pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
+    let kind = file_kind(wire.kind())?;
     if wire.inode == 0 {
         return Err(protocol_fault("an object has inode 0"));
     }
