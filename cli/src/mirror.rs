@@ -245,6 +245,7 @@ async fn verify(mirror: &Mirror, round: &MirrorRound) -> Result<(), RoundError> 
         print_error(&format!("./{}: {}", String::from_utf8_lossy(&mismatch.path), mismatch.problem));
     });
     transfer::with_progress("verified", &progress, comparison).await?;
+    transfer::warn_of_omissions(&progress);
     if mismatches > 0 {
         let remedy =
             format!("in the target, delete the snapshot {} and these paths, then run with --force", round.copy.name);

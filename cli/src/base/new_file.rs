@@ -91,7 +91,7 @@ pub(crate) fn create_atomically(
     temporary_file.into_temp_path().persist(destination).map_err(|error| error.error)
 }
 
-fn directory_of(path: &Path) -> &Path {
+pub(crate) fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 

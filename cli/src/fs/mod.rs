@@ -9,6 +9,7 @@ mod cp;
 mod df;
 mod du;
 mod encrypt;
+mod feed;
 mod get;
 mod ln;
 mod ls;
@@ -28,6 +29,7 @@ pub(crate) mod trash;
 mod truncate;
 mod ttl;
 mod walk;
+mod watch;
 mod xattr;
 
 use crate::base::exit::CliError;
@@ -71,6 +73,10 @@ enum FsCommand {
     Trash(trash::TrashArgs),
     /// Take, compare, restore and schedule snapshots of directories
     Snapshot(snapshot::SnapshotArgs),
+    /// Enable, disable or list the change feeds of directories
+    Feed(feed::FeedArgs),
+    /// Print the changes below a directory as they happen
+    Watch(watch::WatchArgs),
     /// Create directories
     Mkdir(mkdir::MkdirArgs),
     /// Show the attributes of files and directories
@@ -124,6 +130,8 @@ pub(crate) async fn run(args: FsArgs) -> Result<(), CliError> {
         FsCommand::Rm(args) => rm::run(client, args).await,
         FsCommand::Trash(args) => trash::run(client, args).await,
         FsCommand::Snapshot(args) => snapshot::run(client, args).await,
+        FsCommand::Feed(args) => feed::run(client, args).await,
+        FsCommand::Watch(args) => watch::run(client, args).await,
         FsCommand::Mkdir(args) => mkdir::run(client, args).await,
         FsCommand::Stat(args) => stat::run(client, args).await,
         FsCommand::Du(args) => du::run(client, args).await,

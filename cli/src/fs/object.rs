@@ -51,11 +51,10 @@ pub(crate) struct InodeJson {
 
 impl InodeJson {
     pub(crate) fn new(bytes: &[u8], attributes: &Attributes) -> Self {
-        let hex = || bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         let is_file = attributes.kind == Kind::File;
         Self {
             path: String::from_utf8_lossy(bytes).into_owned(),
-            path_hex: str::from_utf8(bytes).is_err().then(hex),
+            path_hex: hex_unless_utf8(bytes),
             kind: attributes.kind,
             length: attributes.length.get(),
             mode: format!("{:04o}", attributes.mode),
@@ -80,6 +79,11 @@ impl InodeJson {
             device: attributes.device,
         }
     }
+}
+
+/// Returns the bytes of a path in hexadecimal if JSON cannot hold them as a string.
+pub(crate) fn hex_unless_utf8(bytes: &[u8]) -> Option<String> {
+    str::from_utf8(bytes).is_err().then(|| bytes.iter().map(|byte| format!("{byte:02x}")).collect())
 }
 
 /// Formats a file type and mode as `ls -l` does, such as `drwxr-xr-x`.

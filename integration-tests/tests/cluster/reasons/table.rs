@@ -1,8 +1,10 @@
 //! One row for each reason, in the order of `Reason::ALL`. Rows share a cluster, so each has a directory of its own.
 
 use client::objects::PutOptions;
-use client::{AttrChange, Bytes, Client, CreateOptions, MkdirOptions, NodeId, Path, Reason, VersionId, XattrMode};
-use libc::{EBUSY, EDQUOT, EINVAL, ENOENT, ENOKEY, ENOTEMPTY, EPERM, EROFS, EXDEV};
+use client::{
+    AttrChange, Bytes, Client, CreateOptions, FeedStart, MkdirOptions, NodeId, Path, Reason, VersionId, XattrMode,
+};
+use libc::{EBUSY, EDQUOT, EINVAL, ENOENT, ENOKEY, ENOTEMPTY, EPERM, EROFS, ESTALE, EXDEV};
 use tonic::Code::{Internal, PermissionDenied, ResourceExhausted, Unavailable};
 use types::versioning::Versioning;
 
@@ -452,6 +454,42 @@ pub(super) const TABLE: &[Row] = &[
         python: Some(("fs.cat_file('/s3/customer/f')", ENOKEY)),
         s3: None,
         hdfs: Some(("GET /s3/customer/f?op=GETFILEBLOCKLOCATIONS", "AccessControlException")),
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::NoFeed,
+        since: 4,
+        actor: Daemon,
+        setup: &[Command("fs mkdir /unwatched")],
+        library: (call!(|client| client.events(parse_path("/unwatched"), FeedStart::Now)), EINVAL),
+        command_line: Some(("fs watch /unwatched", "has no change feed")),
+        mount: None,
+        python: None,
+        s3: None,
+        hdfs: None,
+        nbd: None,
+        csi: None,
+    },
+    Row {
+        reason: Reason::CursorExpired,
+        since: 4,
+        actor: Daemon,
+        setup: &[
+            Command("fs mkdir /watched"),
+            Command("fs snapshot allow /watched"),
+            Command("fs snapshot create /watched early"),
+            Command("fs feed enable /watched"),
+        ],
+        library: (
+            call!(|client| client.events(parse_path("/watched"), FeedStart::Snapshot("early".to_owned()))),
+            ESTALE,
+        ),
+        command_line: Some(("fs watch /watched --from-snapshot early", "does not reach back")),
+        mount: None,
+        python: None,
+        s3: None,
+        hdfs: None,
         nbd: None,
         csi: None,
     },
