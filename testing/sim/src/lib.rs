@@ -13,6 +13,7 @@
 
 mod device;
 mod exports;
+mod feed;
 mod member;
 mod network;
 mod operations;
@@ -26,6 +27,7 @@ use std::cell::RefCell;
 use std::io::Write as _;
 use std::panic::{self, AssertUnwindSafe};
 
+pub use feed::FIRST_FEED_SEED;
 pub use world::RunStatistics;
 use world::Simulation;
 

@@ -12,6 +12,7 @@
 //! 8. On any member, a read sees everything that was acknowledged or read before it was submitted.
 //! 9. All members agree on the membership at each index.
 //! 10. A permit allows only reads that see every entry which any member has begun to apply. Watches rely on this.
+//! 11. Replaying the change feed onto a snapshot gives each user the tree that this user can list, and no other name.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -23,6 +24,7 @@ use namespace::{invariants, query};
 use raft::eraftpb::{Entry, EntryType};
 use types::{Sequence, SessionId};
 
+use crate::feed::FeedConsumers;
 use crate::state::HashedState;
 
 /// The number of entries between two full consistency checks.
@@ -53,6 +55,7 @@ pub(crate) struct RaftOracle {
     acknowledged: u64,
     pub(crate) commands: u64,
     pub(crate) repeated: u64,
+    pub(crate) consumers: FeedConsumers,
 }
 
 fn hash_of(data: &[u8]) -> u64 {
@@ -78,6 +81,7 @@ impl RaftOracle {
             acknowledged: 0,
             commands: 0,
             repeated: 0,
+            consumers: FeedConsumers::default(),
         }
     }
 
@@ -181,12 +185,14 @@ impl RaftOracle {
             }
         }
         self.state.store(output.writes);
+        self.consumers.follow(&self.state, &output.reply);
     }
 
-    /// Checks the consistency of the reference state (invariant 5).
+    /// Checks the consistency of the reference state (invariants 5 and 11).
     pub(crate) fn check_consistency(&self) {
         if query::cluster(&self.state).expect("the state is readable").is_some() {
             invariants::check(self.state.view());
+            self.consumers.check(&self.state);
         }
     }
 

@@ -68,6 +68,8 @@ pub struct RunStatistics {
     pub joined: u64,
     /// The number of members that were lost or removed.
     pub retired: u64,
+    /// The number of events that consumers of the change feed have replayed.
+    pub replayed: u64,
     /// A hash of all process steps in their order.
     pub trace: u64,
 }
@@ -88,6 +90,7 @@ impl RunStatistics {
         self.snapshots += other.snapshots;
         self.joined += other.joined;
         self.retired += other.retired;
+        self.replayed += other.replayed;
     }
 }
 
@@ -101,7 +104,7 @@ impl std::fmt::Display for RunStatistics {
         )?;
         write!(f, "{acknowledged} answers, {reads} reads, {permitted_reads} with a permit, ")?;
         write!(f, "{terms} terms, {crashes} crashes, {snapshots} snapshots installed, ")?;
-        write!(f, "{joined} members came and {retired} went")
+        write!(f, "{joined} members came and {retired} went, {} changes replayed", self.replayed)
     }
 }
 
@@ -173,6 +176,7 @@ impl Simulation {
         self.stats.reads = self.clients.iter().map(|client| client.reads).sum();
         (self.stats.commands, self.stats.repeated) = (self.oracle.commands, self.oracle.repeated);
         self.stats.terms = self.oracle.terms() as u64;
+        self.stats.replayed = self.oracle.consumers.replayed;
         self.stats.trace = self.hasher.finish();
         self.stats
     }

@@ -52,3 +52,9 @@ fn first_hundred_seeds_pass() {
 fn second_hundred_seeds_pass() {
     run_with_coverage(1_000_100..1_000_200);
 }
+
+#[test]
+fn replayed_feed_reproduces_the_tree() {
+    let totals = run_seeds(sim::FIRST_FEED_SEED..sim::FIRST_FEED_SEED + 15);
+    assert!(totals.replayed > 1_000 && totals.terms > 20 && totals.crashes > 15, "{totals}");
+}

@@ -9,6 +9,7 @@ use raft::eraftpb::Message;
 use types::{ClusterId, StorageId};
 
 use super::{ProcessStep, SimEvent, Simulation};
+use crate::feed;
 use crate::member::{Installation, MemberOutput, RaftThreadInput, SimLogTask, SimRead};
 use crate::network::{NetworkMessage, SimAddress, SimCall, SimReply};
 
@@ -268,15 +269,16 @@ impl Simulation {
         }
     }
 
-    /// Runs the leader's background tasks: trash expiry, garbage collection and the deletion of replicas.
+    /// Runs the leader's background tasks: the change feed, trash expiry, garbage collection and the deletion of replicas.
     pub(super) fn run_background_tasks(&mut self, member: u64) {
         self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::BackgroundTasks);
         let node = self.member(member);
         if node.running().installation.is_some() || !node.running().core.leadership().serving {
             return;
         }
+        let has_feed = self.seed >= feed::FIRST_FEED_SEED;
         let view = self.member(member).store.state();
-        let mut commands = Vec::new();
+        let mut commands = if has_feed { feed::due_commands(view) } else { Vec::new() };
         if query::garbage_pending(view).expect("the state is readable") {
             commands.push(Command::GcStep(GcStep { limit: GC_STEP, grace_nanos: 0 }));
         }
