@@ -10,7 +10,7 @@ import pytest
 from thrasher import trial
 from thrasher.checks import Check
 from thrasher.expected import Row, check_row
-from thrasher.features import file_locks, revocations, scans
+from thrasher.features import feeds, file_locks, revocations, scans
 from thrasher.features.writers import align_links
 from thrasher.interfaces import INTERFACES
 from thrasher.interfaces.base import Reader
@@ -175,6 +175,48 @@ def test_scan_reads_ahead_and_must_see_changes(world, monkeypatch):
     monkeypatch.setattr(scans, "STALE_SECONDS", 0)
     monkeypatch.setattr(CachingMount, "read", lambda self, path: first_contents.setdefault(path, Mount.read(self, path)))
     assert "one version: 'f1'" in str(replay(world, steps))
+
+
+FEED_STEPS = parse_steps("""
+    root cli EnableFeed()
+    owner python Write(path='d/a', size=100, fill=1)
+    owner python Chmod(path='d', mode='700')
+    owner mount Patch(path='d/a', offset=0, size=10, fill=2)
+    owner python Move(source='d/a', target='b')
+    owner python Remove(path='b')
+""")
+
+
+@pytest.mark.parametrize(("kind", "step"), [("created", 1), ("attributes", 2), ("written", 3), ("renamed", 4), ("removed", 5)])
+def test_lost_event_violates_feed(world, monkeypatch, kind, step):
+    read = feeds.read_with_python
+    monkeypatch.setattr(feeds, "read_with_python", lambda *arguments: [event for event in read(*arguments) if event.kind != kind])
+    failure = replay(world, FEED_STEPS)
+    assert (failure.violation.check, failure.steps[-1]) == (Check.FEED, FEED_STEPS[step])
+
+
+def test_event_from_a_private_directory_violates_permissions(world, monkeypatch):
+    read = feeds.read_with_python
+    monkeypatch.setattr(feeds, "read_with_python", lambda trial, user, cursor: read(trial, ROOT, cursor))
+    assert "permissions: the feed shows 'd/a', which member" in str(replay(world, FEED_STEPS))
+
+
+def test_feed_is_replayed_onto_a_snapshot_after_a_killed_leader(world, monkeypatch):
+    steps = FEED_STEPS[:3] + parse_steps("""
+        root cli AllowSnapshots()
+        owner cli CreateSnapshot(name='s')
+        owner mount Write(path='d/a\\udcff', size=100, fill=2)
+        root cli KillLeader()
+        owner mount Move(source='d/a\\udcff', target='b')
+        owner cli ReplayFeed(snapshot='s')
+        stranger cli ReplayFeed(snapshot='s')
+        root cli ReplayFeed(snapshot='')
+    """)
+    read = feeds.read_with_command
+    # Only the last step loses an event.
+    monkeypatch.setattr(feeds, "read_with_command", lambda trial, user, start: read(trial, user, start)[: -1 if user == ROOT else None])
+    failure = replay(world, steps)
+    assert (failure.violation.check, failure.steps) == (Check.FEED, steps)
 
 
 def test_namenode_serves_hdfs():

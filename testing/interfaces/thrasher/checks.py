@@ -22,6 +22,7 @@ class Check(StrEnum):
     SPACE = "space"
     REVOCATION = "revocation"
     ENCRYPTION = "encryption"
+    FEED = "feed"
 
 
 class Violation(Exception):

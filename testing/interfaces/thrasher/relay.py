@@ -81,6 +81,8 @@ class Relay:
         with suppress(OSError):
             while data := server.recv(1 << 16):
                 client.sendall(data)
+        # A killed namenode may reset the connection instead of closing it.
+        with suppress(OSError):
             client.shutdown(socket.SHUT_RDWR)
 
     def _count_request(self) -> None:

@@ -38,6 +38,8 @@ SETTINGS = {
     "ASHLAR_NAMENODE__BLOCK_SIZE": "1MiB",
     # Open readers rely on the grace period.
     "ASHLAR_NAMENODE__DELETE_GRACE": "10m",
+    # The check of the space may follow a restart of the namenode.
+    "ASHLAR_NAMENODE__DELETE_HOLDOFF": "0s",
     "ASHLAR_NAMENODE__CODING_INTERVAL": "1s",
     "ASHLAR_NAMENODE__TTL_INTERVAL": "1s",
     # Compaction would make the number of extents depend on the time.
@@ -86,6 +88,7 @@ class World(Cluster):
         self.logins = Logins(ashlar, directory, self.enter_context(Issuer())) if has_sign_on else None
         # The files that a mount has opened beyond the end of a scan.
         self.opened_ahead = 0
+        self._operations_before_restart: Counter[str] = Counter()
         self.directory = directory
         self._numbers = itertools.count()
         self._relays: dict[str, Relay] = {}
@@ -127,6 +130,12 @@ class World(Cluster):
         wait_until("the gateway of the namenode is ready", lambda: self.check() or is_serving(address))
         self._addresses["hdfs"] = address
 
+    def restart_namenode(self) -> None:
+        """Kills the only namenode, and waits until it leads a healthy cluster again."""
+        self._operations_before_restart = self.operations()
+        self.kill("nn1")
+        super().start()
+
     def add_users(self) -> None:
         for user in USERS.values():
             if user != ROOT or self.logins:
@@ -145,7 +154,7 @@ class World(Cluster):
         """Returns the numbers of successful operations, from the metrics of the namenode."""
         address = tomllib.loads((self.root / "node-nn1.toml").read_text())["http"]["listen"]
         series = re.findall(r'(?m)^ashlar_namenode_operations_total\{operation="(\w+)",result="ok"\} (\d+)$', http_get(address, "/metrics"))
-        return Counter({operation: int(count) for operation, count in series})
+        return self._operations_before_restart + Counter({operation: int(count) for operation, count in series})
 
     def feature_counts(self) -> dict[str, int]:
         """Returns how often the mounts have used the features that they enable by themselves."""

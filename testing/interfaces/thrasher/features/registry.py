@@ -5,6 +5,7 @@ from .base import Feature
 from .coding import Coding
 from .default_acls import DefaultAcls
 from .encryption import Encryption, KeyChanges
+from .feeds import Feeds
 from .file_locks import FileLocks
 from .holes import Holes
 from .interruptions import Interruptions
@@ -51,4 +52,5 @@ FEATURES: dict[str, type[Feature]] = {
     "journals": Journals,
     "scans": Scans,
     "revocations": Revocations,
+    "feeds": Feeds,
 }
