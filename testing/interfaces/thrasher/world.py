@@ -39,7 +39,7 @@ SETTINGS = {
     # Open readers rely on the grace period.
     "ASHLAR_NAMENODE__DELETE_GRACE": "10m",
     # The check of the space may follow a restart of the namenode.
-    "ASHLAR_NAMENODE__DELETE_HOLDOFF": "0s",
+    "ASHLAR_NAMENODE__DELETE_HOLDOFF": "1s",
     "ASHLAR_NAMENODE__CODING_INTERVAL": "1s",
     "ASHLAR_NAMENODE__TTL_INTERVAL": "1s",
     # Compaction would make the number of extents depend on the time.
