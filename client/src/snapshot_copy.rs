@@ -12,6 +12,7 @@ mod clone;
 mod content;
 mod encryption;
 mod history;
+mod history_check;
 mod keys;
 mod lock;
 pub(crate) mod mirror;

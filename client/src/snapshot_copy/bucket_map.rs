@@ -16,6 +16,8 @@ pub(super) struct SourceBucket {
     pub(super) target: Option<InodeId>,
     /// Whether the target has received no versions yet.
     pub(super) is_new: bool,
+    /// Whether its copy gets versioning after this transfer, and its versions in the next one.
+    pub(super) gains_versioning: bool,
 }
 
 /// A bucket with versioning in the target, whose directory the transfer removes.

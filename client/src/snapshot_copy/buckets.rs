@@ -10,8 +10,9 @@ use super::transfer::Transfer;
 use super::walk::EntryCursor;
 use super::{paths, refusal};
 use crate::boxed;
+use crate::files::status::InodeStatus;
 use crate::model::error::Error;
-use crate::objects::{ListKeys, MAX_KEYS};
+use crate::objects::{Bucket, ListKeys, MAX_KEYS};
 
 /// Maps a permission error to `None`. The check rejects a transfer that would have to enter such a directory.
 fn ignore_denied<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
@@ -28,10 +29,11 @@ impl TransferPlan<'_> {
         let target = self.copier.target;
         let mut map = BucketMap::default();
         let mut versioned_directories = Vec::new();
-        for (bucket, is_versioned) in target.objects().buckets_with_versioning().await? {
-            if is_versioned {
+        let target_buckets = target.objects().buckets_with_versioning().await?;
+        for (bucket, is_versioned) in &target_buckets {
+            if *is_versioned {
                 map.target_has_versions = true;
-                map.removed.extend(self.removed_bucket(bucket.name, bucket.attributes.inode).await?);
+                map.removed.extend(self.removed_bucket(bucket.name.clone(), bucket.attributes.inode).await?);
                 versioned_directories
                     .extend(self.target_user.owns(&bucket.attributes).then_some(bucket.attributes.inode));
             }
@@ -45,15 +47,15 @@ impl TransferPlan<'_> {
             let Some(path) = ignore_denied(paths::path_in(source, self.to, directory).await)? else { continue };
             let is_versioned = paths::lookup(source, self.to.root, &path).await?.object.is_versioned;
             let earlier_path = self.path_before(directory).await?;
-            let mut copy = None;
-            if let Some(path) = if self.from.is_some() { earlier_path.as_ref() } else { Some(&path) }
-                && is_versioned
-                && has_histories
-                && self.source_user.owns(&bucket.attributes)
-            {
-                copy = paths::optional(self.in_base(path).await)?
-                    .filter(|copy| versioned_directories.contains(&copy.attributes.inode));
-            }
+            let has_history = is_versioned && has_histories && self.source_user.owns(&bucket.attributes);
+            let base_path = if self.from.is_some() { earlier_path.as_ref() } else { Some(&path) };
+            let copy = match base_path.filter(|_| has_history) {
+                Some(path) => paths::optional(self.in_base(path).await)?,
+                None => None,
+            };
+            let gains_versioning =
+                has_history && self.can_enable_versioning(&bucket.name, copy.as_ref(), &target_buckets, &map.removed);
+            let copy = copy.filter(|copy| versioned_directories.contains(&copy.attributes.inode));
             let is_new = self.from.is_none() || copy.as_ref().is_none_or(|copy| !copy.object.is_versioned);
             let target = copy.map(|copy| copy.attributes.inode);
             map.sources.push(SourceBucket {
@@ -64,9 +66,31 @@ impl TransferPlan<'_> {
                 is_versioned,
                 target,
                 is_new,
+                gains_versioning,
             });
         }
         Ok(map)
+    }
+
+    /// Returns whether [`Self::configure_buckets`] can turn a directory, or else a new one, into a bucket with versioning.
+    fn can_enable_versioning(
+        &self,
+        name: &str,
+        directory: Option<&InodeStatus>,
+        target_buckets: &[(Bucket, bool)],
+        removed: &[RemovedBucket],
+    ) -> bool {
+        if directory.is_some_and(|directory| !self.target_user.owns(&directory.attributes)) {
+            return false;
+        }
+        let inode = directory.map(|directory| directory.attributes.inode);
+        match target_buckets.iter().find(|(bucket, _)| Some(bucket.attributes.inode) == inode) {
+            Some((_, is_versioned)) => !is_versioned,
+            None => {
+                target_buckets.iter().all(|(bucket, _)| bucket.name != name)
+                    || removed.iter().any(|bucket| bucket.name == name)
+            }
+        }
     }
 
     async fn removed_bucket(&self, name: String, directory: InodeId) -> Result<Option<RemovedBucket>, Error> {

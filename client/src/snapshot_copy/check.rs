@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::{Code, ErrorClass, InodeId, Reason};
 
-use super::plan::{TransferPlan, Treatment};
+use super::plan::{READ, TransferPlan, Treatment};
 use super::state::{self, InodeState};
 use super::walk::{TreeWalk, WalkedEntry};
 use super::{CONCURRENT_FILES, paths, refusal};
@@ -13,7 +13,6 @@ use crate::files::status::InodeStatus;
 use crate::model::attributes::{Attributes, Kind};
 use crate::model::error::Error;
 
-const READ: u32 = 4;
 const WRITE: u32 = 2;
 const SEARCH: u32 = 1;
 const STICKY: u32 = 0o1000;
@@ -23,7 +22,8 @@ impl TransferPlan<'_> {
     pub(super) async fn check(&self) -> Result<(), Error> {
         self.check_snapshots_and_buckets().await?;
         self.check_rights().await?;
-        self.check_keys().await
+        self.check_keys().await?;
+        self.check_histories().await
     }
 
     async fn check_rights(&self) -> Result<(), Error> {

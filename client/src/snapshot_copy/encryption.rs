@@ -82,11 +82,11 @@ impl TransferPlan<'_> {
         Ok(())
     }
 
-    fn about(&self, path: &[u8], error: Error) -> Error {
+    pub(super) fn about(&self, path: &[u8], error: Error) -> Error {
         error.about(String::from_utf8_lossy(&paths::join(self.path, path)))
     }
 
-    fn denial(&self, path: &[u8], key: &TargetKey) -> Error {
+    pub(super) fn denial(&self, path: &[u8], key: &TargetKey) -> Error {
         let problem = format!(
             "it needs the encryption key {}, which the user may not choose; see `ashlar admin encryption allow`",
             key.name
@@ -95,7 +95,7 @@ impl TransferPlan<'_> {
     }
 
     /// Returns whether the key of a directory may take the place of one that the user may not choose. A restore accepts any key.
-    async fn may_inherit(&self, directory: InodeId, key: &TargetKey) -> Result<bool, Error> {
+    pub(super) async fn may_inherit(&self, directory: InodeId, key: &TargetKey) -> Result<bool, Error> {
         let Some(inherited) = self.effective_key(directory).await? else { return Ok(false) };
         if inherited != key.name && !self.is_mirror() {
             self.copier.progress.add_notice(&format!(

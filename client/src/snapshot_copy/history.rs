@@ -25,7 +25,7 @@ impl Transfer<'_> {
             if let Some(from) = plan.from {
                 self.copy_history((bucket.source, target), Some(Selection::ChangedSince(from.id.get()))).await?;
             }
-            if bucket.is_new || plan.catches_up {
+            if plan.compares_all_versions(bucket) {
                 self.copy_history((bucket.source, target), None).await?;
             }
         }
@@ -100,7 +100,15 @@ impl Transfer<'_> {
         let existing_copy = target.import_version(bucket, item, None).await?;
         let Some(original) = &item.file else { return Ok(()) };
         let result = match existing_copy {
-            Some(copy) => self.update_version(original, copy).await,
+            Some(copy) => match self.update_version(original, copy).await {
+                Err(error) if error.code() == Code::Denied => {
+                    plan.copier
+                        .progress
+                        .add_notice("noncurrent versions that the user cannot read have kept their earlier attributes");
+                    Ok(())
+                }
+                result => result,
+            },
             None => match self.create(original, self.staging.new_place()?, bucket_key).await {
                 Ok(content) => {
                     target.import_version(bucket, item, Some(content)).await.map(|_| plan.copier.progress.add_entry())

@@ -82,7 +82,7 @@ impl TargetKeys {
 
 /// Looks up a key by querying whether a new file could use it, which any user may do.
 #[boxed]
-async fn find(target: &Client, directory: InodeId, name: &str) -> Result<Option<TargetKey>, Error> {
+pub(super) async fn find(target: &Client, directory: InodeId, name: &str) -> Result<Option<TargetKey>, Error> {
     if !target.may_encrypt() || !target.0.metadata.has_level(STANDBY_LEVEL).await {
         return Ok(None);
     }

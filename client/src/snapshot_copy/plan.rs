@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use types::{Code, InodeId};
 
-use super::bucket_map::BucketMap;
+use super::bucket_map::{BucketMap, SourceBucket};
 use super::content::ContentCopier;
 use super::keys::{TargetKey, TargetKeys};
 use super::paths;
@@ -20,6 +20,9 @@ use crate::files::status::InodeStatus;
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
 use crate::model::snapshot::Snapshot;
+
+/// The permission bit for reading.
+pub(super) const READ: u32 = 4;
 
 /// The reason for a transfer, which decides how it handles settings and versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -121,6 +124,11 @@ impl<'a> TransferPlan<'a> {
         matches!(self.purpose, TransferPurpose::Mirror { .. })
     }
 
+    /// Returns whether the target may lack versions of a bucket that have not changed since the earlier snapshot.
+    pub(super) const fn compares_all_versions(&self, bucket: &SourceBucket) -> bool {
+        bucket.is_new || self.catches_up
+    }
+
     /// Returns the encryption key that a copy must get instead of `current`; see [`TargetKeys::required`].
     pub(super) async fn required_key(
         &self,
@@ -219,7 +227,8 @@ impl<'a> TransferPlan<'a> {
                 return Ok(Treatment::Keep);
             }
         }
-        let is_readable = !self.source_user.owns(&old.attributes) || self.source_user.mode_grants(&old.attributes, 4);
+        let is_readable =
+            !self.source_user.owns(&old.attributes) || self.source_user.mode_grants(&old.attributes, READ);
         let can_update = self.target_user.owns(copy) && is_readable && !self.has_names_outside(copy).await?;
         Ok(if can_update { Treatment::Update } else { Treatment::Replace })
     }

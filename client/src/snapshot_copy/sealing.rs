@@ -37,7 +37,7 @@ impl Transfer<'_> {
             }
         }
         for (bucket, _) in plan.buckets.linked() {
-            if bucket.is_new || plan.catches_up {
+            if plan.compares_all_versions(bucket) {
                 let root = paths::lookup(source, plan.to.root, &bucket.path).await?;
                 self.seal_all(VersionWalk::of_bucket(source, (bucket.path.clone(), root))).await?;
             }

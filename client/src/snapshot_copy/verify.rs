@@ -226,6 +226,12 @@ impl MirrorVerifier<'_> {
                     false => match self.has_same_content(&original.attributes, &copy.attributes).await {
                         // The source has deleted the version meanwhile.
                         Err(error) if error.code() == Code::NotFound => true,
+                        Err(error) if error.code() == Code::Denied => {
+                            self.progress.add_notice(
+                                "noncurrent versions that the user cannot read were compared only by their lengths",
+                            );
+                            true
+                        }
                         result => result?,
                     },
                 }

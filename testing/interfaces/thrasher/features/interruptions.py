@@ -1,6 +1,6 @@
 """A second actor between two requests of one copy or read."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from ..checks import Check, Result, Violation, check_one_version
 from ..dice import Dice
@@ -11,6 +11,7 @@ from ..steps import Operation, Step, has_wildcards
 from ..tree import content_at
 from ..trial import LOG, Trial
 from .base import Feature
+from .versions import Versions
 
 # No other step uses this name.
 TARGET = "copy"
@@ -102,6 +103,7 @@ class InterruptedCopy(InterruptedRead):
         # Only S3 can remove a version of an object.
         client = trial.client(Step("root", "python" if trial.is_volume else "s3", self))
         if trial.world.observer.exists(client.absolute(TARGET)):
+            trial.feature(Versions).add_former_file(TARGET, replace(trial.tree[self.path], uid=0))
             trial.require("removing the copy", lambda: client.remove(TARGET))
 
 

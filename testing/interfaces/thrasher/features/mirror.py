@@ -53,7 +53,10 @@ class MirrorRound(Operation):
         feature = trial.feature(Mirror)
         target = feature.target_of("root" if step.user == "root" else "owner")
         present = trial.reference.scan()
-        result = transfer(trial, step, lambda: mirror(trial, step, trial.root, target), target, [present, feature.copied.get(target, {})])
+        states = [present, feature.copied.get(target, {}), trial.feature(Versions).former_files]
+        result = transfer(trial, step, lambda: mirror(trial, step, trial.root, target), target, states)
+        if "(ver_" in str(result.error) and "nothing was changed" not in str(result.error):
+            raise Violation(Check.PERMISSIONS, f"a version was refused too late: {result.error}")
         if not result.error:
             feature.copied[target] = present
             copy = trial.observe(target)

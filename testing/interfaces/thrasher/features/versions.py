@@ -8,7 +8,7 @@ from ..dice import Dice
 from ..interfaces.base import Interface
 from ..interfaces.s3 import S3, translated_errors
 from ..steps import Operation, Step
-from ..tree import Tree, content_at, overlap
+from ..tree import Entry, Tree, content_at, overlap
 from ..trial import Trial
 from .base import Feature
 from .writers import Writers
@@ -50,6 +50,8 @@ class Versions(Feature):
         self.written_in_place: set[int] = set()
         # The keys and contents that S3 has replaced or deleted.
         self.noncurrent: list[tuple[str, bytes]] = []
+        # The last state of each file that may have become a noncurrent version, by path and inode.
+        self.former_files: Tree = {}
 
     def enable(self) -> None:
         self.is_enabled = True
@@ -78,8 +80,15 @@ class Versions(Feature):
         is_refusal = error.errno in DENIED or "version" in str(error)
         return is_refusal and any(overlap(version, path) for version in versions for path in paths)
 
+    def add_former_file(self, path: str, entry: Entry) -> None:
+        if self.is_enabled and entry.content is not None:
+            self.former_files[f"{path} {entry.inode}"] = entry
+
     def record(self, step: Step, result: Result, before: Tree) -> None:
         tree = self.trial.tree
+        for path, entry in before.items():
+            if tree.get(path) != entry:
+                self.add_former_file(path, entry)
         if step.interface == "s3":
             # A file of another interface stays one when S3 renames it.
             foreign = {entry.inode for path, entry in before.items() if path not in self.objects}
