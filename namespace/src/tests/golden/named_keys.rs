@@ -4,7 +4,7 @@ use ::encryption::KeyId;
 use types::{InodeId, Timestamp};
 
 use super::hex;
-use crate::command::CreateNamedKey;
+use crate::command::{Command, CreateNamedKey, SetKeyState};
 use crate::model::{codec, key};
 use crate::named_key::{KeyVersionRow, NamedKeyRow, NamedKeyState, SINCE};
 use crate::tests::claims::named_keys::{create_key, key_commands};
@@ -20,6 +20,13 @@ fn commands_keep_their_bytes() {
     ];
     assert_eq!(key_commands().map(|command| hex(&codec::encode(&command))), expected);
     assert_eq!(key_commands().map(|command| command.since()), [SINCE; 5]);
+}
+
+#[test]
+fn state_change_with_revision_keeps_its_bytes() {
+    let command = Command::from(SetKeyState { key: KeyId::new(1), state: NamedKeyState::Destroyed, revision: Some(7) });
+    assert_eq!(hex(&codec::encode(&command)), "01821901a783010207");
+    assert_eq!(command.since(), SINCE);
 }
 
 #[test]
