@@ -21,6 +21,7 @@ from results import Measurement
 from suites import SUITES, Suites
 
 ROOT = Path(__file__).resolve().parents[2]
+ENCRYPTION_CAPTION = "These are the medians and ranges of three rounds, from the [run of all benchmarks](benchmarks.md#machine):\n\n"
 
 
 def output(*command: str) -> str:
@@ -56,6 +57,7 @@ def render(directory: Path) -> dict[str, str]:
     results: dict[str, list[Measurement]] = {suite: json.loads(path.read_text()) if path.exists() else [] for suite, path in paths.items()}
     parts = {suite: (tables.comparison if found and "column" in found[0] else tables.measurements)(found) for suite, found in results.items()}
     parts["hdfs-cpu"] = tables.cpu_by_role([found for found in results["hdfs"] if found["case"] == "8 threads"])
+    parts["encryption"] = ENCRYPTION_CAPTION + tables.ratios(results["encryption"])
     return parts | {"run": (directory / "run.md").read_text(), "headline": tables.headline(results)}
 
 
@@ -86,7 +88,7 @@ def main() -> None:
             print(f"{suite}: {'failed after ' if suite in failed else ''}{time.monotonic() - begun:.0f} s", flush=True)
     finally:
         parts = render(directory)
-        for page in [ROOT / "README.md", ROOT / "docs/benchmarks.md", *ROOT.glob("docs/benchmarks/*.md")]:
+        for page in [ROOT / "README.md", ROOT / "docs/benchmarks.md", ROOT / "docs/encryption.md", *ROOT.glob("docs/benchmarks/*.md")]:
             page.write_text(tables.fill(page.read_text(), parts))
         print(f"updated README.md and docs/; the results are in {directory}")
     if failed:

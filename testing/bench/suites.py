@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +18,7 @@ from users import USER_ID
 HERE = Path(__file__).parent
 # In seconds.
 COMMAND_TIMEOUT = 300
-HDFS_TIMEOUT = 720
+LONG_TIMEOUT = 720
 CLEANUP_TIMEOUT = 20
 # The columns of the comparison: the number of namenodes and of datanodes, and the durability of the mount.
 ASHLAR_MOUNTS = {"1+1 fsync": (1, "fsync"), "3+3 fsync": (3, "fsync"), "3+3 close": (3, "close")}
@@ -89,6 +90,11 @@ class Suites:
                 results += run(self.ashlar, "bench", "compare", "--json", f"--uid={USER_ID}", *options.split(), *(points[name] for name in columns))
         return [found | {"column": name} for name, point in points.items() for found in results if found["directory"] == str(point)]
 
+    def encryption(self) -> list[Measurement]:
+        """Runs on a tmpfs, because the disk would hide the cost of the cipher."""
+        with tempfile.TemporaryDirectory(prefix="ashlar-bench-", dir="/dev/shm") as memory:
+            return run("env", f"TMPDIR={memory}", sys.executable, HERE / "encryption.py", self.ashlar, "--short", timeout=LONG_TIMEOUT)
+
     def sqlite(self) -> list[Measurement]:
         rates = self.script("programs.py", "--seconds=4 --only sqlite-wal")
         commits = {"metric": "commits", "unit": "per transaction"}
@@ -102,7 +108,7 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "compare": Suites.compare,
     "s3-peers": lambda suites: suites.script("s3_peers.py"),
     "namenode-cpu": lambda suites: suites.script("namenode_cpu.py"),
-    "hdfs": lambda _: run(HERE.parent / "hdfs/run.sh", "benchmark", "--short", timeout=HDFS_TIMEOUT),
+    "hdfs": lambda _: run(HERE.parent / "hdfs/run.sh", "benchmark", "--short", timeout=LONG_TIMEOUT),
     "costs": lambda suites: suites.script("costs.py", "--only round-trip append-fsync tar-x mixed-old"),
     "limits": lambda suites: suites.bench("limits --runs=3 " + " ".join(f"--only=limit.{name}" for name in LIMITS)),
     "meta": lambda suites: suites.bench("meta --kills=0 --count=16000"),
@@ -111,9 +117,12 @@ SUITES: dict[str, Callable[[Suites], list[Measurement]]] = {
     "tls": lambda _: run(sys.executable, HERE / "network.py", "durable-throughput"),
     "s3": lambda suites: suites.bench("s3 --objects=8 --count=8000 --keys=50000"),
     "small-files": lambda suites: suites.bench("small"),
+    "encryption": Suites.encryption,
+    "feeds": lambda suites: suites.script("feeds.py"),
     "mount": Suites.mount,
     "programs": lambda suites: suites.script("programs.py", "--seconds=3 --durability fsync --only git-clone tar-x pgbench"),
     "repair": lambda suites: suites.bench("repair"),
+    "exports": lambda _: run(HERE.parent / "exports/run.sh", "benchmark"),
     "nbd": lambda _: run(HERE / "interfaces.sh", "nbd"),
     "interfaces": lambda _: run(HERE / "interfaces.sh", "overview"),
     "python": lambda _: run(HERE / "interfaces.sh", "python"),

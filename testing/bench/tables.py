@@ -72,6 +72,19 @@ def comparison(results: list[Measurement], cell: Callable[[Measurement], str] = 
     return table(["metric", "case", "unit", *columns], rows)
 
 
+def ratios(results: list[Measurement]) -> str:
+    """A comparison whose column `ratio` comes last, as a percentage with its range."""
+
+    def cell(found: Measurement) -> str:
+        if found["column"] != "ratio":
+            return quantity(found)
+        spread = f" ({found['min'] * 100:.0f} .. {found['max'] * 100:.0f})" if found["runs"] > 1 else ""
+        return f"{found['value'] * 100:.0f} %{spread}"
+
+    ordered = sorted(results, key=lambda found: found["column"] == "ratio")
+    return comparison([found | {"unit": "", "text": cell(found)} for found in ordered], lambda found: found["text"])
+
+
 def cpu_by_role(results: list[Measurement]) -> str:
     """A comparison of the field `cpu_us_by_role`."""
     costs = [found | {"unit": "us/MiB" if found["unit"] == "MiB/s" else "us/op"} for found in results if "cpu_us_by_role" in found]
