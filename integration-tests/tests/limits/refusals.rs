@@ -41,6 +41,18 @@ async fn attributes_of_a_file() -> Result<()> {
     check_refused(set("user.more", 1).await, Code::TooLarge, "128 attributes")?;
     ensure!(client.xattr_names(file).await?.len() == 128);
 
+    // Each takes 60 bytes with the terminator of its name, so they fill 60 KiB.
+    let labelled = create_empty(&client, "/labelled").await?;
+    let label = async |name: &str, length: usize| {
+        client.set_xattr(labelled, name.as_bytes(), &vec![1; length], XattrMode::Any).await
+    };
+    repeat(1024, async |number| label(&format!("user.{number:04}"), 50).await).await?;
+    check_refused(label("user.more", 0).await, Code::TooLarge, "128 attributes")?;
+    check_refused(label("user.0001", 51).await, Code::TooLarge, "128 attributes")?;
+    label("user.0001", 40).await?;
+    label("user.more", 0).await?;
+    ensure!(client.xattr_names(labelled).await?.len() == 1025);
+
     let write_options = ContentOptions::default();
     client.truncate(file, 1 << 50, write_options).await?;
     check_refused(client.truncate(file, (1 << 50) + 1, write_options).await, Code::TooLarge, "1PiB")?;

@@ -8,7 +8,7 @@ use crate::model::{
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::{self, FileUnderLease};
-use crate::rules::{key_access, resolve};
+use crate::rules::{key_access, privileges, resolve};
 
 /// Opens a file for appending. New data goes into new blocks, and existing blocks never change. A lease whose soft
 /// limit has passed is revoked first.
@@ -56,6 +56,7 @@ impl Operation for Append {
         let lease = txn.new_lease(file.length)?;
         let mut leased_file = FileUnderLease::load(txn, inode, lease)?;
         leased_file.row.require_file_mut()?.writing = true;
+        privileges::drop_for_append(txn, &mut leased_file.row);
         let attributes = leased_file.row.attributes(None);
         txn.mark(key::open_file(session, inode));
         leased_file.save(txn)?;

@@ -12,7 +12,7 @@ use crate::model::{
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::holders;
 use crate::rules::transaction::Transaction;
-use crate::rules::{access, accounting, resolve, tree, xattr};
+use crate::rules::{accounting, privileges, resolve, tree};
 
 /// Changes the attributes of an inode. Unset fields are left unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -35,8 +35,7 @@ impl Operation for SetAttr {
         let (atime, mtime) = requested_times(change, txn.now);
         // The owner changes first, so that a mode in the same command can set setuid and setgid again.
         if (change.uid.is_some() || change.gid.is_some()) && row.body != InodeBody::Directory {
-            row.mode = access::without_privileges(row.mode);
-            xattr::drop_capabilities(txn, &mut row);
+            privileges::drop_all(txn, &mut row);
         }
         row.uid = change.uid.unwrap_or(row.uid);
         row.gid = change.gid.unwrap_or(row.gid);

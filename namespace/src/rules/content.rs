@@ -23,7 +23,7 @@ use crate::model::{
 use crate::rules::extents::Splice;
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
-use crate::rules::{access, accounting, key_access, resolve, xattr};
+use crate::rules::{accounting, key_access, privileges, resolve};
 
 impl ContentTerms {
     pub(crate) fn inline_max(&self) -> ByteSize {
@@ -244,11 +244,7 @@ impl ContentEditor {
         terms: &ContentTerms,
         (offset, next): (u64, Option<u64>),
     ) -> Outcome<Reply> {
-        // As on Linux, a write by an unprivileged user clears setuid and setgid.
-        if terms.clear_suid || !txn.caller.is_superuser() {
-            self.row.mode = access::without_privileges(self.row.mode);
-        }
-        xattr::drop_capabilities(txn, &mut self.row);
+        privileges::drop_for_write(txn, &mut self.row, terms.clear_suid);
         let now = txn.now;
         let file = self.row.require_file_mut()?;
         file.changes += 1;

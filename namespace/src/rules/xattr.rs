@@ -4,17 +4,25 @@
 //! visible only to the superuser, and `security.` is readable by all and writable by the superuser. Access control
 //! lists appear as `system.posix_acl_access` and `system.posix_acl_default` (module `acl`).
 
+use types::ClusterLevel;
+
 use crate::model::ciphertext::CUSTOMER_KEY_MARK;
-use crate::model::limits::{MAX_XATTR_NAME, MAX_XATTR_VALUE, MAX_XATTRS, SMALL_XATTR, SMALL_XATTRS};
+use crate::model::limits::{MAX_XATTR_NAME, MAX_XATTR_VALUE, MAX_XATTRS, MAX_XATTRS_SIZE, SMALL_XATTR, SMALL_XATTRS};
 use crate::model::{
     DirectoryRow, EncryptionError, Error, InodeBody, InodeRow, Outcome, Right, Rows, StoredValue, StreamPosition, View,
-    ViewError, Xattr, XattrMode, XattrRow, key, path,
+    ViewError, Xattr, XattrMode, XattrRow, codec, key, path,
 };
 use crate::rules::access::AccessContext;
 use crate::rules::acl_xattr::{self, AclKind};
 use crate::rules::home::InodeLocation;
 use crate::rules::key_access::{self, Decryptor};
 use crate::rules::transaction::Transaction;
+
+const CAPABILITY: &[u8] = b"security.capability";
+/// The level from which [`MAX_XATTRS_SIZE`] applies.
+const SIZE_LIMIT_LEVEL: ClusterLevel = ClusterLevel::new(4);
+/// The level from which the owner and the writers of a file may remove its capabilities.
+const CAPABILITY_REMOVAL_LEVEL: ClusterLevel = ClusterLevel::new(4);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum XattrNamespace {
@@ -67,13 +75,34 @@ pub(crate) fn set<V: View>(
         (Err(_), XattrMode::Replace) => {
             return Err(Error::NoXattr { place: place(), name: path::show_xattr_name(name) }.into());
         }
-        (Err(_), _) if xattrs.len() >= MAX_XATTRS => {
-            return Err(Error::TooManyXattrs { place: place(), limit: MAX_XATTRS as u32 }.into());
-        }
         (Ok(_) | Err(_), _) => {}
+    }
+    let fits = match xattrs.len() + usize::from(position.is_err()) {
+        ..=MAX_XATTRS => true,
+        _ if txn.level() < SIZE_LIMIT_LEVEL => position.is_ok(),
+        _ => fits_size_limit(&txn.rows, row, name, value.len())?,
+    };
+    if !fits {
+        return Err(Error::TooManyXattrs { place: place(), limit: MAX_XATTRS as u32 }.into());
     }
     put(txn, row, name, value);
     Ok(())
+}
+
+/// Returns whether a value of `length` bytes keeps the attributes within [`MAX_XATTRS_SIZE`], or at least adds nothing.
+fn fits_size_limit(view: &impl View, row: &InodeRow, name: &[u8], length: usize) -> Result<bool, ViewError> {
+    let growth = match stored_value(view, row, name)? {
+        Some(old) if old.bytes.len() >= length => return Ok(true),
+        Some(old) => length - old.bytes.len(),
+        None => name.len() + 1 + length,
+    };
+    let xattrs = row.xattrs.as_deref().unwrap_or_default();
+    let mut size: usize =
+        xattrs.iter().map(|xattr| xattr.name.len() + 1 + xattr.value.as_ref().map_or(0, Vec::len)).sum();
+    for (key, value) in view.page(&key::xattrs(row.inode), xattrs.len())? {
+        size += codec::decode::<XattrRow>(&key, &value)?.value.len();
+    }
+    Ok(size + growth <= MAX_XATTRS_SIZE)
 }
 
 /// Sets an attribute without checking permissions. The caller must have validated the name and the length.
@@ -134,7 +163,13 @@ pub(crate) fn remove<V: View>(
     if let Some(kind) = AclKind::from_name(name) {
         return Ok(acl_xattr::remove(txn.caller, row, kind, &place)?);
     }
-    check_change(txn.caller, row, name, &place)?;
+    // Linux removes them in the name of the user who is about to change the content or the group.
+    let may_drop_capabilities = name == CAPABILITY
+        && txn.level() >= CAPABILITY_REMOVAL_LEVEL
+        && (txn.caller.owns(row) || txn.caller.check(row, Right::Write, String::new).is_ok());
+    if !may_drop_capabilities {
+        check_change(txn.caller, row, name, &place)?;
+    }
     check_not_mark(txn, name, &place)?;
     if take(txn, row, name) {
         Ok(())
@@ -159,7 +194,7 @@ pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, na
 /// Removes the file capabilities. As on Linux, any change of content or owner does so, even by the superuser.
 pub(crate) fn drop_capabilities<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow) {
     if row.xattrs.is_some() {
-        take(txn, row, b"security.capability");
+        take(txn, row, CAPABILITY);
     }
 }
 
