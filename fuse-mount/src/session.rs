@@ -122,7 +122,7 @@ impl Mount {
         let config = fuser_config(&options);
         let users = users.with_path_checks(path_checks).with_cluster_groups(options.has_cluster_groups());
         let personal = users.personal_user().map(|user| PersonalIds::new(user, &local_user));
-        let ids = KernelIds { root: root.inode, personal };
+        let ids = KernelIds::new(client.cluster(), root.inode, personal);
         let (coherence, notices) = Coherence::new(&client, users.clone(), (ids, ancestors), options.attr_timeout);
         coherence.register_locator();
         let writers = succession.as_ref().map(|succession| succession.writers.clone());

@@ -51,6 +51,8 @@ pub(super) struct CacheState {
     pub(super) lookups: HashMap<InodeId, u64>,
     /// The parent, owner and quota of each directory in `lookups`.
     pub(super) directory_metadata: HashMap<InodeId, DirectoryMetadata>,
+    /// The ancestors with quotas of the inodes in `lookups` that were found by number, below the mounted directory.
+    pub(super) quotas_by_number: HashMap<InodeId, Vec<InodeId>>,
     /// The inodes whose names were granted the long lifetime.
     pub(super) nodes: HashMap<InodeId, TrackedInode>,
     /// The number of tracked names, over all directories.
@@ -459,6 +461,7 @@ impl CacheState {
             return;
         }
         self.lookups.remove(&inode);
+        self.quotas_by_number.remove(&inode);
         self.directory_metadata.remove(&inode);
         self.prefetched.remove_inode(inode);
         if let Some(node) = self.nodes.remove(&inode)

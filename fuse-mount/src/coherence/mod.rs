@@ -19,6 +19,7 @@ mod absent;
 mod cache_state;
 mod change_log;
 mod dentry_key;
+mod listing;
 mod local_changes;
 mod locator;
 mod notices;
@@ -33,7 +34,7 @@ mod watches;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use client::{Client, Event, Watcher};
+use client::{Ancestors, Client, Event, Watcher};
 use fuser::{INodeNo, Notifier};
 use nonpoison::{Mutex, MutexGuard, RwLock};
 use tokio::sync::{Notify, mpsc};
@@ -45,6 +46,7 @@ use write_back::{Actor, AttributeCache};
 
 use cache_state::{CacheState, KernelNotice};
 pub(crate) use dentry_key::DentryKey;
+pub(crate) use listing::CompleteListing;
 pub(crate) use notices::NoticeQueues;
 use notices::{QUEUE_CAPACITY, send_notices};
 use watches::yield_idle;
@@ -58,16 +60,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_ANCESTORS: usize = 256;
 /// The cache lifetime of unwatched entries, unless `attr_timeout` is shorter.
 const SHORT_LIFETIME: Duration = Duration::from_secs(1);
-
-/// A listing that the kernel has received from its first entry to its last.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct CompleteListing {
-    /// The ticket of the request for the first page.
-    pub(crate) ticket: CacheTicket,
-    /// The time since which the kernel has had the attributes of all entries.
-    pub(crate) since: Instant,
-    pub(crate) entries: u64,
-}
 
 /// Grants cache lifetimes to the kernel, and invalidates its caches when the cluster reports changes.
 #[derive(Debug)]
@@ -252,8 +244,12 @@ impl Coherence {
 
     /// Records that the kernel has received a complete listing.
     pub(crate) fn record_listing(&self, directory: InodeId, listing: CompleteListing) {
-        let CompleteListing { ticket, since, entries } = listing;
-        self.lock().record_listing(directory, ticket, since, entries);
+        let mut state = self.lock();
+        if listing.is_reusable() {
+            state.record_listing(directory, listing.ticket, listing.since, listing.entries);
+        } else if let Some(watch) = state.directories.get_mut(&directory) {
+            watch.listing = None;
+        }
     }
 
     /// Returns the time since which the kernel has had the attributes of all `names`, or `None` if it lacks any.
@@ -299,7 +295,10 @@ impl Coherence {
         {
             match state.parent(*last) {
                 Some(parent) => ancestry.push(parent),
-                None => return ancestry,
+                None => {
+                    let quotas = state.quotas_by_number.get(last).into_iter().flatten();
+                    ancestry.extend(quotas.copied().chain([self.ids.root]));
+                }
             }
         }
         ancestry.extend(&self.root_ancestors);
@@ -312,15 +311,19 @@ impl Coherence {
         let state = self.lock();
         let may_have_quota = |directory: &InodeId| match state.directory_metadata.get(directory) {
             Some(metadata) => metadata.has_quota,
-            // Quotas are not tracked for the mounted directory and its ancestors.
-            None => *directory == self.ids.root || self.root_ancestors.contains(directory),
+            // Quotas are tracked only for the directories that the kernel has looked up by name.
+            None => *directory != inode || inode == self.ids.root,
         };
         ancestry.into_iter().filter(may_have_quota).collect()
     }
 
-    /// Counts a lookup by number, after which the kernel holds the inode.
-    pub(crate) fn count_lookup(&self, inode: InodeId) {
-        *self.lock().lookups.entry(inode).or_default() += 1;
+    /// Counts a reply without a name, after which the kernel holds the inode.
+    pub(crate) fn count_lookup(&self, inode: InodeId, ancestors: Option<Ancestors>) {
+        let mut state = self.lock();
+        *state.lookups.entry(inode).or_default() += 1;
+        if let Some(ancestors) = ancestors.filter(|ancestors| !ancestors.with_quota.is_empty()) {
+            state.quotas_by_number.insert(inode, ancestors.with_quota);
+        }
     }
 
     /// Invalidates the attributes and pages of a file. The pages are dropped after the requests in progress have been

@@ -285,7 +285,7 @@ impl FileTable {
         if self.locks.has_locks(open_file.file.inode, owner.0) {
             open_file.file.wait_until_durable().await;
         }
-        self.locks.descriptor_closed(open_file.file.inode, owner.0).await;
+        self.locks.descriptor_closed(open_file.file.inode, handle.0, owner.0).await;
         flush_result
     }
 
@@ -362,10 +362,7 @@ impl FileTable {
         // These guards are dropped after `close`, outside the locks that it takes.
         let guards = (open_file.hold.clone(), open_file.ledger_entry.clone());
         drop(open_file);
-        if let Some(owner) = owner {
-            self.locks.descriptor_closed(inode, owner.0).await;
-        }
-        self.locks.handle_closed(inode, handle.0).await;
+        self.locks.handle_closed(inode, handle.0, owner.map(|owner| owner.0)).await;
         self.close(handle);
         let Some(file) = dirty_file else { return };
         // No flush follows writes through a mapping. The hold keeps the file until they are stored, even if its name is removed.

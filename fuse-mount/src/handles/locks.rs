@@ -19,6 +19,7 @@ use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _, BufferedFile};
 
 use crate::coherence::Coherence;
+use crate::handles::closing::ClosingHandles;
 use crate::model::errno::FuseError;
 use crate::model::signals;
 
@@ -52,6 +53,7 @@ pub(crate) struct LockManager {
     /// How long after a confirmation a session cannot have expired: half of `session_timeout`.
     confirmation_ttl: Duration,
     state: Mutex<LocalLocks>,
+    closing: ClosingHandles,
 }
 
 #[derive(Debug, Default)]
@@ -101,7 +103,8 @@ impl LockManager {
     pub(crate) fn new(client: Client, coherence: Arc<Coherence>) -> Arc<Self> {
         let release_client = client.with_op_timeout(write_back::FOREVER);
         let confirmation_ttl = client.defaults().session_timeout / 2;
-        Arc::new(Self { client, release_client, coherence, confirmation_ttl, state: Mutex::default() })
+        let closing = ClosingHandles::default();
+        Arc::new(Self { client, release_client, coherence, confirmation_ttl, state: Mutex::default(), closing })
     }
 
     fn lock(&self) -> MutexGuard<'_, LocalLocks> {
@@ -380,7 +383,15 @@ impl LockManager {
         if client::is_in_snapshot(inode) {
             return Ok(None);
         }
-        let conflict = actor.client(&self.client).locker(inode).test(request).await?;
+        let client = actor.client(&self.client);
+        let closing_handles = self.closing.of_file(inode);
+        let mut conflict = client.locker(inode).test(request).await?;
+        if conflict.is_some() && !closing_handles.is_empty() {
+            for handle in closing_handles {
+                self.closing.wait(handle).await;
+            }
+            conflict = client.locker(inode).test(request).await?;
+        }
         Ok(conflict.map(|conflict| ConflictingLock {
             first: conflict.first,
             last: conflict.last.min(i64::MAX as u64),
@@ -393,11 +404,17 @@ impl LockManager {
     }
 
     /// Releases the locks of a process on a file of which it closed a descriptor.
-    pub(crate) async fn descriptor_closed(&self, inode: InodeId, owner: u64) {
-        let had_locks = {
-            let mut state = self.lock();
-            state.forget(inode, owner)
-        };
+    pub(crate) async fn descriptor_closed(&self, inode: InodeId, handle: u64, owner: u64) {
+        self.release_owner(inode, owner).await;
+        let state = self.lock();
+        let mut owners = state.files.get(&inode).into_iter().flat_map(HashMap::values);
+        if owners.any(|owner| owner.handles.contains(&handle)) {
+            self.closing.record_flush(inode, handle);
+        }
+    }
+
+    async fn release_owner(&self, inode: InodeId, owner: u64) {
+        let had_locks = self.lock().forget(inode, owner);
         if had_locks {
             self.release(inode, owner).await;
         }
@@ -405,7 +422,11 @@ impl LockManager {
 
     /// Releases all locks that were requested through a closed handle, including the locks of owners that the kernel
     /// does not report.
-    pub(crate) async fn handle_closed(&self, inode: InodeId, handle: u64) {
+    pub(crate) async fn handle_closed(&self, inode: InodeId, handle: u64, reported_owner: Option<u64>) {
+        self.closing.begin_release(handle);
+        if let Some(owner) = reported_owner {
+            self.release_owner(inode, owner).await;
+        }
         let owners: Vec<u64> = {
             let mut state = self.lock();
             let uses_handle =
@@ -419,6 +440,7 @@ impl LockManager {
         for owner in owners {
             self.release(inode, owner).await;
         }
+        self.closing.end_release(handle);
     }
 
     async fn release(&self, inode: InodeId, owner: u64) {

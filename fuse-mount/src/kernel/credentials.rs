@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use client::User;
-use fuser::{Errno, Request};
+use fuser::{Errno, INodeNo, Request};
+use types::InodeId;
 
 use crate::kernel::mounted::MountedFilesystem;
 use crate::model::caller::CallingThread;
@@ -41,6 +42,26 @@ impl MountedFilesystem {
     /// Returns the user of a request that sets a mode. Membership in the file's group decides whether setgid is kept.
     pub(crate) fn user_for_mode(&self, request: &Request, mode: u32) -> RequestUser {
         if mode & libc::S_ISGID == 0 { self.user(request) } else { self.current_user(request) }
+    }
+
+    /// Returns the step that must follow a change of an open file, if the caller's groups may decide its new mode.
+    pub(crate) fn setgid_removal(&self, request: &Request, inode: INodeNo, clear_suid: bool) -> SetgidRemoval {
+        let inode = self.tree.ids.to_inode(inode);
+        SetgidRemoval((clear_suid && self.tree.has_privileges(inode)).then(|| (self.current_user(request), inode)))
+    }
+}
+
+/// The user who changes a file with setuid or setgid, and that file.
+pub(crate) struct SetgidRemoval(Option<(RequestUser, InodeId)>);
+
+impl SetgidRemoval {
+    /// Runs the removal, and then returns `result`.
+    pub(crate) async fn finish<T>(self, result: T) -> Result<T, FuseError> {
+        if let Some((user, inode)) = self.0 {
+            // Boxed, so that the future of every write stays small.
+            Box::pin(user.run(move |tree, user| async move { tree.clear_foreign_setgid(&user, inode).await })).await?;
+        }
+        Ok(result)
     }
 }
 

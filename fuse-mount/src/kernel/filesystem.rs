@@ -24,10 +24,9 @@ use crate::handles::io::WriteContext;
 use crate::handles::locks::LockCall;
 use crate::host::connection::KernelOffer;
 use crate::kernel::mounted::MountedFilesystem;
-use crate::kernel::reply::GENERATION;
-use crate::model::attributes;
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
+use crate::model::{attributes, caller};
 use crate::tree::names::{CreationMode, SetattrRequest};
 use crate::tree::statfs::BLOCK;
 
@@ -234,13 +233,15 @@ impl fuser::Filesystem for MountedFilesystem {
         let tree = self.tree.clone();
         let coherence = self.coherence.clone();
         let directory = tree.ids.to_inode(inode);
-        let open = move |reply: ReplyOpen, user| {
+        let is_32_bit = caller::is_32_bit(request);
+        let open = move |reply: ReplyOpen, user: client::User| {
             coherence.watch_and_ticket(directory);
-            let mut flags = FopenFlags::FOPEN_CACHE_DIR;
+            // The cached listing has the offsets for 64-bit programs.
+            let mut flags = if is_32_bit { FopenFlags::empty() } else { FopenFlags::FOPEN_CACHE_DIR };
             if coherence.is_listed(directory) {
                 flags |= FopenFlags::FOPEN_KEEP_CACHE;
             }
-            reply.opened(tree.open_directory(user, inode), flags);
+            reply.opened(tree.directories.open(tree.client_for(&user), user, directory, is_32_bit), flags);
         };
         if !self.tree.users.has_cluster_groups() {
             return open(reply, self.tree.caller(request));
@@ -263,9 +264,8 @@ impl fuser::Filesystem for MountedFilesystem {
     fn readdir(&self, request: &Request, _: INodeNo, handle: FileHandle, offset: u64, reply: ReplyDirectory) {
         let tree = self.tree.clone();
         let coherence = self.coherence.clone();
-        let reader_coherence = self.coherence.clone();
         let ids = tree.ids;
-        let slice = async move { tree.read_directory(&reader_coherence, handle, offset, false).await };
+        let slice = async move { tree.directories.read(handle, offset, false).await };
         self.respond(("readdir", request), reply, slice, move |mut reply, slice| {
             for (next_offset, name) in slice.dots() {
                 if reply.add(ids.to_kernel(slice.directory), next_offset, FileType::Directory, name) {
@@ -292,13 +292,12 @@ impl fuser::Filesystem for MountedFilesystem {
         let files = self.files.clone();
         let coherence = self.coherence.clone();
         let ids = tree.ids;
-        let reader_coherence = coherence.clone();
-        let slice = async move { tree.read_directory(&reader_coherence, handle, offset, true).await };
+        let slice = async move { tree.directories.read(handle, offset, true).await };
         self.respond(("readdirplus", request), reply, slice, move |mut reply, slice| {
             let dot = attributes::dot_entry(ids.to_kernel(slice.directory));
             for (next_offset, name) in slice.dots() {
                 // The kernel uses only the inode number of these entries.
-                if reply.add(dot.ino, next_offset, name, &Duration::ZERO, &dot, GENERATION) {
+                if reply.add(dot.ino, next_offset, name, &Duration::ZERO, &dot, ids.generation(dot.ino)) {
                     return reply.ok();
                 }
             }
@@ -311,7 +310,8 @@ impl fuser::Filesystem for MountedFilesystem {
                     let name = entry.name.as_bytes();
                     let sibling = current_attributes[index + 1..].iter().find(|later| later.kind == attributes.kind);
                     let ttl = pending_reply.entry(name, attributes, sibling.map(|sibling| sibling.inode));
-                    if reply.add(attr.ino, *next_offset, OsStr::from_bytes(name), &ttl, &attr, GENERATION) {
+                    if reply.add(attr.ino, *next_offset, OsStr::from_bytes(name), &ttl, &attr, ids.generation(attr.ino))
+                    {
                         pending_reply.revert_entry(attributes.inode);
                         break;
                     }
@@ -325,12 +325,12 @@ impl fuser::Filesystem for MountedFilesystem {
     }
 
     fn releasedir(&self, _: &Request, _: INodeNo, handle: FileHandle, _: OpenFlags, reply: ReplyEmpty) {
-        self.tree.close_directory(handle);
+        self.tree.directories.close(handle);
         reply.ok();
     }
 
     fn fsyncdir(&self, request: &Request, inode: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        if !self.tree.is_open_directory(handle) {
+        if !self.tree.directories.is_open(handle) {
             return reply.error(Errno::ESTALE);
         }
         let files = self.files.clone();
@@ -385,8 +385,9 @@ impl fuser::Filesystem for MountedFilesystem {
 
     fn open(&self, request: &Request, inode: INodeNo, flags: OpenFlags, clear_suid: bool, reply: ReplyOpen) {
         let files = self.files.clone();
-        // An actor keeps its groups for as long as the file is open.
-        let user = if self.tree.users.needs_actors() { self.current_user(request) } else { self.user(request) };
+        // An actor keeps its groups for as long as the file is open, and they decide whether a truncation clears setgid.
+        let needs_groups = self.tree.users.needs_actors() || clear_suid;
+        let user = if needs_groups { self.current_user(request) } else { self.user(request) };
         let flags = HandleFlags(flags.0);
         let inode = self.tree.ids.to_inode(inode);
         let coherence = self.coherence.clone();
@@ -403,8 +404,11 @@ impl fuser::Filesystem for MountedFilesystem {
             }
             let clear_suid = clear_suid || tree.is_squashed(&user);
             let result = files.open_file(actor, inode, (flags, clear_suid), ticket).await;
-            let handle = result.map_err(FuseError::stale_if_missing)?;
-            Ok(HandleGuard::new(files, handle))
+            let guard = HandleGuard::new(files, result.map_err(FuseError::stale_if_missing)?);
+            if clear_suid && flags.truncate() {
+                tree.clear_foreign_setgid(&user, inode).await?;
+            }
+            Ok(guard)
         });
         let name = if flags.truncate() { "open with O_TRUNC" } else { "open" };
         self.respond((name, request), reply, operation, move |reply, guard| {
@@ -459,7 +463,7 @@ impl fuser::Filesystem for MountedFilesystem {
                 let attr = ids.attributes(&attributes);
                 coherence.reply_entry(ticket, &key, &attributes, |ttl| {
                     let ttl = ttl.name.min(ttl.attributes);
-                    reply.created(&ttl, &attr, GENERATION, handle, cache_flags(flags, false));
+                    reply.created(&ttl, &attr, ids.generation(attr.ino), handle, cache_flags(flags, false));
                 });
             },
         );
@@ -484,7 +488,7 @@ impl fuser::Filesystem for MountedFilesystem {
     fn write(
         &self,
         request: &Request,
-        _: INodeNo,
+        inode: INodeNo,
         handle: FileHandle,
         offset: u64,
         data: &[u8],
@@ -501,7 +505,8 @@ impl fuser::Filesystem for MountedFilesystem {
             from_pages: write_flags.contains(WriteFlags::FUSE_WRITE_CACHE),
             clear_suid: write_flags.contains(WriteFlags::FUSE_WRITE_KILL_SUIDGID),
         };
-        let operation = async move { files.write(handle, offset, &data, context).await };
+        let removal = self.setgid_removal(request, inode, context.clear_suid);
+        let operation = async move { removal.finish(files.write(handle, offset, &data, context).await?).await };
         self.respond(("write", request), reply, operation, |reply, size| reply.written(size));
     }
 
@@ -552,7 +557,8 @@ impl fuser::Filesystem for MountedFilesystem {
         let clear_suid = self.tree.clears_privileges(request);
         let operation = self.current_user(request).run(move |tree, user| async move {
             tree.check_space(&user, inode, files.allocation_size(handle, offset, length, mode)?).await?;
-            files.allocate(handle, offset, length, mode, clear_suid).await
+            files.allocate(handle, offset, length, mode, clear_suid).await?;
+            if clear_suid { tree.clear_foreign_setgid(&user, tree.ids.to_inode(inode)).await } else { Ok(()) }
         });
         self.respond_empty(("fallocate", request), reply, operation);
     }
@@ -582,10 +588,10 @@ impl fuser::Filesystem for MountedFilesystem {
             Ok((attributes, HandleGuard::new(files, handle)))
         });
         self.respond(("tmpfile", request), reply, operation, move |reply, (attributes, guard)| {
-            coherence.count_lookup(attributes.inode);
+            coherence.count_lookup(attributes.inode, None);
             let attr = ids.attributes(&attributes);
             let handle = guard.into_handle();
-            reply.created(&Duration::ZERO, &attr, GENERATION, handle, cache_flags(flags, false));
+            reply.created(&Duration::ZERO, &attr, ids.generation(attr.ino), handle, cache_flags(flags, false));
         });
     }
 
@@ -621,7 +627,7 @@ impl fuser::Filesystem for MountedFilesystem {
         _: INodeNo,
         from: FileHandle,
         offset: u64,
-        _: INodeNo,
+        to_inode: INodeNo,
         to: FileHandle,
         to_offset: u64,
         length: u64,
@@ -630,7 +636,9 @@ impl fuser::Filesystem for MountedFilesystem {
     ) {
         let files = self.files.clone();
         let clear_suid = self.tree.clears_privileges(request);
-        let operation = async move { files.copy((from, offset), (to, to_offset), length, clear_suid).await };
+        let removal = self.setgid_removal(request, to_inode, clear_suid);
+        let operation =
+            async move { removal.finish(files.copy((from, offset), (to, to_offset), length, clear_suid).await?).await };
         self.respond(("copy_file_range", request), reply, operation, |reply, size| reply.written(size));
     }
 

@@ -23,9 +23,6 @@ use crate::model::attributes::{self, KernelIds};
 use crate::model::errno::FuseError;
 use crate::model::{caller, signals};
 
-/// The kernel identifies an inode by number and generation; our numbers are never reused.
-pub(crate) const GENERATION: Generation = Generation(0);
-
 /// The read-only requests, which a signal may interrupt. Other requests take effect even if the caller stops waiting,
 /// so `EINTR` would be misleading and only `SIGKILL` interrupts them. Lock waits handle signals separately.
 const INTERRUPTIBLE: [&str; 14] = [
@@ -85,13 +82,15 @@ fn reply_entry(
 ) {
     let attr = ids.attributes(attributes);
     coherence.reply_entry(ticket, key, attributes, |ttl| {
-        reply.entry_with_ttls(&ttl.attributes, &ttl.name, &attr, GENERATION);
+        reply.entry_with_ttls(&ttl.attributes, &ttl.name, &attr, ids.generation(attr.ino));
     });
 }
 
 fn reply_absent(coherence: &Coherence, ticket: CacheTicket, key: &DentryKey, reply: ReplyEntry) {
     coherence.reply_absent(ticket, key, |ttl| match ttl {
-        Some(lifetime) => reply.entry_with_ttls(&Duration::ZERO, &lifetime, &attributes::negative_entry(), GENERATION),
+        Some(lifetime) => {
+            reply.entry_with_ttls(&Duration::ZERO, &lifetime, &attributes::negative_entry(), Generation(0))
+        }
         None => reply.error(Errno::ENOENT),
     });
 }
@@ -223,15 +222,14 @@ impl MountedFilesystem {
         let coherence = self.coherence.clone();
         let ids = self.tree.ids;
         let operation = self.current_user(request).run(move |tree, user| async move {
-            let inode = match is_parent && inode != INodeNo::ROOT {
-                true => tree.parent(inode).ok_or(Errno::ESTALE)?,
-                false => inode,
-            };
-            tree.attributes(&user, inode).await
+            let inode = if is_parent { tree.parent(&user, inode).await? } else { inode };
+            tree.find_by_number(&user, inode).await
         });
-        self.respond(("lookup", request), reply, operation, move |reply, attributes| {
-            coherence.count_lookup(attributes.inode);
-            reply.entry(&Duration::ZERO, &ids.attributes(&attributes), GENERATION);
+        let operation = operation.map_err(FuseError::stale_if_missing);
+        self.respond(("lookup", request), reply, operation, move |reply, (attributes, ancestors)| {
+            coherence.count_lookup(attributes.inode, ancestors);
+            let attr = ids.attributes(&attributes);
+            reply.entry(&Duration::ZERO, &attr, ids.generation(attr.ino));
         });
     }
 

@@ -1,10 +1,11 @@
 //! Converts attributes and inode numbers for the kernel.
 
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::SystemTime;
 
 use client::{Attributes, Kind};
-use fuser::{FileAttr, FileType, INodeNo};
-use types::InodeId;
+use fuser::{FileAttr, FileType, Generation, INodeNo};
+use types::{ClusterId, InodeId};
 
 use crate::model::personal::PersonalIds;
 
@@ -19,21 +20,44 @@ const PAGE: u64 = 4096;
 const SECTOR: u64 = 512;
 
 /// Maps inode numbers and owners between cluster and kernel. They differ only for the mounted directory, which is the
-/// kernel's root, and for the user of a personal mount.
+/// kernel's root, for the content of snapshots, and for the user of a personal mount.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KernelIds {
     pub(crate) root: InodeId,
     /// The ids of the user, if the mount acts as a single one.
     pub(crate) personal: Option<PersonalIds>,
+    /// The part of every file handle that identifies the cluster. Within a cluster, no inode number is used twice.
+    generation: u32,
+    /// Random bits that distinguish this process's numbers for the content of snapshots from those of all others. A
+    /// generation would not suffice: the kernel keeps its inodes when a successor resumes the mount.
+    snapshot_mask: u64,
 }
 
 impl KernelIds {
+    pub(crate) fn new(cluster: ClusterId, root: InodeId, personal: Option<PersonalIds>) -> Self {
+        // NFS clients keep handles across upgrades, so this function must not change.
+        let generation = cluster.as_bytes().iter().fold(0_u32, |sum, byte| sum.rotate_left(8) ^ u32::from(*byte));
+        // The two highest bits mark the kind of number.
+        Self { root, personal, generation, snapshot_mask: RandomState::new().hash_one(root) >> 2 }
+    }
+
+    /// Returns the generation of an inode. Linux requires 0 for the root.
+    pub(crate) fn generation(self, kernel_inode: INodeNo) -> Generation {
+        Generation(if kernel_inode == INodeNo::ROOT { 0 } else { self.generation.into() })
+    }
+
     pub(crate) fn to_kernel(self, inode: InodeId) -> INodeNo {
-        if inode == self.root { INodeNo::ROOT } else { INodeNo(inode.get()) }
+        if inode == self.root { INodeNo::ROOT } else { INodeNo(self.masked(inode).get()) }
     }
 
     pub(crate) fn to_inode(self, kernel_inode: INodeNo) -> InodeId {
-        if kernel_inode == INodeNo::ROOT { self.root } else { InodeId::new(kernel_inode.0) }
+        if kernel_inode == INodeNo::ROOT { self.root } else { self.masked(InodeId::new(kernel_inode.0)) }
+    }
+
+    /// Applies or removes the mask of a number in a snapshot.
+    fn masked(self, inode: InodeId) -> InodeId {
+        let is_content = client::is_in_snapshot(inode) && client::snapshots_of(inode).is_none();
+        if is_content { InodeId::new(inode.get() ^ self.snapshot_mask) } else { inode }
     }
 
     pub(crate) fn attributes(self, attributes: &Attributes) -> FileAttr {

@@ -1,6 +1,7 @@
 //! Identifies the user of a kernel request.
 
 use std::collections::HashMap;
+use std::io::Read as _;
 use std::time::{Duration, Instant};
 
 use client::User;
@@ -17,6 +18,14 @@ const MAX_THREADS: usize = 1 << 10;
 
 pub(crate) fn uid(request: &Request) -> u32 {
     request.uid().unwrap_or(NOBODY)
+}
+
+/// Returns whether the caller is known to be a 32-bit program. Its auxiliary vector begins with a small type and an
+/// address; in a 64-bit program, the type alone fills these bytes. The executable is not read, as it may be in the mount.
+pub(crate) fn is_32_bit(request: &Request) -> bool {
+    let mut start = [0; 8];
+    let auxv = std::fs::File::open(format!("/proc/{}/auxv", request.pid()));
+    auxv.and_then(|mut auxv| auxv.read_exact(&mut start)).is_ok() && u64::from_ne_bytes(start) > u64::from(u32::MAX)
 }
 
 /// The credentials that the kernel sends with a request. They lack the supplementary groups.

@@ -82,6 +82,11 @@ impl UserMap {
         self.mount_user.uid != 0 && !self.delegated_uids.is_empty()
     }
 
+    /// Returns whether the files that other users have opened are accessed with the rights of uid 0.
+    pub(crate) fn writes_as_superuser(&self) -> bool {
+        self.mount_user.uid == 0 && !self.delegated_uids.is_empty()
+    }
+
     /// Returns the identity for reads, writes and locks on the files that a user has opened.
     pub(crate) fn actor(&self, user: &User) -> Actor {
         Actor::new(self.needs_actors().then(|| self.cluster_user(user)))

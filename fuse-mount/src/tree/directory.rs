@@ -1,113 +1,205 @@
 //! Reads an open directory page by page.
 //!
-//! The offset of an entry is the number of entries before it. Offsets stay usable while the directory is open, even if
-//! it changes, because the name that precedes each page is kept and a listing resumes from a name. This takes memory
-//! for one page, and one name for each thousand entries.
+//! A listing continues after the name that its offset stands for. That name is searched in the current page, then among
+//! the recently listed names, and then in the whole directory. If it is not found, the listing starts again: it may
+//! repeat names, but never omits one.
 
+use std::collections::HashSet;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use client::{Client, Entry};
-use tokio::sync::Mutex;
 use types::{Code, InodeId};
 use write_back::AttributeCache as _;
 
 use crate::coherence::{CacheTicket, Coherence, CompleteListing};
 use crate::model::errno::FuseError;
 use crate::tree::list_ahead::PrefetchedDirectory;
+use crate::tree::offsets::{AFTER_DOTS, ListedNames, ShortOffsets, is_name_offset, offset_after};
 
-/// The number of entries that precede the real ones: `.` and `..`.
-const DOT_ENTRIES: u64 = 2;
-
-/// An open directory.
+/// Consecutive entries of a directory, with distinct offsets.
 #[derive(Debug)]
-pub(crate) struct DirectoryReader {
-    pub(crate) inode: InodeId,
-    cursor: Mutex<ListingCursor>,
-}
-
-#[derive(Debug, Default)]
-struct ListingCursor {
-    /// The start of each page: the index of its first entry, and the preceding name.
-    page_starts: Vec<(u64, Vec<u8>)>,
-    /// The current page.
-    page: Option<Arc<ListedPage>>,
-    /// The ticket of the first page, and the time since which the kernel has had the attributes of all entries so far;
-    /// `None` if it lacks any.
-    since: Option<(CacheTicket, Instant)>,
-}
-
-#[derive(Debug)]
-struct ListedPage {
+pub(super) struct ListedPage {
+    pub(super) directory: InodeId,
     /// The ticket of the request for this page.
     ticket: CacheTicket,
-    /// The time for which a prefetched page was kept before its use.
-    age: Duration,
-    first_index: u64,
+    fetched_at: Instant,
+    /// The offset of the first entry.
+    start: u64,
     entries: Vec<Entry>,
+    /// The offset that follows each entry.
+    offsets: Vec<u64>,
     more: bool,
     /// The time since which the kernel has had the attributes of all entries. Computed when the page is first read
     /// without attributes.
     cached_at: OnceLock<Option<Instant>>,
 }
 
-impl From<&PrefetchedDirectory> for ListedPage {
-    fn from(directory: &PrefetchedDirectory) -> Self {
-        Self {
-            ticket: directory.ticket,
-            age: directory.fetched_at.elapsed(),
-            first_index: 0,
-            entries: directory.entries.clone(),
-            more: directory.more,
-            cached_at: OnceLock::new(),
-        }
+impl ListedPage {
+    /// Returns the index of the entry at an offset. After the last entry, that is the number of entries.
+    pub(super) fn index_of(&self, offset: u64) -> Option<usize> {
+        let previous = self.offsets.iter().position(|listed| *listed == offset);
+        previous.map(|index| index + 1).or((offset == self.start).then_some(0))
+    }
+
+    pub(super) fn is_unchanged(&self, coherence: &Coherence) -> bool {
+        coherence.is_listing_unchanged(self.directory, &self.entries, self.ticket)
+    }
+
+    /// Returns the name after which the next page begins, unless this is the last one.
+    fn continuation(&self) -> Option<&[u8]> {
+        self.entries.last().filter(|_| self.more).map(|entry| entry.name.as_bytes())
     }
 }
 
-impl DirectoryReader {
-    pub(crate) fn new(inode: InodeId) -> Self {
-        Self { inode, cursor: Mutex::default() }
+/// Fetches the pages of one directory with the rights of one user.
+#[derive(Debug)]
+pub(super) struct PageSource {
+    pub(super) directory: InodeId,
+    pub(super) client: Client,
+    pub(super) coherence: Arc<Coherence>,
+    pub(super) listed_names: Arc<ListedNames>,
+}
+
+impl PageSource {
+    pub(super) fn adopt(&self, prefetched: &PrefetchedDirectory) -> Arc<ListedPage> {
+        self.page((prefetched.ticket, prefetched.fetched_at), AFTER_DOTS, (prefetched.entries.clone(), prefetched.more))
     }
 
-    /// Returns the entries from offset `from` to the end of their page, or none at the end of the directory. `from`
-    /// counts `.` and `..`. `with_attributes` is set if the reply includes attributes. `first_page` saves a request if
-    /// the listing starts.
-    pub(super) async fn read(
+    /// Fetches the page that follows a name, or the first one for an empty name.
+    async fn fetch(&self, after: &[u8]) -> Result<Arc<ListedPage>, FuseError> {
+        let ticket = self.coherence.listing_ticket(self.directory).await;
+        // The kernel enforces the search permission.
+        let listing = match self.client.list_readable(self.directory, after).await {
+            // A directory that was removed while open is empty.
+            Err(error) if error.code() == Code::NotFound => (Vec::new(), false),
+            result => result?,
+        };
+        let start = if after.is_empty() { AFTER_DOTS } else { offset_after(self.directory, after) };
+        Ok(self.page((ticket, Instant::now()), start, listing))
+    }
+
+    fn page(
         &self,
-        client: &Client,
-        coherence: &Arc<Coherence>,
+        (ticket, fetched_at): (CacheTicket, Instant),
+        start: u64,
+        (mut entries, more): (Vec<Entry>, bool),
+    ) -> Arc<ListedPage> {
+        let directory = self.directory;
+        let names: Vec<_> = entries.iter().map(|entry| entry.name.as_bytes()).collect();
+        // The page ends before a colliding hash, which would lead a reader back to the earlier name.
+        let mut seen = HashSet::with_capacity(names.len());
+        let offsets = names.iter().map(|name| offset_after(directory, name));
+        let offsets: Vec<_> = offsets.take_while(|offset| seen.insert(*offset)).collect();
+        self.listed_names.record(directory, &offsets, &names);
+        let more = more || offsets.len() < entries.len();
+        entries.truncate(offsets.len());
+        Arc::new(ListedPage {
+            directory,
+            ticket,
+            fetched_at,
+            start,
+            entries,
+            offsets,
+            more,
+            cached_at: OnceLock::new(),
+        })
+    }
+
+    /// Fetches the page that contains an offset, or the first page if no name has that offset.
+    async fn seek(&self, offset: u64) -> Result<Arc<ListedPage>, FuseError> {
+        if is_name_offset(offset)
+            && let Some(name) = self.listed_names.name_before(self.directory, offset)
+        {
+            return self.fetch(&name).await;
+        }
+        let first = self.fetch(&[]).await?;
+        let mut page = first.clone();
+        while page.index_of(offset).is_none() {
+            let Some(after) = page.continuation() else { return Ok(first) };
+            page = self.fetch(after).await?;
+        }
+        Ok(page)
+    }
+}
+
+/// The position of an open directory.
+#[derive(Debug, Default)]
+pub(super) struct ListingCursor {
+    /// The current page.
+    pub(super) page: Option<Arc<ListedPage>>,
+    /// The time for which the current page was kept before this listing used it.
+    age: Duration,
+    /// The pages so far, if they were read in order from the first and the kernel has the attributes of all entries.
+    progress: Option<CompleteListing>,
+    pub(super) is_at_end: bool,
+}
+
+impl ListingCursor {
+    /// Returns a cursor that begins with a page which was fetched earlier, if there is one.
+    pub(super) fn new(page: Option<Arc<ListedPage>>) -> Self {
+        let age = page.as_ref().map_or(Duration::ZERO, |page| page.fetched_at.elapsed());
+        Self { page, age, ..Self::default() }
+    }
+
+    /// Returns the entries from offset `from` to the end of their page, or none at the end of the directory.
+    /// `with_attributes` is set if the reply includes attributes.
+    pub(super) async fn read(
+        &mut self,
+        source: &PageSource,
         from: u64,
         with_attributes: bool,
-        first_page: Option<&PrefetchedDirectory>,
     ) -> Result<ListingSlice, FuseError> {
-        let position = from.saturating_sub(DOT_ENTRIES);
-        let mut cursor = self.cursor.lock().await;
-        if position == 0 {
-            // After rewinddir(3), the listing must show the current content.
-            let page = first_page.map(|page| Arc::new(ListedPage::from(page)));
-            *cursor = ListingCursor { page, ..ListingCursor::default() };
+        let directory = source.directory;
+        if from > AFTER_DOTS && !is_name_offset(from) {
+            let ticket = source.coherence.ticket();
+            return Ok(ListingSlice {
+                directory,
+                ticket,
+                age: Duration::ZERO,
+                from,
+                page: None,
+                offsets: Vec::new(),
+                complete: None,
+            });
         }
-        let page = cursor.page_at(client, coherence, self.inode, position).await?;
-        if position == 0 {
-            cursor.since = cursor.page.as_ref().map(|page| (page.ticket, Instant::now()));
+        let (page, index) = self.advance(source, from.max(AFTER_DOTS)).await?;
+        let ticket = page.ticket;
+        if from <= AFTER_DOTS {
+            self.progress = Some(CompleteListing::new(ticket).with(&page.entries));
         }
-        if let Some(page) = page.as_ref().filter(|_| !with_attributes) {
+        self.is_at_end = index == page.entries.len();
+        if !with_attributes && !self.is_at_end {
             let names = page.entries.iter().map(|entry| entry.name.as_bytes());
-            let cached_at = *page.cached_at.get_or_init(|| coherence.cached_since(self.inode, names));
-            cursor.since =
-                cursor.since.zip(cached_at).map(|((ticket, since), cached_at)| (ticket, since.min(cached_at)));
+            let cached_at = *page.cached_at.get_or_init(|| source.coherence.cached_since(directory, names));
+            self.progress = self.progress.zip(cached_at).map(|(listing, cached_at)| listing.cached_since(cached_at));
         }
-        let complete = |(ticket, since)| CompleteListing { ticket, since, entries: position };
-        let complete = cursor.since.filter(|_| page.is_none()).map(complete);
-        let ticket = page.as_ref().map_or_else(|| coherence.ticket(), |page| page.ticket);
-        let age = page.as_ref().map_or(Duration::ZERO, |page| page.age);
-        Ok(ListingSlice { directory: self.inode, ticket, age, from, page, complete })
+        let complete = self.progress.filter(|_| self.is_at_end);
+        let offsets = page.offsets[index..].to_vec();
+        Ok(ListingSlice { directory, ticket, age: self.age, from, page: Some(page), offsets, complete })
+    }
+
+    /// Moves to the page with the entry at an offset, or to the last page. Returns it with the index of that entry.
+    async fn advance(&mut self, source: &PageSource, offset: u64) -> Result<(Arc<ListedPage>, usize), FuseError> {
+        let page = match self.page.clone().filter(|page| page.index_of(offset).is_some()) {
+            Some(page) => page,
+            None => {
+                let page = source.seek(offset).await?;
+                *self = Self { page: Some(page.clone()), ..Self::default() };
+                page
+            }
+        };
+        let index = page.index_of(offset).unwrap_or(0);
+        let Some(after) = page.continuation().filter(|_| index == page.entries.len()) else { return Ok((page, index)) };
+        let next = source.fetch(after).await?;
+        let progress = self.progress.map(|listing| listing.with(&next.entries));
+        *self = Self { page: Some(next.clone()), progress, ..Self::default() };
+        Ok((next, 0))
     }
 
     /// Returns the first subdirectory in the current page, if that is the first page.
-    pub(super) async fn first_subdirectory(&self) -> Option<InodeId> {
-        let cursor = self.cursor.lock().await;
-        let entries = &cursor.page.as_ref().filter(|page| page.first_index == 0)?.entries;
+    pub(super) fn first_subdirectory(&self) -> Option<InodeId> {
+        let entries = &self.page.as_ref().filter(|page| page.start == AFTER_DOTS)?.entries;
         entries.iter().find(|entry| entry.attributes.is_directory()).map(|entry| entry.attributes.inode)
     }
 }
@@ -122,6 +214,8 @@ pub(crate) struct ListingSlice {
     pub(crate) age: Duration,
     from: u64,
     page: Option<Arc<ListedPage>>,
+    /// The offset that follows each entry of the slice, which ends with the page.
+    offsets: Vec<u64>,
     /// Set at the end of the directory, if the kernel has the attributes of all entries.
     pub(crate) complete: Option<CompleteListing>,
 }
@@ -129,81 +223,20 @@ pub(crate) struct ListingSlice {
 impl ListingSlice {
     /// Returns `.` and `..` if the slice includes them, each with the offset of the next entry.
     pub(crate) fn dots(&self) -> impl Iterator<Item = (u64, &'static str)> {
-        [(1, "."), (2, "..")].into_iter().filter(|(next_offset, _)| *next_offset > self.from)
+        [(1, "."), (AFTER_DOTS, "..")].into_iter().filter(|(next_offset, _)| *next_offset > self.from)
     }
 
     /// Returns the real entries, each with the offset of the next one.
     pub(crate) fn entries(&self) -> impl Iterator<Item = (u64, &Entry)> {
-        let position = self.from.saturating_sub(DOT_ENTRIES);
-        let (first_index, entries) =
-            self.page.as_deref().map_or((position, &[][..]), |page| (page.first_index, &page.entries));
-        let skip_count = usize::try_from(position - first_index).expect("an offset within a page fits usize");
-        entries
-            .iter()
-            .enumerate()
-            .skip(skip_count)
-            .map(move |(index, entry)| (first_index + index as u64 + 1 + DOT_ENTRIES, entry))
-    }
-}
-
-impl ListingCursor {
-    /// Returns the page that contains the entry at `position`, or `None` past the end.
-    async fn page_at(
-        &mut self,
-        client: &Client,
-        coherence: &Arc<Coherence>,
-        inode: InodeId,
-        position: u64,
-    ) -> Result<Option<Arc<ListedPage>>, FuseError> {
-        loop {
-            let page_bounds = self
-                .page
-                .as_ref()
-                .map(|page| (page.first_index, page.first_index + page.entries.len() as u64, page.more));
-            match page_bounds {
-                Some((first_index, end, _)) if (first_index..end).contains(&position) => return Ok(self.page.clone()),
-                Some((_, end, false)) if position >= end => return Ok(None),
-                Some((first_index, end, true)) if position >= end && first_index <= position => {
-                    let page = self.page.as_ref().expect("a page is loaded");
-                    let last = page.entries.last().expect("only the last page can be empty");
-                    let after = last.name.as_bytes().to_vec();
-                    self.fetch_page(client, coherence, inode, (end, after)).await?;
-                }
-                _ => {
-                    let start =
-                        self.page_starts.iter().rev().find(|(first_index, _)| *first_index <= position).cloned();
-                    let (first_index, after) = start.unwrap_or_default();
-                    self.fetch_page(client, coherence, inode, (first_index, after)).await?;
-                }
-            }
-        }
+        let entries = self.page.iter().flat_map(|page| &page.entries[page.entries.len() - self.offsets.len()..]);
+        self.offsets.iter().copied().zip(entries)
     }
 
-    async fn fetch_page(
-        &mut self,
-        client: &Client,
-        coherence: &Arc<Coherence>,
-        inode: InodeId,
-        (first_index, after): (u64, Vec<u8>),
-    ) -> Result<(), FuseError> {
-        let ticket = coherence.listing_ticket(inode).await;
-        // The kernel enforces the search permission.
-        let (entries, more) = match client.list_readable(inode, &after).await {
-            // A directory that was removed while open is empty.
-            Err(error) if error.code() == Code::NotFound => (Vec::new(), false),
-            result => result?,
-        };
-        if self.page_starts.last().is_none_or(|(last, _)| *last < first_index) {
-            self.page_starts.push((first_index, after));
+    /// Replaces the offsets with those of one descriptor. The kernel does not cache such a listing.
+    pub(super) fn shorten(&mut self, short_offsets: &mut ShortOffsets) {
+        for offset in &mut self.offsets {
+            *offset = short_offsets.shorten(*offset);
         }
-        self.page = Some(Arc::new(ListedPage {
-            ticket,
-            age: Duration::ZERO,
-            first_index,
-            entries,
-            more,
-            cached_at: OnceLock::new(),
-        }));
-        Ok(())
+        self.complete = None;
     }
 }

@@ -1,32 +1,28 @@
 //! The operations on names, attributes and directories.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use client::{
     AttrChange, Attributes, Client, ContentOptions, CreateOptions, HandleOptions, Kind, MkdirOptions, NewHandleFile,
     NodeOptions, User,
 };
-use fuser::{Errno, FileHandle, INodeNo, RenameFlags, Request, TimeOrNow};
-use nonpoison::Mutex;
+use fuser::{Errno, INodeNo, RenameFlags, Request, TimeOrNow};
 use types::{Code, InodeId, Name};
 
-use crate::coherence::{Coherence, DentryKey};
-use crate::handles::files::{FileTable, first_handle};
+use crate::coherence::DentryKey;
+use crate::handles::files::FileTable;
 use crate::handles::registration::{HoldAccess, Registration};
 use crate::model::attributes::KernelIds;
 use crate::model::caller::{self, CallerCache, CallingThread};
 use crate::model::errno::FuseError;
 use crate::model::users::UserMap;
 use crate::tree::cluster_groups::ClusterGroups;
-use crate::tree::directory::{DirectoryReader, ListingSlice};
 use crate::tree::last_known::LastKnown;
-use crate::tree::list_ahead::ListAhead;
+use crate::tree::open_directories::OpenDirectories;
 use crate::tree::removed_directories::RemovedDirectories;
 use crate::tree::stale_retries::RETRY_WINDOW;
-use crate::tree::statfs::{BLOCK, FreeSpace, SpaceCache};
+use crate::tree::statfs::{ALLOCATION_TTL, BLOCK, FreeSpace, REPORT_TTL, SpaceCache};
 
 /// The changes that a `setattr` requests.
 #[derive(Debug, Clone, Copy)]
@@ -74,17 +70,8 @@ pub(crate) struct MountedTree {
     pub(crate) callers: CallerCache,
     cluster_groups: ClusterGroups,
     pub(crate) ids: KernelIds,
-    directories: Mutex<HashMap<u64, Arc<DirectoryHandle>>>,
-    list_ahead: ListAhead,
+    pub(crate) directories: OpenDirectories,
     pub(crate) removed: RemovedDirectories,
-    next_handle: AtomicU64,
-}
-
-#[derive(Debug)]
-struct DirectoryHandle {
-    directory: DirectoryReader,
-    user: User,
-    client: Client,
 }
 
 impl MountedTree {
@@ -96,38 +83,38 @@ impl MountedTree {
         users: UserMap,
     ) -> Self {
         Self {
+            directories: OpenDirectories::new(files.coherence.clone(), users.clone()),
             users,
             callers: CallerCache::default(),
             cluster_groups: ClusterGroups::default(),
             client,
             space_cache: SpaceCache::new(files.outage.clone(), root.inode),
             root: LastKnown::new(files.outage.clone(), root),
-            list_ahead: ListAhead::new(files.coherence.clone()),
             files,
             ids,
-            directories: Mutex::default(),
             removed: RemovedDirectories::default(),
-            next_handle: AtomicU64::new(first_handle()),
         }
     }
 
     /// Returns the space that is available at an inode, in units of [`BLOCK`].
     pub(crate) async fn free_space(&self, user: &User, inode: INodeNo) -> Result<FreeSpace, FuseError> {
+        self.space_within(user, inode, REPORT_TTL).await
+    }
+
+    async fn space_within(&self, user: &User, inode: INodeNo, max_age: Duration) -> Result<FreeSpace, FuseError> {
         let ancestry = self.files.coherence.ancestry(self.ids.to_inode(inode));
         let client = self.users.actor(user).client(&self.client);
-        self.space_cache.get(&client, &ancestry, BLOCK.into()).await
+        self.space_cache.get(&client, &ancestry, max_age).await
     }
 
-    /// Returns the parent of a directory if it is known.
-    pub(crate) fn parent(&self, inode: INodeNo) -> Option<INodeNo> {
-        let parent = self.files.coherence.parent(self.ids.to_inode(inode))?;
-        Some(self.ids.to_kernel(parent))
-    }
-
-    /// Fails with `ENOSPC` if fewer bytes are free. Reserves nothing.
+    /// Fails with `ENOSPC` if [`Self::free_space`] reports fewer bytes. Reserves nothing.
     pub(crate) async fn check_space(&self, user: &User, inode: INodeNo, bytes: u64) -> Result<(), FuseError> {
-        let has_space = bytes == 0 || self.free_space(user, inode).await?.free.saturating_mul(BLOCK.into()) >= bytes;
-        if has_space { Ok(()) } else { Err(Errno::ENOSPC.into()) }
+        for max_age in [ALLOCATION_TTL, REPORT_TTL] {
+            if bytes == 0 || self.space_within(user, inode, max_age).await?.free >= bytes.div_ceil(BLOCK.into()) {
+                return Ok(());
+            }
+        }
+        Err(Errno::ENOSPC.into())
     }
 
     /// Returns the user of a request with its current groups; on a personal mount, always the mount's own.
@@ -217,7 +204,7 @@ impl MountedTree {
         let coherence = &self.files.coherence;
         let key = DentryKey { directory, name: name.to_vec() };
         if let Some(inode) = coherence.tracked_inode(&key)
-            && let Some(attributes) = self.list_ahead.attributes(user, inode).await
+            && let Some(attributes) = self.directories.list_ahead.attributes(user, inode).await
         {
             return Some(attributes);
         }
@@ -269,7 +256,7 @@ impl MountedTree {
         {
             return Ok(self.files.overlay(attributes));
         }
-        if let Some(attributes) = self.list_ahead.attributes(user, inode).await {
+        if let Some(attributes) = self.directories.list_ahead.attributes(user, inode).await {
             return Ok(attributes);
         }
         self.files.flush_appends(inode).await?;
@@ -300,7 +287,11 @@ impl MountedTree {
         match (size, &open_file) {
             (Some(size), Some(file)) => {
                 file.write_as(self.users.actor(user));
-                truncated_attributes = Some(file.truncate(size, clear_suid).await?);
+                file.truncate(size, clear_suid).await?;
+                if clear_suid {
+                    self.clear_foreign_setgid(user, inode_id).await?;
+                }
+                truncated_attributes = Some(file.attributes());
             }
             (Some(size), None) => {
                 let options = ContentOptions { clear_suid, ..ContentOptions::default() };
@@ -495,7 +486,7 @@ impl MountedTree {
             RenameFlags::RENAME_NOREPLACE => client.rename(from.clone(), to, false).await?,
             flags if flags.is_empty() => {
                 // Only a directory replaces another, which programs may have open.
-                let has_open_directories = !self.directories.lock().is_empty();
+                let has_open_directories = !self.directories.is_empty();
                 let replaced_entry = if has_open_directories { client.lstat(to.clone()).await.ok() } else { None };
                 client.rename(from.clone(), to, true).await?;
                 replaced_entry
@@ -537,50 +528,8 @@ impl MountedTree {
         }
     }
 
-    pub(crate) fn open_directory(&self, user: User, inode: INodeNo) -> FileHandle {
-        let handle = self.next_handle.fetch_add(1, Ordering::Relaxed);
-        let directory = DirectoryReader::new(self.ids.to_inode(inode));
-        let directory_handle = DirectoryHandle { directory, client: self.client_for(&user), user };
-        self.directories.lock().insert(handle, Arc::new(directory_handle));
-        FileHandle(handle)
-    }
-
-    /// Returns whether a directory handle is open. A handle of a predecessor is not.
-    pub(crate) fn is_open_directory(&self, handle: FileHandle) -> bool {
-        self.directories.lock().contains_key(&handle.0)
-    }
-
-    pub(crate) fn close_directory(&self, handle: FileHandle) {
-        let directory_handle = self.directories.lock().remove(&handle.0);
-        drop(directory_handle);
-    }
-
     fn record_removed(&self, directory: Attributes) {
         self.removed.insert(directory, |inode| self.files.coherence.is_held(inode));
-    }
-
-    /// Returns entries of an open directory, from offset `from` on.
-    pub(crate) async fn read_directory(
-        &self,
-        coherence: &Arc<Coherence>,
-        handle: FileHandle,
-        from: u64,
-        with_attributes: bool,
-    ) -> Result<ListingSlice, FuseError> {
-        let directory_handle = self.directories.lock().get(&handle.0).cloned();
-        let directory_handle = directory_handle.ok_or(Errno::ESTALE)?;
-        let DirectoryHandle { directory, user, client } = &*directory_handle;
-        let mut first_page = None;
-        // The cluster must check the rights of other users at the time of each request.
-        if self.users.may_share_caches(user.uid) {
-            if from == 0 {
-                first_page = self.list_ahead.list(user, client, directory.inode).await;
-            } else if let Some(first) = directory.first_subdirectory().await {
-                // Subdirectories are tracked only once an earlier reply has included them.
-                self.list_ahead.descend(user, client, first);
-            }
-        }
-        directory.read(client, coherence, from, with_attributes, first_page.as_deref()).await
     }
 }
 

@@ -15,8 +15,10 @@ use crate::tree::last_known::StaleFallback;
 
 /// The unit in which `statfs` counts.
 pub(crate) const BLOCK: u32 = 4096;
-/// The time for which a result is cached. Programs query often, and disks fill slowly.
-const CACHE_TTL: Duration = Duration::from_secs(5);
+/// The time for which a result is reported again. It limits the queries of programs that call statfs(2) in a loop.
+pub(crate) const REPORT_TTL: Duration = Duration::from_millis(100);
+/// The time for which a result can permit an allocation. Only a result within [`REPORT_TTL`] can refuse one.
+pub(crate) const ALLOCATION_TTL: Duration = Duration::from_secs(5);
 /// The number of free inodes that is reported, since the cluster has no limit.
 const FILES_FREE: u64 = 1 << 40;
 /// The maximum number of cached directories.
@@ -69,17 +71,22 @@ impl SpaceCache {
 
     /// Returns the space of a directory, given with its ancestors, nearest first. If no namenode responds, returns the
     /// last known value of the nearest inode that has a value.
-    pub(crate) async fn get(&self, client: &Client, ancestry: &[InodeId], unit: u64) -> Result<FreeSpace, FuseError> {
+    pub(crate) async fn get(
+        &self,
+        client: &Client,
+        ancestry: &[InodeId],
+        max_age: Duration,
+    ) -> Result<FreeSpace, FuseError> {
         let inode = ancestry.first().copied().unwrap_or(self.root);
         let stale_space = {
             let cache = self.cache();
             match cache.get(&inode) {
-                Some((cached_at, space)) if cached_at.elapsed() < CACHE_TTL => return Ok(*space),
+                Some((cached_at, space)) if cached_at.elapsed() < max_age => return Ok(*space),
                 _ => ancestry.iter().find_map(|directory| cache.get(directory)).map(|(_, space)| *space),
             }
         };
         let query = async {
-            let space = query_space(client, ancestry, unit).await?;
+            let space = query_space(client, ancestry, BLOCK.into()).await?;
             let mut cache = self.cache();
             if cache.len() >= MAX_CACHED {
                 cache.retain(|directory, _| *directory == self.root);

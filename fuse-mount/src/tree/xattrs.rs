@@ -146,6 +146,13 @@ impl MountedTree {
         if let Some(value) = self.removed.with_directory(inode, |directory| directory.xattrs.remove(name)) {
             return Ok(value.map(drop).ok_or(Errno::ENODATA)?);
         }
-        Ok(self.client_for(user).remove_xattr(inode, name).await?)
+        if name != CAPABILITY {
+            return Ok(self.client_for(user).remove_xattr(inode, name).await?);
+        }
+        match self.capability_remover(user).remove_xattr(inode, name).await {
+            // A concurrent change has removed them. An error would fail the write for which Linux sent this request.
+            Err(error) if error.code() == Code::NoAttribute && user.uid != 0 => Ok(()),
+            result => Ok(result?),
+        }
     }
 }

@@ -62,7 +62,7 @@ async fn run_all(options: &str) -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn compare(actual: &str, expected: &str) -> Result<()> {
+pub(crate) fn compare(actual: &str, expected: &str) -> Result<()> {
     for (line, (actual, expected_line)) in actual.lines().zip(expected.lines()).enumerate() {
         ensure!(
             actual == expected_line,

@@ -84,11 +84,19 @@ tell('the process', lambda: ask(two, fcntl.F_SETLK, W, 5, 10)[0])
 twin = os.dup(one)
 os.close(one)
 tell('a twin holds it', lambda: ask(two, SETLK, W, 5, 10)[0])
+tell('and shows it', ask, two, GETLK, W, 5, 10)
 in_child(lambda: tell('a child too', lambda: ask(twin, SETLK, W, 0, 20)[0]))
 os.close(twin)
 # A moment later, maybe.
 tell('free', lambda: ask(two, SETLKW, W, 5, 10)[0])
 os.close(two)
+# Each file is new, because a mount decides the locks of a busy file without the cluster.
+for number in range(10):
+    holder = opened(f'closed-{number}', RW | os.O_CREAT)
+    observer = opened(f'closed-{number}', RW)
+    ask(holder, SETLK, W, 0, 10)
+    os.close(holder)
+    tell('after the last close', ask, observer, GETLK, W, 0, 10)
 print('flock')
 one, two = opened('f', RW), opened('f', RW)
 EX, SH, NB, UN = fcntl.LOCK_EX, fcntl.LOCK_SH, fcntl.LOCK_NB, fcntl.LOCK_UN
