@@ -3,7 +3,7 @@
 //! Requests may fail during a fault, but every reply must be correct.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,9 +18,20 @@ use crate::world::ThrasherState;
 const KEPT: usize = 3;
 /// The interval between rounds, which leaves most of the CPU to the workers.
 const INTERVAL: Duration = Duration::from_secs(5);
+/// The number of consecutive failed rounds that temporary faults do not explain.
+const MAX_FAILED_ROUNDS: u32 = 10;
 
-/// A hash of each file of a snapshot.
-type Digests = BTreeMap<String, u64>;
+/// A hash of each file of a snapshot, or `None` if a fault has prevented its read.
+type Digests = BTreeMap<String, Option<u64>>;
+
+/// Returns the names whose existence or content is known to differ.
+fn changed_names<'a>(before: &'a Digests, after: &'a Digests) -> BTreeSet<&'a String> {
+    let is_changed = |name: &&String| match (before.get(*name), after.get(*name)) {
+        (Some(old), Some(new)) => old.zip(*new).is_some_and(|(old, new)| old != new),
+        _ => true,
+    };
+    before.keys().chain(after.keys()).filter(is_changed).collect()
+}
 
 pub(crate) struct SnapshotHistory {
     client: Client,
@@ -40,22 +51,20 @@ impl SnapshotHistory {
     pub(crate) async fn run(mut self) -> Self {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut failed_rounds = 0;
         while !self.run_state.is_over() {
-            let result = self.take_and_compare().await;
-            self.record("snapshot", &result);
-            let result = self.mirror_and_verify().await;
-            self.record("mirror", &result);
+            let snapshot = self.take_and_compare().await;
+            self.run_state.count_and_log("snapshot", &snapshot);
+            let mirror = self.mirror_and_verify().await;
+            self.run_state.count_and_log("mirror", &mirror);
+            failed_rounds = if snapshot.and(mirror).is_ok() { 0 } else { failed_rounds + 1 };
+            if failed_rounds == MAX_FAILED_ROUNDS {
+                self.run_state
+                    .record_violation(format!("snapshots or the mirror have failed {failed_rounds} times in a row"));
+            }
             ticks.tick().await;
         }
         self
-    }
-
-    #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
-    fn record(&self, task: &'static str, result: &Result<(), Error>) {
-        self.run_state.count(task, result);
-        if let Err(error) = result {
-            println!("{:.1}s: {task}: {error}", self.run_state.elapsed().as_secs_f64());
-        }
     }
 
     /// Checks everything once more in the healed cluster, and deletes all snapshots.
@@ -63,7 +72,9 @@ impl SnapshotHistory {
         self.take_and_compare().await.context("taking a snapshot at the end")?;
         self.mirror_and_verify().await.context("mirroring at the end")?;
         for (snapshot, digests) in &self.kept {
-            ensure!(self.digests(snapshot).await? == *digests, "the snapshot {} has changed", snapshot.name);
+            let present = self.digests(snapshot).await?;
+            ensure!(present.values().all(Option::is_some), "a file of the snapshot {} is unreadable", snapshot.name);
+            ensure!(changed_names(digests, &present).is_empty(), "the snapshot {} has changed", snapshot.name);
         }
         for snapshot in
             self.client.snapshots(Path::root()).await?.context("snapshots are not enabled on the root")?.snapshots
@@ -79,8 +90,7 @@ impl SnapshotHistory {
         let digests = self.digests(&snapshot).await?;
         if let Some((previous, before)) = self.kept.back() {
             let reported = self.changed_paths(previous, &snapshot).await?;
-            let changed = before.keys().chain(digests.keys()).filter(|name| before.get(*name) != digests.get(*name));
-            for name in changed.filter(|name| !reported.contains(*name)) {
+            for name in changed_names(before, &digests).into_iter().filter(|name| !reported.contains(*name)) {
                 self.run_state.record_violation(format!(
                     "the difference from snapshot {} to {} omits {name}",
                     previous.name, snapshot.name
@@ -92,7 +102,7 @@ impl SnapshotHistory {
             // Alternates between the oldest and one whose rows an older snapshot needs.
             let (snapshot, digests) =
                 self.kept.remove(usize::from(self.taken.is_multiple_of(2))).expect("more than KEPT snapshots exist");
-            if self.digests(&snapshot).await? != digests {
+            if !changed_names(&digests, &self.digests(&snapshot).await?).is_empty() {
                 self.run_state.record_violation(format!("the snapshot {} has changed", snapshot.name));
             }
             self.client.delete_snapshot(Path::root(), &snapshot.name).await?;
@@ -110,16 +120,16 @@ impl SnapshotHistory {
             .await
     }
 
+    /// Continues after a failed read. Files with unknown outcomes accumulate, so a pass of a long run spans dozens of faults.
     async fn digests(&self, snapshot: &Snapshot) -> Result<Digests, Error> {
         let mut listing = self.client.list(snapshot.root).await?;
         let mut digests = Digests::new();
         while let Some(entries) = listing.next_page().await? {
             for entry in entries.iter().filter(|entry| !entry.attributes.is_directory()) {
-                let mut hasher = DefaultHasher::new();
-                read_whole(&self.client, &format!("/.snapshot/{}/{}", snapshot.name, entry.name))
-                    .await?
-                    .hash(&mut hasher);
-                digests.insert(entry.name.to_string(), hasher.finish());
+                let content = read_whole(&self.client, &format!("/.snapshot/{}/{}", snapshot.name, entry.name)).await;
+                self.run_state.count_and_log("read in a snapshot", &content);
+                let digest = content.ok().map(|content| BuildHasherDefault::<DefaultHasher>::new().hash_one(content));
+                digests.insert(entry.name.to_string(), digest);
             }
         }
         Ok(digests)

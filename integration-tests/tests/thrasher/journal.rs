@@ -32,16 +32,14 @@ impl JournalWorker {
         Ok(Self { client, run_state, rng, content: content.to_vec() })
     }
 
-    #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
     pub(crate) async fn run(mut self) -> Result<Self> {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.run_state.is_over() {
             let opened = async { self.client.open_journal(self.client.stat(&path(NAME)).await?.inode).await }.await;
-            self.run_state.count("journal", &opened);
-            match opened {
-                Ok(journal) => self.write_and_recover(&journal).await?,
-                Err(error) => println!("{:.1}s: journal: {error}", self.run_state.elapsed().as_secs_f64()),
+            self.run_state.count_and_log("journal", &opened);
+            if let Ok(journal) = opened {
+                self.write_and_recover(&journal).await?;
             }
             ticks.tick().await;
         }

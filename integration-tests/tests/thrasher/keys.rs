@@ -123,11 +123,10 @@ impl KeyWorker {
     }
 
     /// Runs and counts a command that may fail, and returns whether it succeeded.
-    #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
     async fn attempt(&self, name: &'static str, arguments: &[&str]) -> bool {
         let result = self.command(arguments).await;
-        self.run_state.count(name, &result);
-        result.inspect_err(|error| println!("{:.1}s: {error}", self.run_state.elapsed().as_secs_f64())).is_ok()
+        self.run_state.count_and_log(name, &result);
+        result.is_ok()
     }
 
     async fn command(&self, arguments: &[&str]) -> Result<()> {

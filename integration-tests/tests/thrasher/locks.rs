@@ -27,7 +27,7 @@ pub(crate) async fn run(mut clients: [Client; 2], run_state: Arc<ThrasherState>)
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     while !run_state.is_over() {
         ticks.tick().await;
-        run_state.count("locks", &run_round(&clients, &run_state, &mut ticks).await);
+        run_state.count_and_log("locks", &run_round(&clients, &run_state, &mut ticks).await);
         clients.reverse();
     }
     clients[0].delete(&path(NAME), false).await?;

@@ -7,6 +7,7 @@
 mod checks;
 mod corruption;
 mod disks;
+mod feed;
 mod history;
 mod journal;
 mod keys;
@@ -28,6 +29,7 @@ use client::{Client, Config, User};
 use integration_tests::thrasher::{DATANODES, FeatureCoverage, ThrasherRng, fast_coding, plan, set_default_stage};
 use integration_tests::{ClusterOptions, TestCluster, TestMount, TestProvider, no_mounts_here, skipped};
 
+use feed::FeedConsumer;
 use history::SnapshotHistory;
 use journal::JournalWorker;
 use keys::{KeyWorker, with_key_of_worker};
@@ -116,6 +118,10 @@ async fn thrash(
     let rng = ThrasherRng::new(seed);
     let namenodes: Vec<String> =
         ["nn1", "nn2", "nn3"].into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
+    let superuser =
+        Config { namenodes: namenodes.clone(), user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
+    let feed = FeedConsumer::new(&superuser, Arc::clone(run_state), rng.child(u64::MAX - 6)).await?;
+    let feed = tokio::spawn(feed.run());
     let mut workers = Vec::new();
     for id in 0..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS + READERS {
         let has_short_timeout = (NORMAL_WORKERS..NORMAL_WORKERS + SHORT_TIMEOUT_WORKERS).contains(&id);
@@ -134,7 +140,6 @@ async fn thrash(
             .fast_repair();
     let standby = TestCluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     keys::create_keys(&standby)?;
-    let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
     // Every third seed has journals and relayed streams in plaintext.
     let connect_with_key = async || with_key_of_worker(Client::connect(superuser.clone()).await?, seed).await;
     let key_worker = Client::connect(superuser.clone()).await?;
@@ -176,6 +181,7 @@ async fn thrash(
     let journal = tokio::time::timeout(JOIN_TIMEOUT, journal).await.context("the recovery of a journal hangs")???;
     let versions = tokio::time::timeout(JOIN_TIMEOUT, versions).await.context("a request for a version hangs")??;
     let relay_writer = tokio::time::timeout(JOIN_TIMEOUT, relay_writer).await.context("a relayed stream hangs")??;
+    let feed = tokio::time::timeout(JOIN_TIMEOUT, feed).await.context("a reader of the feed hangs")???;
     tokio::time::timeout(JOIN_TIMEOUT, locks).await.context("a lock request hangs")???;
     tokio::time::timeout(JOIN_TIMEOUT, sign_ins).await.context("a sign-in hangs")???;
     tokio::time::timeout(JOIN_TIMEOUT, key_worker).await.context("a change of keys hangs")???;
@@ -187,6 +193,7 @@ async fn thrash(
     coverage.read_audit_logs(cluster)?;
     println!("{coverage}");
     cluster.until_healthy().await?;
+    feed.finish().await?;
     relay_writer.finish().await?;
     journal.finish().await?;
     versions.finish().await?;

@@ -40,7 +40,7 @@ impl RelayedWriter {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.run_state.is_over() {
             let written = self.write_file().await;
-            self.run_state.count("relayed file", &written);
+            self.run_state.count_and_log("relayed file", &written);
             ticks.tick().await;
         }
         self

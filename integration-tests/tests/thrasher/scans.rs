@@ -16,7 +16,6 @@ use crate::world::ThrasherState;
 const INTERVAL: Duration = Duration::from_secs(2);
 
 /// Scans until the end of the run, and removes each tree, which the ledger does not know.
-#[expect(clippy::print_stdout, reason = "the log of a run that fails")]
 pub(crate) async fn run(
     client: Client,
     mount_point: PathBuf,
@@ -37,11 +36,11 @@ pub(crate) async fn run(
             tree.finish_scan(&client, &mut rng).await
         };
         let result = scan.await;
-        run_state.count("scan", &result);
-        match result {
-            Ok(()) => {}
-            Err(error) if error.is::<ScanMismatch>() => run_state.record_violation(error),
-            Err(error) => println!("{:.1}s: scan: {error}", run_state.elapsed().as_secs_f64()),
+        run_state.count_and_log("scan", &result);
+        if let Err(error) = result
+            && error.is::<ScanMismatch>()
+        {
+            run_state.record_violation(error);
         }
         client.delete(path(&root), true).await?;
     }

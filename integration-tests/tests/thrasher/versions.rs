@@ -46,7 +46,7 @@ impl VersionWriter {
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.run_state.is_over() {
             let result = self.replace_and_check().await;
-            self.run_state.count("version", &result);
+            self.run_state.count_and_log("version", &result);
             ticks.tick().await;
         }
         self

@@ -101,7 +101,7 @@ impl FileWorker {
             let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.read_and_check(&name)).await else {
                 bail!("reader {}: reading {name} timed out", self.number);
             };
-            self.run_state.count("read by others", &result);
+            self.run_state.count_and_log("read by others", &result);
         }
         Ok(self.client.close().await?)
     }

@@ -66,6 +66,15 @@ impl ThrasherState {
         *if result.is_ok() { successes } else { failures } += 1;
     }
 
+    /// Counts the result of a task that may fail during a fault, and logs a failure.
+    #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
+    pub(crate) fn count_and_log<T, E: fmt::Display>(&self, task: &'static str, result: &Result<T, E>) {
+        self.count(task, result);
+        if let Err(error) = result {
+            println!("{:.1}s: {task}: {error:#}", self.elapsed().as_secs_f64());
+        }
+    }
+
     pub(crate) fn record_fault(&self, name: &'static str) {
         *self.stats().faults.entry(name).or_default() += 1;
     }
