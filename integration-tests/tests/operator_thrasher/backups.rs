@@ -41,6 +41,7 @@ pub(crate) async fn back_up(world: &mut OperatorState) -> Result<()> {
 
 /// Kills all namenodes and restores one: in half of the rounds from a new backup first, and always from an older one.
 pub(crate) async fn restore(world: &mut OperatorState) -> Result<()> {
+    world.feed.check_replay(&world.cluster).await?;
     let older = world.rng.roll(world.backups.len() as u64) as usize;
     let is_fresh = world.rng.roll(2) == 0;
     if is_fresh {
@@ -64,6 +65,7 @@ async fn restore_from(world: &mut OperatorState, index: usize) -> Result<()> {
     let commands = first_finding(world, "safe-mode", "ashlar restore").await?;
     settled("check 5: the unchanged files of the backup are readable in safe mode", async || world.try_read_all())
         .await?;
+    world.feed.check_expired(&world.cluster).await?;
     logins::check_sign_in(world).await?;
     margin::verify(world, world.replication - 1, &[]).await?;
     apply_remedy(world, "safe-mode", &commands).await?;
@@ -79,5 +81,6 @@ async fn restore_from(world: &mut OperatorState, index: usize) -> Result<()> {
     apply_remedy(world, "restored", &manual::commands("runbook.md", "Restored", &[])?).await?;
     check_usable(world).await?;
     logins::check_mount(world).await?;
+    world.feed.check_replay(&world.cluster).await?;
     world.cluster.until_healthy().await.context("check 3: a restored cluster becomes healthy")
 }

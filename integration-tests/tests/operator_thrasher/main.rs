@@ -8,6 +8,7 @@ mod checks;
 mod coding;
 mod encryption;
 mod faults;
+mod feed;
 mod locks;
 mod logins;
 mod margin;
@@ -125,6 +126,7 @@ async fn run_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<(
         println!("{:>5} s  {episode}", start.elapsed().as_secs());
         run_episode(episode, &mut world).await.with_context(|| format!("seed {seed}, in {episode}"))?;
         checks::check_recovered(&world).await.with_context(|| format!("seed {seed}, after {episode}"))?;
+        world.feed.check_replay(&world.cluster).await.with_context(|| format!("seed {seed}, after {episode}"))?;
         world.coverage.sample().await;
     }
     println!("{:>5} s  revoke", start.elapsed().as_secs());

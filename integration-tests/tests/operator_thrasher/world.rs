@@ -12,6 +12,7 @@ use serde_json::Value;
 
 use crate::backups::{self, Backup};
 use crate::encryption;
+use crate::feed::RootFollower;
 use crate::logins::{self, Pod};
 use crate::master_keys::{self, MasterKeyFiles};
 
@@ -46,6 +47,7 @@ pub(crate) struct OperatorState {
     /// Nodes that are stopped, or may stop at any time.
     pub(crate) offline: BTreeSet<&'static str>,
     pub(crate) backups: Vec<Backup>,
+    pub(crate) feed: RootFollower,
     pub(crate) coverage: FeatureCoverage,
     names: u64,
 }
@@ -85,6 +87,7 @@ impl OperatorState {
         let pod = if has_keys { Some(Pod::start(&cluster, &provider).await?) } else { None };
         let mut world = Self {
             coverage: FeatureCoverage::new(&cluster)?,
+            feed: RootFollower::start(&cluster).await?,
             mounts,
             pod,
             cluster,
