@@ -41,7 +41,7 @@ public class ProtocolTests extends Fixture {
                 if (classOf(error).equals("RpcNoSuchMethodException")) refused.add(method.getName());
             }
         }
-        assertEquals(refused.toString(), 26, refused.size());
+        assertEquals(refused.toString(), 24, refused.size());
     }
 
     @Test public void everyWebOperationIsKnown() throws Exception {
