@@ -170,6 +170,7 @@ fn runbook_has_a_section_for_every_cause() -> Result<()> {
     let special_cases = [
         "stuck journal",
         "full quota",
+        "expired cursor",
         "stripes in maintenance",
         "crowded stripes",
         "lost data",
