@@ -34,6 +34,8 @@ struct EventJson<'a> {
     etag: Option<&'a str>,
     version: Option<String>,
     target: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target_hex: Option<String>,
     cursor: String,
 }
 
@@ -63,6 +65,7 @@ pub(super) fn json(directory: &Path, event: &FeedEvent) -> String {
         etag: event.etag.as_deref(),
         version: event.version.map(VersionId::label),
         target: event.target.as_deref().map(lossy),
+        target_hex: event.target.as_deref().and_then(hex_unless_utf8),
         cursor: event.cursor.to_string(),
     };
     printable_json(&serde_json::to_string(&line).expect("the keys are strings")).into_owned()
