@@ -17,6 +17,7 @@ fn main() -> std::io::Result<()> {
         "describe",
         "encryption",
         "feeds",
+        "notifications",
         "space",
         "identities",
         "health",

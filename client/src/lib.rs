@@ -115,7 +115,7 @@ pub use model::account::{Account, AccountSource, Group, Subject};
 pub use model::attributes::{Attributes, Defaults, Durability, Entry, Kind, ParseDurabilityError, Quota, Usage};
 pub use model::config::{Config, ReadFrom, User};
 pub use model::error::Error;
-pub use model::feed::{EventPage, Feed, FeedEvent, FeedRetention};
+pub use model::feed::{ChangeFeed, EventPage, FeedEvent, FeedRetention};
 pub use model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
 pub use model::named_key::EncryptedDirectory;
 pub use model::options::ContentOptions;
@@ -145,7 +145,7 @@ pub use types::feed::{ChangedAttribute, EventCause, EventKind, FeedCursor, FeedS
 pub use types::storage_class::{ClassError, ClassStage, CodeChoice, ErasureCode, Medium, StorageClass};
 pub use types::{
     BlockId, ByteSize, ClusterId, ClusterLevel, Code, DiskId, ErrorClass, ErrorKind, FeedId, GenStamp, InodeId, JobId,
-    Name, NodeId, Path, Reason, SessionId, SnapshotId, StorageId, Timestamp, TrashId, VersionId,
+    Name, NodeId, Path, Reason, SessionId, SnapshotId, StorageId, SubscriptionId, Timestamp, TrashId, VersionId,
 };
 
 /// Compiles the examples of the manual.

@@ -560,6 +560,10 @@ impl Metadata {
             v1::reply::Result::EncryptedDirectories(_) => "encrypted directories",
             v1::reply::Result::FeedPage(_) => "feed page",
             v1::reply::Result::EventPage(_) => "event page",
+            v1::reply::Result::Targets(_) => "targets",
+            v1::reply::Result::NotificationRules(_) => "notification rules",
+            v1::reply::Result::Subscriptions(_) => "subscriptions",
+            v1::reply::Result::NotificationPage(_) => "notification page",
         };
         Fault::Protocol { peer: "the namenode".to_owned(), problem: format!("unexpected reply of kind {name:?}") }
     }

@@ -13,6 +13,7 @@ mod encryption;
 #[doc(hidden)]
 pub mod fuzzing;
 mod listing;
+mod notifications;
 mod properties;
 mod reader;
 mod recovery;
@@ -37,6 +38,9 @@ use crate::model::error::Error;
 use crate::model::wire;
 
 pub use crate::files::writer::StoredPart;
+pub use crate::model::notification::{
+    DeliveryProgress, Notification, NotificationPage, NotificationTarget, SubscriptionStatus,
+};
 pub use access_keys::AccessKey;
 pub use buckets::{Bucket, BucketSetting};
 pub use condition::Condition;
@@ -45,8 +49,8 @@ pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
 pub use properties::{Algorithm, Checksum, Properties};
 pub use reader::ObjectReader;
 pub use sparse::SparseObjectWriter;
-pub use types::lifecycle;
 pub use types::versioning::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod, Versioning};
+pub use types::{lifecycle, notification};
 pub use uploads::{
     Completion, ListUploads, ParseUploadIdError, Part, PartPage, PartWriter, Upload, UploadId, UploadItem, UploadName,
     UploadPage,

@@ -9,6 +9,7 @@ mod observed;
 mod sign_on;
 mod snapshots;
 mod stripes;
+mod subscriptions;
 
 use std::fmt;
 use std::sync::Arc;
@@ -283,6 +284,7 @@ mod tests {
         metrics.leader.add_scanned("audit", 0);
         metrics.observed.snapshots.add_example();
         metrics.observed.feeds.add_example();
+        metrics.observed.subscriptions.add_example();
         let redundancy = Some(v1::Redundancy { margin: Some(v1::Margin::default()), ..Default::default() });
         metrics.observed.set(&v1::StatusReply { redundancy, ..Default::default() }, 0, false, &[("copy", 0)]);
         assert_eq!(missing_metrics(&telemetry::text(&registry), "ashlar_namenode_"), Vec::<&str>::new());

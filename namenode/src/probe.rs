@@ -34,6 +34,7 @@ impl Probe {
             gauges.clients_with_lost_writes.set(i64::try_from(lost_writes).unwrap_or(i64::MAX));
             gauges.journals.observe(&state.snapshot())?;
             gauges.feeds.observe(&state.snapshot(), wall_clock())?;
+            gauges.subscriptions.observe(&state.snapshot(), wall_clock())?;
             gauges.snapshots.observe(&state.snapshot(), wall_clock())
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(observe).await {

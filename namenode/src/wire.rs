@@ -15,6 +15,7 @@ mod inventory;
 mod journals;
 mod key_options;
 mod keys;
+pub(crate) mod notifications;
 mod page_size;
 pub(crate) mod relay;
 mod reply;
@@ -164,6 +165,12 @@ pub(crate) fn request(
         Kind::ScheduleSnapshots(wire) => snapshots::schedule(wire)?,
         Kind::EnableFeed(wire) => feeds::enable(wire)?,
         Kind::DisableFeed(wire) => feeds::disable(wire)?,
+        Kind::PutTarget(wire) => notifications::put_target(wire)?,
+        Kind::RemoveTarget(wire) => notifications::remove_target(wire)?,
+        Kind::SetNotificationRules(wire) => notifications::set_rules(wire)?,
+        Kind::ClaimSubscription(wire) => notifications::claim(wire),
+        Kind::RecordDelivery(wire) => notifications::record_delivery(wire),
+        Kind::SkipNotification(wire) => notifications::skip(wire),
         Kind::SetStandby(wire) => transfers::set_standby(wire)?,
         Kind::SetImplicit(wire) => transfers::set_implicit(wire)?,
         Kind::ReleaseVersion(wire) => transfers::release(wire)?,

@@ -14,6 +14,7 @@ use crate::model::{
     BlockRow, HeldLock, JournalRow, LockFamily, Overlay, Policy, PolicyRow, PolicyValue, RowWrite, Rows, SessionRow,
     View, ViewError, codec, key,
 };
+use crate::rules::transaction::Transaction;
 use crate::rules::{feeds, inode_numbers, locks, replica_index};
 
 /// An upper bound for the number of ids of one kind that a cluster uses between a backup and its loss.
@@ -91,12 +92,6 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     ];
     writes.extend(cancel_removals(view)?);
     writes.extend(end_lock_delegations(view)?);
-    // Readers may have seen events that the restore undoes, so all cursors must expire.
-    for (directory, feed) in feeds::all(view)? {
-        let next = skip(feed.next, now);
-        writes.push(write(&key::retired_feed(feed.id, feed.next), codec::encode(&feed)));
-        writes.push(write(&key::feed(directory), codec::encode(&FeedRow { first: next, next, bytes: 0, ..feed })));
-    }
     for (key, _) in preallocated_rows {
         let block = key::block(key::pending_block(&key)?);
         writes.extend([key, block].map(|key| RowWrite { key, value: None }));
@@ -111,8 +106,24 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     }
     let mut rows = Overlay::new(view);
     rows.absorb(writes);
+    let feed_writes = restart_feeds(&rows, now)?;
+    rows.absorb(feed_writes);
     replica_index::follow_writes(&mut rows, system.replica_index)?;
     Ok(rows.into_writes())
+}
+
+/// Expires all cursors, because readers may have seen events that the restore undoes.
+fn restart_feeds(view: &impl View, now: Timestamp) -> Result<Vec<RowWrite>, ViewError> {
+    let mut txn = Transaction::begin(view, now, None, None)?;
+    for (directory, feed) in feeds::all(view)? {
+        let next = skip(feed.next, now);
+        txn.put(key::retired_feed(feed.id, feed.next), &feed);
+        txn.put(key::feed(directory), &FeedRow { first: next, next, bytes: 0, ..feed });
+        feeds::subscriptions::pass_deleted(&mut txn, directory, &feed)?;
+    }
+    // The feed of a deleted bucket ends with its subscriptions, which changes the count.
+    txn.rows.put(key::SYSTEM.to_vec(), codec::encode(&txn.system));
+    Ok(txn.rows.into_writes())
 }
 
 /// Returns the value from which a counter continues: the time in microseconds. Counters advance more slowly than that, so two restores of

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
-use client::{EventPage, Feed, FeedEvent, FeedStart, Path, VersionId};
+use client::{ChangeFeed, EventPage, FeedEvent, FeedStart, Path, VersionId};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 
@@ -33,8 +33,8 @@ pub(crate) struct FeedInfo {
     max_size: u64,
 }
 
-impl From<Feed> for FeedInfo {
-    fn from(feed: Feed) -> Self {
+impl From<ChangeFeed> for FeedInfo {
+    fn from(feed: ChangeFeed) -> Self {
         Self {
             path: feed.path.map(|path| OsString::from_vec(path.to_bytes())),
             ino: feed.directory.get(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::{Client, Feed, FeedRetention};
+use client::{ChangeFeed, Client, FeedRetention};
 use serde::Serialize;
 use types::{ByteSize, Printable};
 
@@ -58,8 +58,8 @@ struct FeedJson {
     max_bytes: u64,
 }
 
-impl From<&Feed> for FeedJson {
-    fn from(feed: &Feed) -> Self {
+impl From<&ChangeFeed> for FeedJson {
+    fn from(feed: &ChangeFeed) -> Self {
         Self {
             path: feed.path.as_ref().map(ToString::to_string),
             inode: feed.directory.get(),
@@ -101,7 +101,7 @@ async fn set(client: &Client, paths: &[RemotePath], retention: Option<FeedRetent
     failures.result()
 }
 
-fn table(feeds: &[Feed], has_header: bool) -> Table {
+fn table(feeds: &[ChangeFeed], has_header: bool) -> Table {
     let mut table = Table::new(&[Align::Right, Align::Right, Align::Left, Align::Right, Align::Right, Align::Left]);
     if has_header {
         table.row(["EVENTS", "SIZE", "OLDEST", "MAX AGE", "MAX SIZE", "PATH"]);

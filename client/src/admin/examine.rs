@@ -12,6 +12,7 @@ use crate::admin::Admin;
 use crate::admin::incidents::{self, Incident};
 use crate::boxed;
 use crate::model::error::Error;
+use crate::model::notification::SubscriptionStatus;
 
 /// The diagnostics of one namenode, as returned by [`Admin::examine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,6 +96,7 @@ pub(crate) struct Examination {
     pub(crate) links: Vec<BrokenLink>,
     pub(crate) incidents: Vec<Incident>,
     pub(crate) stuck_locks: Vec<v1::StuckLocks>,
+    pub(crate) subscriptions: Vec<SubscriptionStatus>,
     /// The reason why each host was refused, keyed by IP address.
     pub(crate) refused_hosts: BTreeMap<String, String>,
 }
@@ -154,6 +156,7 @@ impl Admin {
                 links: decode_links(std::mem::take(&mut reply.broken_links)),
                 incidents: incidents::from_wire(std::mem::take(&mut reply.incidents)),
                 stuck_locks: std::mem::take(&mut reply.stuck_locks),
+                subscriptions: reply.subscriptions.drain(..).map(SubscriptionStatus::from_wire).collect(),
                 refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
                 examined: decode_diagnostics(reply, before, after),
             });

@@ -17,6 +17,8 @@ pub enum IncidentKind {
     LostWrites,
     /// The metadata was restored. `first` is the time of the backup.
     Restore,
+    /// Changes were deleted from a feed before their delivery. The subject names the bucket and the target.
+    LostNotifications,
 }
 
 /// A record of past events with the same kind and subject, kept until an operator acknowledges it.
@@ -44,6 +46,7 @@ pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
             Kind::LostReplicas => IncidentKind::LostReplicas,
             Kind::LostWrites => IncidentKind::LostWrites,
             Kind::Restore => IncidentKind::Restore,
+            Kind::LostNotifications => IncidentKind::LostNotifications,
             Kind::Unspecified => return None,
         };
         let first = Timestamp::from_nanos(wire.first);

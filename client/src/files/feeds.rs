@@ -12,7 +12,7 @@ use types::{ByteSize, Code};
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::{Error, Fault, protocol_fault};
-use crate::model::feed::{EventPage, Feed, FeedRetention};
+use crate::model::feed::{ChangeFeed, EventPage, FeedRetention};
 use crate::model::place::Place;
 use crate::model::wire;
 
@@ -52,7 +52,7 @@ impl Client {
     }
 
     /// Returns the feeds of the user's own directories, or all feeds for the superuser.
-    pub async fn feeds(&self) -> Result<Vec<Feed>, Error> {
+    pub async fn feeds(&self) -> Result<Vec<ChangeFeed>, Error> {
         self.fetch_feeds().await.map_err(|fault| Error::new("list", "change feeds", fault))
     }
 
@@ -77,9 +77,11 @@ impl Client {
             FeedStart::Snapshot(name) => Some(Start::Snapshot(name)),
             FeedStart::Cursor(cursor) => Some(Start::Cursor(cursor.into())),
         };
-        let wait = wait.min(MAX_WAIT).min(self.0.metadata.op_timeout() / 4);
-        let op =
-            Op::ReadEvents(v1::ReadEvents { place: Some(wire::place(place)), start, wait_ms: wait.as_millis() as u32 });
+        let op = Op::ReadEvents(v1::ReadEvents {
+            place: Some(wire::place(place)),
+            start,
+            wait_ms: self.event_wait_ms(wait),
+        });
         let page = self.call_feeds(op, Scope::Read).await.and_then(|reply| match reply {
             Reply::EventPage(page) => EventPage::from_wire(page),
             other => Err(Metadata::unexpected(&other)),
@@ -87,9 +89,9 @@ impl Client {
         page.map_err(|fault| Error::new("watch", place, fault))
     }
 
-    async fn fetch_feeds(&self) -> Result<Vec<Feed>, Fault> {
+    async fn fetch_feeds(&self) -> Result<Vec<ChangeFeed>, Fault> {
         let mut feeds = Vec::new();
-        let mut next = self.0.metadata.has_level(FEED_LEVEL).await.then_some(0);
+        let mut next = self.supports_feeds().await.then_some(0);
         while let Some(after) = next {
             let page = match self.call_feeds(Op::ListFeeds(v1::ListFeeds { after }), Scope::Read).await? {
                 Reply::FeedPage(page) => page,
@@ -98,17 +100,25 @@ impl Client {
             if page.next.is_some_and(|next| next <= after) {
                 return Err(protocol_fault("the pagination of change feeds does not advance"));
             }
-            feeds.extend(page.feeds.iter().map(Feed::from_wire));
+            feeds.extend(page.feeds.iter().map(ChangeFeed::from_wire));
             next = page.next;
         }
         Ok(feeds)
     }
 
-    async fn call_feeds(&self, op: Op, scope: Scope) -> Result<Reply, Fault> {
-        if !self.0.metadata.has_level(FEED_LEVEL).await {
+    pub(crate) fn event_wait_ms(&self, wait: Duration) -> u32 {
+        wait.min(MAX_WAIT).min(self.0.metadata.op_timeout() / 4).as_millis() as u32
+    }
+
+    pub(crate) async fn supports_feeds(&self) -> bool {
+        self.0.metadata.has_level(FEED_LEVEL).await
+    }
+
+    pub(crate) async fn call_feeds(&self, op: Op, scope: Scope) -> Result<Reply, Fault> {
+        if !self.supports_feeds().await {
             return Err(Fault::refused(
                 Code::NotSupported,
-                "change feeds need cluster level 4; see `ashlar admin upgrade`",
+                "notifications and change feeds need cluster level 4; see `ashlar admin upgrade`",
             ));
         }
         Ok(self.0.metadata.call(op, scope).await?.0)

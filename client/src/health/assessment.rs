@@ -1,5 +1,6 @@
 //! Collects the state of a cluster from which its findings are derived.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ use crate::client::Client;
 use crate::model::attributes::Defaults;
 use crate::model::config::Config;
 use crate::model::error::Error;
+use crate::model::notification::SubscriptionStatus;
 use crate::model::snapshot::SnapshotSummary;
 
 /// The timeout of the requests for details. Some need the leader, which may be slow or absent.
@@ -80,6 +82,8 @@ pub struct Assessment {
     pub snapshots: Option<SnapshotSummary>,
     /// The state of erasure coding, if the leader has completed a scan and reports it.
     pub stripes: Option<StripeSummary>,
+    /// The subscriptions of targets to buckets, the longest lag first. A leader reports them to the superuser.
+    pub subscriptions: Option<Vec<SubscriptionStatus>>,
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
     pub(super) protection: ProtectionSummary,
@@ -117,6 +121,7 @@ impl From<Facts> for Assessment {
             writable: None,
             snapshots: None,
             stripes: None,
+            subscriptions: None,
             origin: AddressOrigin::default(),
             protection: ProtectionSummary::default(),
             volume_positions: BTreeMap::new(),
@@ -163,6 +168,7 @@ impl Assessment {
                 cluster.links = examination.links;
                 cluster.incidents = examination.incidents;
                 cluster.stuck_locks = examination.stuck_locks;
+                cluster.subscriptions.insert(examination.subscriptions).sort_by_key(|status| Reverse(status.lag_ms));
                 cluster.refused_hosts = examination.refused_hosts;
             }
             cluster.examined.insert(address, examination.examined);

@@ -131,6 +131,12 @@ pub enum Cause {
     MasterKeyFile,
     /// An operator has disabled an encryption key.
     DisabledKey,
+    /// A target does not accept the notifications of a bucket.
+    FailedNotifications,
+    /// The notifications of a bucket are behind, although no attempt fails.
+    LateNotifications,
+    /// Notifications have exceeded the retention, or were discarded by a restore.
+    LostNotifications,
 }
 
 impl Cause {
@@ -195,6 +201,9 @@ impl Cause {
             Self::KeyService => "key service",
             Self::MasterKeyFile => "master key file",
             Self::DisabledKey => "disabled key",
+            Self::FailedNotifications => "failed notifications",
+            Self::LateNotifications => "late notifications",
+            Self::LostNotifications => "lost notifications",
         }
     }
 }

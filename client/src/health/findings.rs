@@ -11,6 +11,7 @@ mod keyring;
 mod links;
 mod media;
 mod namenodes;
+mod notifications;
 mod racks;
 mod sign_on;
 mod snapshots;
@@ -96,6 +97,7 @@ impl Assessment {
         self.check_kept_writes(&mut findings);
         self.check_snapshots(&mut findings);
         self.check_lifecycle(&mut findings);
+        self.check_notifications(&mut findings);
         self.check_incidents(&mut findings);
         self.check_reconciliation(&mut findings);
         self.check_writes(&mut findings);

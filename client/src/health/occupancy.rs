@@ -1,14 +1,14 @@
 //! A breakdown of the disk space that holds no visible files.
 
-use std::time::{Duration, UNIX_EPOCH};
-
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 use types::Timestamp;
 
 use super::{Assessment, Facts, HealthFinding, MediumSpace, Overview, Space};
 use crate::admin::protection::Margin;
 use crate::admin::space::RemovedSpace;
 use crate::admin::stripes::StripeSummary;
+use crate::model::json_time::rfc3339;
+use crate::model::notification::SubscriptionStatus;
 
 /// The space that holds no visible files, in bytes, on all datanodes that are not dead.
 ///
@@ -56,6 +56,8 @@ pub struct DetailedOverview {
     pub erasure_coding: Option<StripeSummary>,
     /// The space of each medium that a working volume has.
     pub media: Vec<MediumSpace>,
+    /// The subscriptions of targets to buckets, as in [`Assessment::subscriptions`].
+    pub subscriptions: Option<Vec<SubscriptionStatus>>,
     /// All findings, as returned by [`Assessment::findings`].
     pub findings: Vec<HealthFinding>,
 }
@@ -82,6 +84,7 @@ impl Assessment {
             margin: self.protection.margin,
             erasure_coding,
             media,
+            subscriptions: self.subscriptions.clone(),
             findings: self.findings(),
         }
     }
@@ -108,11 +111,6 @@ impl Occupancy {
             others: capacity.saturating_sub(free).saturating_sub(used),
         }
     }
-}
-
-fn rfc3339<S: Serializer>(time: &Option<Timestamp>, serializer: S) -> Result<S::Ok, S::Error> {
-    let text = |time: &Timestamp| humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_nanos(time.nanos()));
-    time.as_ref().map(|time| text(time).to_string()).serialize(serializer)
 }
 
 #[cfg(test)]

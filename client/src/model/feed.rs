@@ -22,7 +22,7 @@ pub struct FeedRetention {
 /// The change feed of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct Feed {
+pub struct ChangeFeed {
     pub directory: InodeId,
     /// `None` if the directory is in the trash, or its path is too long.
     pub path: Option<Path>,
@@ -84,7 +84,7 @@ pub struct EventPage {
     pub end: FeedCursor,
 }
 
-impl Feed {
+impl ChangeFeed {
     pub(crate) fn from_wire(feed: &v1::Feed) -> Self {
         Self {
             directory: InodeId::new(feed.directory),

@@ -73,6 +73,10 @@ number_id!(
     FeedId, "feed_", "a feed id such as feed_7"
 );
 number_id!(
+    /// The delivery of the notifications of one bucket to one target.
+    SubscriptionId, "sub_", "a subscription id such as sub_7"
+);
+number_id!(
     /// The generation of a block: recovery raises it, and replicas of an older one are refused everywhere.
     GenStamp, "gen_", "a generation stamp such as gen_3"
 );

@@ -23,6 +23,7 @@ pub mod lifecycle;
 pub mod lock;
 #[doc(hidden)]
 pub mod lock_delegation;
+pub mod notification;
 mod number;
 pub mod object_key;
 mod path;
@@ -53,7 +54,7 @@ pub use error::{Code, ErrorClass, ErrorKind, Reason};
 pub use error::{RejectedPlace, Rejection};
 pub use ids::{
     BlockId, ClusterId, DiskId, FeedId, GenStamp, InodeId, JobId, LogIndex, NodeId, ParseIdError, Sequence, SessionId,
-    SnapshotId, StorageId, StripeId, Term, TrashId, VersionId,
+    SnapshotId, StorageId, StripeId, SubscriptionId, Term, TrashId, VersionId,
 };
 pub use level::ClusterLevel;
 pub use number::{count, thousands};

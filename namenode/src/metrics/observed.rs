@@ -9,6 +9,7 @@ use super::feeds::FeedGauges;
 use super::journals::JournalGauges;
 use super::snapshots::SnapshotGauges;
 use super::stripes::StripeGauges;
+use super::subscriptions::SubscriptionGauges;
 use super::{KindLabel, StateLabel};
 
 #[derive(Debug, Default)]
@@ -20,6 +21,7 @@ pub(crate) struct ObservedGauges {
     pub(crate) journals: JournalGauges,
     pub(crate) snapshots: SnapshotGauges,
     pub(crate) feeds: FeedGauges,
+    pub(crate) subscriptions: SubscriptionGauges,
     pub(crate) clients_with_kept_writes: Gauge,
     pub(crate) clients_with_lost_writes: Gauge,
     pub(crate) files_with_stuck_locks: Gauge,
@@ -72,6 +74,7 @@ impl ObservedGauges {
         self.journals.register(registry);
         self.snapshots.register(registry);
         self.feeds.register(registry);
+        self.subscriptions.register(registry);
         self.stripes.register(registry);
         registry.register("term", "The Raft term", self.member.term.clone());
         registry.register("leads", "1 if this member is the leader and serves requests", self.member.is_leader.clone());

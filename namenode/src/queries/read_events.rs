@@ -13,8 +13,6 @@ use super::operation::{QueryHandler, QueryInputs, ReplyResult};
 use crate::wire;
 use crate::wire::fields::{invalid_field, place};
 
-const MAX_WAIT: Duration = Duration::from_secs(20);
-
 /// Returns the next events below a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReadEvents {
@@ -44,7 +42,7 @@ impl TryFrom<v1::ReadEvents> for ReadEvents {
             Some(Start::Snapshot(name)) if name.len() <= MAX_NAME => FeedStart::Snapshot(name),
             Some(Start::Snapshot(_)) => return Err(invalid_field("ReadEvents.snapshot", "is too long")),
         };
-        let wait = Duration::from_millis(message.wait_ms.into()).min(MAX_WAIT);
+        let wait = wire::feeds::wait(message.wait_ms);
         Ok(Self { place: place(message.place, "ReadEvents.place")?, start, wait })
     }
 }

@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use namespace::view::ViewError;
-use namespace::{lock, query};
+use namespace::{lock, notification, query};
 use proto::v1;
 use tonic::Status;
 use types::{NodeId, SessionId};
 
 use super::ServiceContext;
 use crate::clock::wall_clock;
+use crate::wire;
 
 /// A writer is reported as silent after the session timeout divided by this number, by which time it has missed a
 /// keep-alive.
@@ -43,6 +44,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
     let is_leader = service.state.raft.leadership().serving;
     let stuck = if is_leader { service.read(find_stuck).await? } else { Vec::new() };
     let stuck_locks = if is_leader { service.read(find_stuck_locks).await? } else { Vec::new() };
+    let subscriptions = if is_leader { service.read(list_subscriptions).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
         clock: wall_clock().nanos(),
@@ -52,6 +54,7 @@ pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineRepl
         stuck_locks,
         broken_links,
         incidents,
+        subscriptions,
         refused: service.clients.access.refused.repeated(Instant::now()),
     })
 }
@@ -85,6 +88,11 @@ pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::Exam
         old_cluster_key: config.old_key.as_ref().map(|key_pair| key_pair.public().to_string()).unwrap_or_default(),
         old_key_peers: service.clients.access.old_key_peers(),
     }
+}
+
+fn list_subscriptions(service: &ServiceContext) -> Result<Vec<v1::Subscription>, ViewError> {
+    let summaries = notification::summaries(&service.state.store.state().snapshot(), wall_clock())?;
+    Ok(summaries.into_iter().map(wire::notifications::subscription).collect())
 }
 
 /// Returns the files whose recovery is stalled or whose writer is silent.

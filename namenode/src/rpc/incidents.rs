@@ -24,6 +24,7 @@ pub(super) fn list(service: &ServiceContext) -> Result<Vec<v1::Incident>, ViewEr
             IncidentKind::LostReplicas => Kind::LostReplicas,
             IncidentKind::LostWrites => Kind::LostWrites,
             IncidentKind::Restore => Kind::Restore,
+            IncidentKind::LostNotifications => Kind::LostNotifications,
         };
         let incident::Incident { subject, detail, count, first, last, .. } = incident;
         v1::Incident { kind: kind.into(), subject, detail, count, first: first.nanos(), last: last.nanos() }

@@ -1,5 +1,7 @@
 //! Converts the messages of change feeds.
 
+use std::time::Duration;
+
 use namespace::command::{Command, DisableFeed, EnableFeed};
 use namespace::feed::{FeedSummary, VisibleEvent, VisibleEvents};
 use proto::{WireError, v1};
@@ -7,6 +9,13 @@ use types::{ByteSize, Timestamp, VersionId};
 
 use super::attributes::inode_kind;
 use super::fields::place;
+
+const MAX_WAIT: Duration = Duration::from_secs(20);
+
+/// Returns the time for which a query waits for an event.
+pub(crate) fn wait(milliseconds: u32) -> Duration {
+    Duration::from_millis(milliseconds.into()).min(MAX_WAIT)
+}
 
 pub(super) fn enable(wire: v1::EnableFeed) -> Result<Command, WireError> {
     let place = place(wire.place, "EnableFeed.place")?;

@@ -12,6 +12,7 @@ use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow};
 use crate::model::incident::IncidentsRow;
 use crate::model::key;
 use crate::model::named_key::{KeyVersionRow, NamedKeyRow};
+use crate::model::notification::{SelectionRow, SubscriptionRow, TargetRow};
 use crate::model::sign_on::{AccountCounters, GroupRow, LoginRow};
 use crate::model::stripe::StripeRow;
 use crate::model::upload::AbortedUploadRow;
@@ -153,7 +154,12 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
             key::feed_of_event(key)?;
             rewrite::<EventRow>
         }
-        Some(b'!') => rewrite::<FeedRow>,
+        Some(b'!') => match key.get(1) {
+            Some(b't') => rewrite::<TargetRow>,
+            Some(b's') => rewrite::<SubscriptionRow>,
+            Some(b'n') => rewrite::<SelectionRow>,
+            _ => rewrite::<FeedRow>,
+        },
         Some(b'2') => rewrite::<ClassTable>,
         Some(b'%') => rewrite::<LifecycleRow>,
         Some(b'r') if value != EMPTY => {

@@ -6,6 +6,7 @@ use crate::model::{
     PathRef, Reply, Right, Rows, View, key, path,
 };
 use crate::rules::bucket::{self, MAX_BUCKET, MIN_BUCKET};
+use crate::rules::feeds::subscriptions;
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree};
 
@@ -45,6 +46,8 @@ impl Operation for CreateBucket {
             }
             Some(_) => return Err(Error::NotDirectory { place: path::show(place) }.into()),
         };
+        // The directory of an earlier bucket of this name may be restored, and must not report under the name.
+        subscriptions::close(txn, |subscription| subscription.bucket == *name)?;
         let bucket = BucketRow { inode: row.inode, created: txn.now, layout: BucketLayout::Tree, sealing: None };
         txn.put(key::bucket(name), &bucket);
         let directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;

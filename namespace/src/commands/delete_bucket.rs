@@ -7,6 +7,7 @@ use crate::model::{
     ViewError, key,
 };
 use crate::rules::access::AccessContext;
+use crate::rules::feeds::subscriptions;
 use crate::rules::key_listing::{self, KeyQuery};
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, bucket, resolve, tree};
@@ -40,6 +41,7 @@ impl Operation for DeleteBucket {
         if txn.rows.get(&key::lifecycle(name))?.is_some() {
             txn.remove(key::lifecycle(name));
         }
+        subscriptions::close(txn, |subscription| subscription.directory == bucket.inode)?;
         txn.remove(key::bucket(name));
         Ok(Reply::Done)
     }

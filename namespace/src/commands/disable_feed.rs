@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, FeedError, Outcome, PathRef, Reply, Rows, View, key, path};
+use crate::model::{AuditedOperation, FeedError, Outcome, PathRef, Reply, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{feeds, snapshots};
 
@@ -22,9 +22,7 @@ impl Operation for DisableFeed {
         if feeds::changeable(txn, &directory, &self.place)?.is_none() {
             return Err(FeedError::NoFeed { place: path::show(&self.place) }.into());
         }
-        let row: DirectoryRow = txn.rows.require(&key::directory(directory.inode))?;
-        txn.put_directory(directory.inode, &DirectoryRow { has_feed: None, ..row });
-        feeds::end(txn, directory.inode)?;
+        feeds::disable(txn, directory.inode)?;
         Ok(Reply::Done)
     }
 }

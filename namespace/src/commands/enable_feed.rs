@@ -1,17 +1,15 @@
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
-use types::{ByteSize, FeedId, InodeId};
+use types::{ByteSize, InodeId};
 
 use crate::commands::operation::Operation;
 use crate::model::feed::FeedRow;
-use crate::model::limits::{MAX_FEEDS, MAX_FEEDS_OF_USER};
-use crate::model::{AuditedOperation, DirectoryRow, FeedError, Outcome, PathRef, Reply, Rows, View, key};
+use crate::model::limits::MAX_FEEDS_OF_USER;
+use crate::model::{AuditedOperation, FeedError, Outcome, PathRef, Reply, View, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{feeds, snapshots};
 
-const DEFAULT_AGE: Duration = Duration::from_secs(24 * 3600);
-const DEFAULT_BYTES: ByteSize = ByteSize::gib(1);
 const MIN_AGE: Duration = Duration::from_secs(1);
 const MIN_BYTES: ByteSize = ByteSize::kib(4);
 
@@ -47,12 +45,8 @@ impl Operation for EnableFeed {
     }
 }
 
-/// Marks a directory as having a feed, and returns the row for it.
+/// Returns the row of a newly enabled feed. It continues the private feed of a bucket.
 fn start<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<FeedRow> {
-    let count = txn.system.feeds.unwrap_or(0);
-    if count >= MAX_FEEDS {
-        return Err(FeedError::TooMany { limit: MAX_FEEDS }.into());
-    }
     let creator = txn.caller.unprivileged_principal().map(|principal| principal.uid);
     if let Some(uid) = creator
         && feeds::all(&txn.rows)?.iter().filter(|(_, feed)| feed.creator == creator).count()
@@ -60,18 +54,5 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<F
     {
         return Err(FeedError::TooManyOfUser { uid, limit: MAX_FEEDS_OF_USER }.into());
     }
-    txn.system.feeds = Some(count + 1);
-    let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
-    txn.put_directory(directory, &DirectoryRow { has_feed: Some(true), ..row });
-    // Clients of HDFS keep only the number. Starting at the time in microseconds puts it above all numbers of earlier feeds.
-    let first = txn.now.nanos() / 1000;
-    Ok(FeedRow {
-        id: FeedId::new(txn.next_inode().get()),
-        first,
-        next: first,
-        bytes: 0,
-        max_age_nanos: DEFAULT_AGE.as_nanos() as u64,
-        max_bytes: DEFAULT_BYTES,
-        creator,
-    })
+    Ok(FeedRow { creator, is_private: None, ..feeds::find_or_start(txn, directory)? })
 }

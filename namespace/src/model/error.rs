@@ -29,6 +29,7 @@ mod encryption;
 mod feed;
 mod journal;
 mod named_key;
+mod notification;
 mod snapshot;
 mod stripe;
 mod version;
@@ -50,6 +51,7 @@ pub use class::StorageClassError;
 pub use feed::FeedError;
 pub use journal::JournalError;
 pub use named_key::NamedKeyError;
+pub use notification::NotificationError;
 pub use snapshot::SnapshotError;
 pub use stripe::StripeError;
 pub use version::VersionError;
@@ -65,6 +67,7 @@ merge_subjects!([access attributes blocks cluster content identities objects pat
     nested Encryption(EncryptionError) = 422;
     nested NamedKey(NamedKeyError) = 421;
     nested Feed(FeedError) = 440;
+    nested Notification(NotificationError) = 445;
 });
 
 /// Formats the end of a lease's soft limit as a clause of an error message.

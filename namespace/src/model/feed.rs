@@ -29,6 +29,9 @@ pub struct FeedRow {
     /// The user who has enabled the feed, or `None` for the superuser.
     #[n(6)]
     pub creator: Option<u32>,
+    /// Present, and `true`, if the feed exists only for subscriptions. No other reader finds it.
+    #[n(7)]
+    pub is_private: Option<bool>,
 }
 
 impl FeedRow {
@@ -63,6 +66,33 @@ pub(crate) struct EventRow {
     /// The place that the entry has left, if it is in the feed.
     #[n(8)]
     pub(crate) from: Option<EventPlace>,
+    /// Absent if the event changes both the tree and the objects of a bucket.
+    #[n(9)]
+    pub(crate) scope: Option<EventScope>,
+}
+
+/// The only view of a bucket in which an event is a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
+#[cbor(index_only)]
+pub(crate) enum EventScope {
+    /// The tree: the entry is an implicit directory, or follows a change of the versions of its key.
+    #[n(0)]
+    Tree,
+    /// The objects: a version was deleted, or a directory has become explicit or implicit.
+    #[n(1)]
+    Object,
+    /// The objects: a delete marker was added.
+    #[n(2)]
+    DeleteMarker,
+}
+
+/// A change of objects that cannot be derived from directory entries.
+#[derive(Debug)]
+pub(crate) enum ObjectChange {
+    /// A version was deleted, or a delete marker was added.
+    Version { bucket: InodeId, key: Vec<u8>, id: VersionId, scope: EventScope },
+    /// A directory has become explicit or implicit.
+    Folder(InodeId),
 }
 
 /// The attributes of an inode after a change, or before its removal.

@@ -25,6 +25,9 @@ pub enum IncidentKind {
     /// The state was restored. `first` is the time of the backup.
     #[n(2)]
     Restore,
+    /// Events were deleted before their delivery. The subject names the bucket and the target. From level 4 on.
+    #[n(3)]
+    LostNotifications,
 }
 
 /// Events of one kind and subject.

@@ -79,6 +79,9 @@
 //! | `!` `f` directory | [`FeedRow`](crate::model::feed::FeedRow): a change feed |
 //! | `!` `e` feed sequence | [`EventRow`](crate::model::feed::EventRow) |
 //! | `!` `r` feed end | [`FeedRow`](crate::model::feed::FeedRow): a retired feed, whose events await deletion |
+//! | `!` `t` name | [`TargetRow`](crate::model::notification::TargetRow) |
+//! | `!` `s` subscription | [`SubscriptionRow`](crate::model::notification::SubscriptionRow) |
+//! | `!` `n` subscription | [`SelectionRow`](crate::model::notification::SelectionRow) |
 
 mod decode;
 mod encryption;

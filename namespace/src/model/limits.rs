@@ -135,6 +135,14 @@ pub(crate) const MAX_JOURNALS: u64 = 4096;
 pub(crate) const MAX_FEEDS: u32 = if cfg!(test) { 8 } else { 1024 };
 /// The maximum number of change feeds that a user other than the superuser enables. It bounds the events of one change.
 pub(crate) const MAX_FEEDS_OF_USER: u32 = if cfg!(test) { 3 } else { 16 };
+/// The maximum number of notification targets, and the size of the settings of each. All of them fit into one reply.
+pub(crate) const MAX_TARGETS: u32 = if cfg!(test) { 3 } else { 100 };
+pub const MAX_SEALED_TARGET: usize = 32 << 10;
+/// The maximum number of subscriptions, and the size of the last error of each. All of them fit into one reply.
+pub(crate) const MAX_SUBSCRIPTIONS: u32 = if cfg!(test) { 6 } else { 1024 };
+pub const MAX_DELIVERY_ERROR: usize = 512;
+/// The number of subscriptions of one owner's buckets beyond which only the superuser adds more.
+pub(crate) const MAX_SUBSCRIPTIONS_OF_USER: u32 = if cfg!(test) { 4 } else { 100 };
 /// The maximum number of hard links under which a change of a file is reported.
 pub(crate) const MAX_REPORTED_LINKS: usize = 128;
 /// The maximum number of different restrictions on the path of an event. With more, only the superuser sees it.

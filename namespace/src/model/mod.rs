@@ -34,6 +34,7 @@ pub mod margin;
 pub mod memory;
 pub mod named_key;
 pub(crate) mod node;
+pub(crate) mod notification;
 pub(crate) mod outcome;
 pub mod overlay;
 pub(crate) mod path;
@@ -78,8 +79,8 @@ pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
 pub(crate) use error::{
-    EncryptionError, Error, FeedError, JournalError, NamedKeyError, SnapshotError, StorageClassError, StripeError,
-    VersionError,
+    EncryptionError, Error, FeedError, JournalError, NamedKeyError, NotificationError, SnapshotError,
+    StorageClassError, StripeError, VersionError,
 };
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inline_content::InlineContent;

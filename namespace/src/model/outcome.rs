@@ -1,6 +1,8 @@
 //! The result type of operations, which fail with a refusal or because the state is unreadable.
 
-use crate::model::error::{EncryptionError, Error, FeedError, JournalError, SnapshotError, VersionError};
+use crate::model::error::{
+    EncryptionError, Error, FeedError, JournalError, NotificationError, SnapshotError, VersionError,
+};
 use crate::model::view::ViewError;
 
 /// The result of an operation that can be refused.
@@ -47,6 +49,12 @@ impl From<JournalError> for QueryError {
 
 impl From<EncryptionError> for QueryError {
     fn from(error: EncryptionError) -> Self {
+        Error::from(error).into()
+    }
+}
+
+impl From<NotificationError> for QueryError {
+    fn from(error: NotificationError) -> Self {
         Error::from(error).into()
     }
 }

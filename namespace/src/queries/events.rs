@@ -1,21 +1,19 @@
 //! Reads the events of a change feed, as one user sees them below one directory.
 
+use std::ops::ControlFlow;
+
 use types::feed::{ChangedAttribute, EventCause, EventKind, FeedCursor, FeedStart};
 use types::{ClusterId, FeedId, InodeId, Timestamp};
 
-use crate::model::feed::{EventPlace, EventRow, EventSubject};
-use crate::model::limits::MAX_EXAMINED_EVENTS;
+use crate::model::feed::{EventPlace, EventRow, EventScope, EventSubject};
 use crate::model::{
-    Error, FeedError, Outcome, PathRef, QueryError, Right, RowWrite, Rows, SnapshotError, View, ViewError, codec, key,
-    path,
+    Error, FeedError, Outcome, PathRef, QueryError, Right, RowWrite, Rows, SnapshotError, View, ViewError, key, path,
 };
 use crate::rules::access::AccessContext;
 use crate::rules::events::{self, audience};
 use crate::rules::feeds::{self, CoveringFeed};
 use crate::rules::snapshots;
 
-/// The bytes of stored events after which a query ends. It keeps the reply well below the size of a message.
-const MAX_EXAMINED_BYTES: usize = 512 << 10;
 const PERMISSION_CHANGES: u32 =
     ChangedAttribute::Mode as u32 | ChangedAttribute::Owner as u32 | ChangedAttribute::Acl as u32;
 
@@ -60,20 +58,12 @@ pub fn read_events(
     let cluster = view.system()?.and_then(|system| system.cluster).ok_or(Error::NotFormatted)?;
     let (CoveringFeed { row: feed, prefix }, first) = find_start(view, cluster, (directory.inode, place), start)?;
     let filter = EventFilter { caller, prefix, directory: events::subject(view, &directory)? };
-    let cursor = FeedCursor { cluster, feed: feed.id, next: first };
-    let mut page = VisibleEvents { events: Vec::new(), first, cursor, end: feed.next };
-    let mut examined_bytes = 0;
-    while page.cursor.next < feed.next {
-        for (key, value) in feeds::scan(view, &feed, page.cursor.next)? {
-            page.events.extend(filter.project(page.cursor.next, codec::decode(&key, &value)?));
-            page.cursor.next += 1;
-            examined_bytes += value.len();
-            if examined_bytes >= MAX_EXAMINED_BYTES || page.cursor.next - first >= MAX_EXAMINED_EVENTS as u64 {
-                return Ok(page);
-            }
-        }
-    }
-    Ok(page)
+    let mut events = Vec::new();
+    let next = feeds::examine(view, &feed, first..feed.next, |sequence, row| {
+        events.extend(filter.project(sequence, row));
+        ControlFlow::Continue(())
+    })?;
+    Ok(VisibleEvents { events, first, cursor: FeedCursor { cluster, feed: feed.id, next }, end: feed.next })
 }
 
 /// Returns the feed to read, and the number of the first event.
@@ -121,7 +111,10 @@ struct EventFilter<'a> {
 
 impl EventFilter<'_> {
     fn project(&self, sequence: u64, row: EventRow) -> Option<VisibleEvent> {
-        let EventRow { time, actor, cause, kind, changed, replaces, mut subject, to, from } = row;
+        let EventRow { time, actor, cause, kind, changed, replaces, mut subject, to, from, scope } = row;
+        if scope.is_some_and(|scope| scope != EventScope::Tree) {
+            return None;
+        }
         let is_visible = |place: &EventPlace| audience::admits(place, self.caller, &self.prefix);
         let sides = [from, to].map(|side| side.filter(is_visible).map(|place| place.path));
         let mut paths = sides.each_ref().map(|side| relative(side.as_deref()?, &self.prefix).map(<[u8]>::to_vec));

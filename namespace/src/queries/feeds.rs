@@ -26,7 +26,9 @@ pub fn summaries(
     limit: usize,
 ) -> Result<Vec<FeedSummary>, ViewError> {
     let mut summaries = Vec::new();
-    for (directory, row) in feeds::all(view)?.into_iter().filter(|(directory, _)| *directory > after) {
+    for (directory, row) in
+        feeds::all(view)?.into_iter().filter(|(directory, row)| *directory > after && row.is_private.is_none())
+    {
         if summaries.len() == limit {
             break;
         }

@@ -12,6 +12,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterLevel, InodeId, Path, PathError};
 
 use crate::model::ciphertext::PROPERTIES;
+use crate::model::feed::ObjectChange;
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{
     Attribute, BucketRow, DirectoryRow, EntryRef, Error, InodeBody, InodeRow, ObjectCondition, Outcome, PathRef, Right,
@@ -37,7 +38,7 @@ const ETAG: &[u8] = b"trusted.s3.etag";
 /// The attribute that holds the tags of an object.
 pub(crate) const TAGS: &[u8] = b"user.s3.tags";
 /// The etag of an empty object.
-const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
+pub(crate) const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
 /// An etag with the version of the content for which it is valid.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -329,6 +330,7 @@ pub(crate) fn set_implicit<V: View>(
     let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     if row.implicit != implicit {
         txn.put_directory(directory, &DirectoryRow { implicit, ..row });
+        txn.record_object_change(|| ObjectChange::Folder(directory));
     }
     Ok(())
 }

@@ -4,7 +4,7 @@ use encryption::KeyId;
 use types::InodeId;
 
 use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, View, ViewError, key};
-use crate::rules::feeds;
+use crate::rules::feeds::{self, subscriptions};
 use crate::rules::transaction::Transaction;
 
 /// Changes one field of a directory's policy and stores the directory.
@@ -73,7 +73,8 @@ pub(crate) fn forget<V: View>(
         txn.remove(key::snapshot_settings(inode));
     }
     if directory.has_feed.is_some() {
-        feeds::end(txn, inode)?;
+        feeds::disable(txn, inode)?;
+        subscriptions::close(txn, |subscription| subscription.directory == inode)?;
     }
     Ok(())
 }

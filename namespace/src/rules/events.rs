@@ -5,15 +5,14 @@
 pub(crate) mod audience;
 mod entry_changes;
 mod lineage;
-
-use std::collections::BTreeMap;
+mod object_changes;
 
 use types::feed::{EventCause, EventKind};
 use types::{InodeId, VersionId};
 
 use self::entry_changes::EntryTransition;
 use self::lineage::{FeedLocation, LineageCache};
-use crate::model::feed::{EventRow, EventSubject};
+use crate::model::feed::{EventPlace, EventRow, EventScope, EventSubject};
 use crate::model::{InodeKind, InodeRow, Rows, View, ViewError};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, feeds};
@@ -23,6 +22,7 @@ pub(crate) fn record<V: View>(txn: &mut Transaction<'_, V>, cause: EventCause) -
     if txn.system.feeds.is_none() {
         return Ok(());
     }
+    let object_changes = std::mem::take(&mut txn.object_changes);
     let mut before = LineageCache::new(txn.rows.base());
     let mut after = LineageCache::new(&txn.rows);
     let mut events = Vec::new();
@@ -35,44 +35,60 @@ pub(crate) fn record<V: View>(txn: &mut Transaction<'_, V>, cause: EventCause) -
         if sources.is_empty() && targets.is_empty() {
             continue;
         }
-        let mut subject = if to.is_some() { subject(&txn.rows, &row)? } else { subject(txn.rows.base(), &row)? };
+        let view: &dyn View = if to.is_some() { &txn.rows } else { txn.rows.base() };
+        let mut subject = subject(&view, &row)?;
         // If the command has created or emptied a directory, its entries have events of their own.
         subject.is_tree = subject.is_tree
             && txn.rows.base().directory(row.inode)?.is_some()
             && txn.rows.directory(row.inode)?.is_some();
+        let is_implicit = row.is_directory() && view.directory(row.inode)?.is_some_and(|directory| directory.implicit);
+        let scope = (is_implicit && !subject.is_tree).then_some(EventScope::Tree);
         let actor = txn.caller.uid();
-        let event = EventRow { time: txn.now, actor, cause, kind, changed, replaces, subject, to: None, from: None };
-        distribute(&txn.rows, &event, (sources, targets), &mut events)?;
+        let event =
+            EventRow { time: txn.now, actor, cause, kind, changed, replaces, subject, to: None, from: None, scope };
+        distribute(&txn.rows, event, (sources, targets), &mut events)?;
     }
+    object_changes::add(txn, &mut after, (&object_changes, cause), &mut events)?;
     events.iter().try_for_each(|(directory, event)| feeds::append(txn, *directory, event))
 }
 
 /// Adds one copy of an event to `events` for each feed that contains its source or its target.
 fn distribute(
     view: &impl View,
-    event: &EventRow,
+    event: EventRow,
     (sources, targets): (Vec<FeedLocation>, Vec<FeedLocation>),
     events: &mut Vec<(InodeId, EventRow)>,
 ) -> Result<(), ViewError> {
-    let mut copies = BTreeMap::new();
-    let sides =
-        sources.into_iter().map(|source| (true, source)).chain(targets.into_iter().map(|target| (false, target)));
-    for (is_source, FeedLocation { feed, place, truncated_at }) in sides {
+    let mut places: Vec<(InodeId, [Option<EventPlace>; 2])> = Vec::new();
+    let sides = sources.into_iter().map(|source| (0, source)).chain(targets.into_iter().map(|target| (1, target)));
+    for (side, FeedLocation { feed, place, truncated_at }) in sides {
         if let Some(directory) = truncated_at {
             // The reader lists the deepest directory whose path fits.
             let subject = EventSubject { is_tree: true, ..subject(view, &directory)? };
             let kind = EventKind::Created;
             events.push((
                 feed,
-                EventRow { kind, changed: 0, replaces: true, subject, to: Some(place), from: None, ..*event },
+                EventRow {
+                    kind,
+                    changed: 0,
+                    replaces: true,
+                    subject,
+                    to: Some(place),
+                    from: None,
+                    scope: None,
+                    ..event
+                },
             ));
             continue;
         }
-        let copy = copies.entry(feed).or_insert_with(|| event.clone());
-        let side = if is_source { &mut copy.from } else { &mut copy.to };
-        *side = Some(place);
+        let index = places.iter().position(|(other, _)| *other == feed).unwrap_or_else(|| {
+            places.push((feed, [None, None]));
+            places.len() - 1
+        });
+        places[index].1[side] = Some(place);
     }
-    events.extend(copies);
+    let copies = std::iter::repeat_n(event, places.len()).zip(places);
+    events.extend(copies.map(|(event, (feed, [from, to]))| (feed, EventRow { from, to, ..event })));
     Ok(())
 }
 

@@ -6,6 +6,7 @@ use minicbor::Encode;
 use types::{BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, SessionId, StorageId, Timestamp};
 
 use crate::model::codec::{self, EMPTY};
+use crate::model::feed::ObjectChange;
 use crate::model::limits::FIRST_DATANODE;
 use crate::model::{
     Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseGrant, LeaseRow,
@@ -37,6 +38,8 @@ pub(crate) struct Transaction<'a, V> {
     /// If set, collects the changes of sums above the changed directories, unless a quota needs them at once. See
     /// `accounting::settle`.
     pub(crate) unsettled: Option<Vec<(InodeId, UsageChange)>>,
+    /// The changes that module `events` records in addition to those of entries.
+    pub(crate) object_changes: Vec<ObjectChange>,
     effects: Vec<Effect>,
     /// Blocks that are dropped at the end unless a snapshot needs them, and the times at which their replicas are deleted.
     released_blocks: BTreeMap<BlockId, Timestamp>,
@@ -52,6 +55,7 @@ pub(crate) struct NestedChanges {
     writes: Vec<RowWrite>,
     released_blocks: BTreeMap<BlockId, Timestamp>,
     effects: Vec<Effect>,
+    object_changes: Vec<ObjectChange>,
 }
 
 impl<'a, V: View> Transaction<'a, V> {
@@ -104,6 +108,7 @@ impl<'a, V: View> Transaction<'a, V> {
             gateway: None,
             changes_versions: false,
             unsettled: None,
+            object_changes: Vec::new(),
             effects: Vec::new(),
             released_blocks: BTreeMap::new(),
             quotas: BTreeSet::new(),
@@ -118,12 +123,14 @@ impl<'a, V: View> Transaction<'a, V> {
             writes: self.rows.into_writes(),
             released_blocks: self.released_blocks,
             effects: self.effects,
+            object_changes: self.object_changes,
         }
     }
 
     pub(crate) fn absorb(&mut self, changes: NestedChanges) {
         self.system = changes.system;
         self.rows.absorb(changes.writes);
+        self.object_changes.extend(changes.object_changes);
         changes.released_blocks.into_iter().for_each(|(block, due)| self.release_later(block, due));
         changes.effects.into_iter().for_each(|effect| self.effect(effect));
     }
@@ -187,6 +194,12 @@ impl<'a, V: View> Transaction<'a, V> {
         if level > self.system.level {
             self.system.level = level;
             self.rows.put(key::SYSTEM.to_vec(), codec::encode(&self.system));
+        }
+    }
+
+    pub(crate) fn record_object_change(&mut self, change: impl FnOnce() -> ObjectChange) {
+        if self.system.feeds.is_some() {
+            self.object_changes.push(change());
         }
     }
 

@@ -6,11 +6,13 @@ use types::storage_class::{ClassId, StorageClass};
 use types::token::Secret;
 use types::versioning::Versioning;
 use types::{
-    BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId, VersionId,
+    BlockId, ByteSize, ClusterLevel, GenStamp, InodeId, JobId, NodeId, SessionId, SubscriptionId, Timestamp, TrashId,
+    VersionId,
 };
 
 use super::claims::named_keys::key_commands;
 use super::golden::ciphers::set_file_key;
+use super::golden::notifications::put_target;
 use super::golden::sign_on::sign_in;
 use super::{CLUSTER, LAYOUT, OWNER, at, location, storage, to};
 use crate::command::LIST;
@@ -245,6 +247,10 @@ fn change_commands() -> Vec<(Command, &'static str)> {
         (standby(false).into(), "EndStandby /d"),
         (EnableFeed { place: at("/d"), max_age_nanos: None, max_bytes: None }.into(), "EnableFeed /d"),
         (DisableFeed { place: at("/d") }.into(), "DisableFeed /d"),
+        (put_target(), "PutTarget \"t\", \"d\""),
+        (RemoveTarget { name: text("t"), force: true }.into(), "RemoveTarget \"t\""),
+        (SetNotificationRules { bucket: text("b"), rules: Vec::new() }.into(), "SetNotificationRules b:"),
+        (SkipNotification { id: SubscriptionId::new(1), sequence: 2 }.into(), "SkipNotification \"sub_1\", \"2\""),
         (SetDirectoryKey { place: at("/d"), name: Some("k".to_owned()) }.into(), "SetDirectoryKey /d, \"k\""),
         (SetImplicit { place: at("/d"), is_implicit: true }.into(), "SetImplicit /d"),
         (ReleaseVersion { place: at("/f") }.into(), "ReleaseVersion /f"),
@@ -366,6 +372,8 @@ fn internal_commands() -> Vec<(Command, &'static str)> {
         (sign_in().into(), "SignIn"),
         (SignOut { key: PUBLIC_KEY }.into(), "SignOut"),
         (TrimFeeds { limit: 1, space: ByteSize::ZERO }.into(), "TrimFeeds"),
+        (ClaimSubscription { id: SubscriptionId::new(1) }.into(), "ClaimSubscription"),
+        (RecordDelivery { id: SubscriptionId::new(1), next: 2, error: None, release: true }.into(), "RecordDelivery"),
         (ExpireLogins { limit: 1 }.into(), "ExpireLogins"),
         (SyncDirectory::default().into(), "SyncDirectory"),
         (ImportAccounts { users: Vec::new(), groups: Vec::new() }.into(), "ImportAccounts"),

@@ -1,4 +1,4 @@
-//! Lost writes and restores that no operator has acknowledged.
+//! Lost writes, lost notifications and restores that no operator has acknowledged.
 
 use types::count;
 
@@ -16,6 +16,16 @@ impl Assessment {
                     let description =
                         format!("{subject} lost {writes}, the last at {} in: {detail}", format_time(*last));
                     HealthFinding::notice(Cause::LostWrites, description, "inform its users; its log has the cause")
+                }
+                IncidentKind::LostNotifications => {
+                    let changes = count(*events, "change was", "changes were");
+                    let description =
+                        format!("up to {changes} not sent from {subject}, the last at {}", format_time(*last));
+                    HealthFinding::notice(
+                        Cause::LostNotifications,
+                        description,
+                        "let the consumer list the bucket again",
+                    )
                 }
                 IncidentKind::Restore => self.restored(format!(
                     "the cluster was restored at {} from a backup of {}",

@@ -40,5 +40,9 @@ impl ClientStream {
 }
 
 fn awaited_event((_, query, _): &TaggedQuery) -> Option<(FeedCursor, Duration)> {
-    if let ClientQuery::ReadEvents(read) = query { read.awaited_event() } else { None }
+    match query {
+        ClientQuery::ReadEvents(read) => read.awaited_event(),
+        ClientQuery::ReadNotifications(read) => read.awaited_event(),
+        _ => None,
+    }
 }

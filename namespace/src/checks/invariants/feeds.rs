@@ -1,5 +1,7 @@
 //! Checks the rows of change feeds.
 
+use types::InodeId;
+
 use super::decoded_rows::DecodedRows;
 use crate::model::feed::FeedRow;
 use crate::model::{MemoryView, Rows, SystemRow, codec, key};
@@ -10,7 +12,9 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows, system: &SystemRow) 
     let live = feeds::all(state).expect("valid feeds");
     assert_eq!(system.feeds, (!live.is_empty()).then_some(live.len() as u32));
     let marked = rows.directories.iter().filter(|(_, row)| row.has_feed.is_some()).map(|(inode, _)| inode);
-    assert!(marked.eq(live.iter().map(|(directory, _)| directory)), "the feeds differ from the marked directories");
+    let existing = live.iter().map(|(directory, _)| directory).filter(|inode| rows.directories.contains_key(inode));
+    assert!(marked.eq(existing), "the feeds differ from the marked directories");
+    check_subscriptions(state, rows, &live);
     let mut owned_events = 0;
     for (key, value) in read(key::feeds()).into_iter().chain(read(key::retired_feeds())) {
         let feed: FeedRow = codec::decode(&key, &value).expect("a valid feed");
@@ -21,4 +25,23 @@ pub(super) fn check(state: &MemoryView, rows: &DecodedRows, system: &SystemRow) 
     }
     let stored_events = state.rows().keys().filter(|key| key.starts_with(key::EVENT_PREFIX)).count();
     assert_eq!(stored_events, owned_events, "events have leaked");
+}
+
+fn check_subscriptions(state: &MemoryView, rows: &DecodedRows, live: &[(InodeId, FeedRow)]) {
+    let subscriptions = feeds::subscriptions::all(state).expect("valid subscriptions");
+    for row in &subscriptions {
+        let (_, feed) = live.iter().find(|(directory, _)| *directory == row.directory).expect("its feed exists");
+        assert!([feed.first, row.next, row.end_in(feed), feed.next].is_sorted(), "{row:?} is outside {feed:?}");
+        assert!(
+            row.end.map_or(rows.directories.contains_key(&row.directory), |end| row.next < end),
+            "{row:?} has leaked"
+        );
+        assert!(state.rows().contains_key(&key::target(&row.target)), "{row:?} has no target");
+    }
+    let selections = state.rows().keys().filter(|key| key.starts_with(b"!n")).cloned();
+    assert!(selections.eq(subscriptions.iter().map(|row| key::selection(row.id))), "the selections differ");
+    for (directory, feed) in live {
+        let is_enabled = feed.is_private.is_none() && rows.directories.contains_key(directory);
+        assert!(is_enabled || subscriptions.iter().any(|row| row.directory == *directory), "{feed:?} has leaked");
+    }
 }

@@ -1,8 +1,8 @@
-//! The keys of change feeds. They share one tag, and a second byte selects the kind.
+//! The keys of change feeds and notifications. They share one tag, and a second byte selects the kind.
 
 use std::ops::Range;
 
-use types::{FeedId, InodeId};
+use types::{FeedId, InodeId, SubscriptionId};
 
 use super::decode::{KeyReader, number_of};
 use super::{KeyRange, tagged};
@@ -46,4 +46,24 @@ pub(crate) fn feed_of_event(key: &[u8]) -> Result<FeedId, ViewError> {
     let feed = FeedId::new(reader.u64()?);
     reader.u64()?;
     reader.end(feed)
+}
+
+pub(crate) fn target(name: &str) -> Vec<u8> {
+    tagged(b'!', &[b"t", name.as_bytes()])
+}
+
+pub(crate) fn targets() -> KeyRange {
+    KeyRange::with_prefix(b"!t".to_vec())
+}
+
+pub(crate) fn subscription(id: SubscriptionId) -> Vec<u8> {
+    tagged(b'!', &[b"s", &id.get().to_be_bytes()])
+}
+
+pub(crate) fn subscriptions() -> KeyRange {
+    KeyRange::with_prefix(b"!s".to_vec())
+}
+
+pub(crate) fn selection(id: SubscriptionId) -> Vec<u8> {
+    tagged(b'!', &[b"n", &id.get().to_be_bytes()])
 }

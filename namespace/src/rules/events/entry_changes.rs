@@ -51,6 +51,13 @@ pub(super) fn of_writes<V: View>(rows: &Overlay<'_, V>) -> Result<Vec<EntryTrans
             (None, None) => {}
         }
     }
+    // Most commands change one entry.
+    if removals.len() + creations.len() + modifications.len() <= 1 {
+        return Ok([removals, creations, modifications]
+            .into_iter()
+            .find(|changes| !changes.is_empty())
+            .unwrap_or_default());
+    }
     let rename = take_rename(&mut removals, &mut creations);
     let source = rename.as_ref().and_then(|rename| rename.from.as_ref());
     let mut ordered = Vec::new();

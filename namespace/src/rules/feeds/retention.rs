@@ -1,10 +1,12 @@
-//! Deletes the events that exceed the retention of their feed, or the space for all feeds.
+//! Deletes the events that exceed the retention of their feed, or the space for all feeds, and the delivered events of private feeds.
+
+use std::collections::BTreeMap;
 
 use types::{ByteSize, Timestamp};
 
 use crate::model::feed::{EventRow, FeedRow};
 use crate::model::{Rows, View, ViewError, codec, key};
-use crate::rules::feeds;
+use crate::rules::feeds::{self, subscriptions};
 use crate::rules::transaction::Transaction;
 
 /// The maximum number of retired feeds that one step visits.
@@ -16,11 +18,16 @@ struct OversizedFeed {
     row: FeedRow,
     /// The bytes that it may keep, or `None` if it is retired.
     allowance: Option<u64>,
+    /// The lowest cursor of its subscriptions.
+    undelivered: Option<u64>,
 }
 
 impl OversizedFeed {
     fn is_due(&self, oldest: &EventRow, now: Timestamp) -> bool {
-        self.allowance.is_none_or(|bytes| self.row.bytes > bytes) || now.since(oldest.time) > self.row.max_age()
+        let is_delivered = self.undelivered.is_some_and(|undelivered| self.row.first < undelivered);
+        self.row.is_private.is_some() && is_delivered
+            || self.allowance.is_none_or(|bytes| self.row.bytes > bytes)
+            || now.since(oldest.time) > self.row.max_age()
     }
 
     /// Deletes due events, and subtracts their number from `budget`.
@@ -38,8 +45,11 @@ impl OversizedFeed {
         }
         if self.allowance.is_none() && self.row.first == self.row.next {
             txn.remove(self.key);
-        } else {
-            txn.put(self.key, &self.row);
+            return Ok(());
+        }
+        txn.put(self.key.clone(), &self.row);
+        if self.undelivered.is_some_and(|undelivered| undelivered < self.row.first) {
+            subscriptions::pass_deleted(txn, key::feed_directory_of(&self.key)?, &self.row)?;
         }
         Ok(())
     }
@@ -66,15 +76,26 @@ pub(crate) fn trim<V: View>(txn: &mut Transaction<'_, V>, space: ByteSize, mut b
 fn oversized_feeds(view: &impl View, space: ByteSize, now: Timestamp) -> Result<Vec<OversizedFeed>, ViewError> {
     let live = feeds::all(view)?;
     let share = fair_share(live.iter().map(|(_, row)| row.bytes.min(row.max_bytes.get())).collect(), space.get());
+    let mut cursors = BTreeMap::new();
+    for subscription in subscriptions::all(view)? {
+        let lowest = cursors.entry(subscription.directory).or_insert(subscription.next);
+        *lowest = subscription.next.min(*lowest);
+    }
     let mut oversized = Vec::new();
     for (directory, row) in live {
-        let feed = OversizedFeed { key: key::feed(directory), allowance: Some(share.min(row.max_bytes.get())), row };
+        let undelivered = cursors.get(&directory).copied();
+        let feed = OversizedFeed {
+            key: key::feed(directory),
+            allowance: Some(share.min(row.max_bytes.get())),
+            row,
+            undelivered,
+        };
         if feeds::oldest_event(view, &feed.row)?.is_some_and(|oldest| feed.is_due(&oldest, now)) {
             oversized.push(feed);
         }
     }
     for (key, value) in view.page(&key::retired_feeds(), RETIRED_PER_STEP)? {
-        oversized.push(OversizedFeed { row: codec::decode(&key, &value)?, key, allowance: None });
+        oversized.push(OversizedFeed { row: codec::decode(&key, &value)?, key, allowance: None, undelivered: None });
     }
     Ok(oversized)
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use types::versioning::{ObjectLock, Retention, Versioning};
 use types::{InodeId, Timestamp, VersionId};
 
+use crate::model::feed::{EventScope, ObjectChange};
 use crate::model::{
     BucketRow, DirectoryProtection, DirectoryRow, EntryRef, Error, FileData, FileVersion, InodeBody, InodeRow,
     LockChange, ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError, VersionRow,
@@ -101,7 +102,18 @@ fn add_marker<V: View>(
     if let Some(parent) = parent {
         bucket::prune(txn, bucket.inode, parent)?;
     }
+    let listed_id = if versioning == Versioning::Suspended { VersionId::NULL } else { id };
+    record_removal(txn, &key_versions, listed_id, EventScope::DeleteMarker);
     Ok(key_versions.latest(&txn.rows)?.map(|marker| marker.version))
+}
+
+fn record_removal<V: View>(txn: &mut Transaction<'_, V>, versions: &KeyVersions, id: VersionId, scope: EventScope) {
+    txn.record_object_change(|| ObjectChange::Version {
+        bucket: versions.bucket,
+        key: versions.key.clone(),
+        id,
+        scope,
+    });
 }
 
 /// Deletes one version or marker permanently. If it was the latest, the next one becomes current.
@@ -129,6 +141,7 @@ pub(crate) fn delete_version<V: View>(
             bucket::prune(txn, bucket.inode, parent)?;
         }
     }
+    record_removal(txn, &key_versions, found.version.id, EventScope::Object);
     Ok(())
 }
 

@@ -1,4 +1,5 @@
 mod imports;
+mod notifications;
 mod older_files;
 
 use types::lifecycle::{Expiration, LifecycleRule, NoncurrentExpiration};

@@ -3,7 +3,7 @@ use types::{ByteSize, FeedId, InodeId, Timestamp, VersionId};
 
 use super::hex;
 use crate::command::{Command, DisableFeed, EnableFeed, TrimFeeds};
-use crate::model::feed::{DirectoryRights, EventPlace, EventRow, EventSubject, FeedRow, PathRestriction};
+use crate::model::feed::{DirectoryRights, EventPlace, EventRow, EventScope, EventSubject, FeedRow, PathRestriction};
 use crate::model::{Error, FeedError, InodeKind, codec, key};
 use crate::tests::at;
 
@@ -35,22 +35,31 @@ fn event() -> EventRow {
         subject,
         to: Some(EventPlace { path: b"/b".to_vec(), restrictions: vec![restriction] }),
         from: Some(EventPlace { path: b"/a".to_vec(), restrictions: Vec::new() }),
+        scope: Some(EventScope::Object),
     }
 }
 
 #[test]
 fn feeds_keep_their_bytes() {
     let id = FeedId::new(1);
-    let feed =
-        FeedRow { id, first: 2, next: 3, bytes: 4, max_age_nanos: 5, max_bytes: ByteSize::new(6), creator: Some(7) };
+    let feed = FeedRow {
+        id,
+        first: 2,
+        next: 3,
+        bytes: 4,
+        max_age_nanos: 5,
+        max_bytes: ByteSize::new(6),
+        creator: Some(7),
+        is_private: Some(true),
+    };
     let enable = EnableFeed { place: at("/d"), max_age_nanos: Some(5), max_bytes: Some(ByteSize::new(6)) };
     for (bytes, golden) in [
         (codec::encode(&Command::from(enable)), "01821901b8838201422f640506"),
         (codec::encode(&Command::from(DisableFeed { place: at("/d") })), "01821901b9818201422f64"),
         (codec::encode(&Command::from(TrimFeeds { limit: 1, space: ByteSize::new(2) })), "01821901ba820102"),
         (codec::encode(&Error::from(FeedError::TooMany { limit: 2 })), "01821901b88182018102"),
-        (codec::encode(&feed), "018701020304050607"),
-        (codec::encode(&event()), "01890103050204f58d0500060708090a03f5f461650b417482422f628182008301020382422f6180"),
+        (codec::encode(&feed), "018801020304050607f5"),
+        (codec::encode(&event()), "018a0103050204f58d0500060708090a03f5f461650b417482422f628182008301020382422f618001"),
         (key::feed(InodeId::new(2)), "21660000000000000002"),
         (key::event(id, 3), "216500000000000000010000000000000003"),
         (key::retired_feed(id, 3), "217200000000000000010000000000000003"),

@@ -1,0 +1,54 @@
+use std::time::Duration;
+
+use namespace::audit::AuditedOperation;
+use namespace::view::View;
+use namespace::{QueryError, notification};
+use proto::{WireError, v1};
+use types::SubscriptionId;
+use types::feed::FeedCursor;
+
+use super::operation::{QueryHandler, QueryInputs, ReplyResult};
+use crate::wire;
+
+const MAX_NOTIFICATIONS: u32 = 1000;
+
+/// Returns the next notifications of a subscription.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ReadNotifications {
+    id: SubscriptionId,
+    cursor: Option<FeedCursor>,
+    limit: u32,
+    wait: Duration,
+}
+
+impl ReadNotifications {
+    /// Returns the cursor at which the query waits for an event before it runs, and the longest wait.
+    pub(crate) fn awaited_event(&self) -> Option<(FeedCursor, Duration)> {
+        self.cursor.filter(|_| !self.wait.is_zero()).map(|cursor| (cursor, self.wait))
+    }
+}
+
+impl TryFrom<v1::ReadNotifications> for ReadNotifications {
+    type Error = WireError;
+
+    fn try_from(message: v1::ReadNotifications) -> Result<Self, WireError> {
+        Ok(Self {
+            id: SubscriptionId::new(message.id),
+            cursor: message.cursor.map(FeedCursor::try_from).transpose()?,
+            limit: message.limit.clamp(1, MAX_NOTIFICATIONS),
+            wait: wire::feeds::wait(message.wait_ms),
+        })
+    }
+}
+
+impl QueryHandler for ReadNotifications {
+    fn audit(&self) -> AuditedOperation {
+        AuditedOperation::internal("ReadNotifications")
+    }
+
+    fn execute<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<ReplyResult, QueryError> {
+        let from = self.cursor.map_or(0, |cursor| cursor.next);
+        let events = notification::read_notifications(&ctx.committed, ctx.caller, self.id, from, self.limit as usize)?;
+        Ok(ReplyResult::NotificationPage(wire::notifications::page(events)))
+    }
+}
