@@ -32,6 +32,7 @@ const S3_GATEWAY: Layers = &[
     ("auth", &["protocol"]),
     ("operations", &["protocol", "auth"]),
     ("http", &["protocol", "auth", "settings"]),
+    ("delivery", &["protocol"]),
     ("service", &["protocol", "auth", "operations"]),
 ];
 

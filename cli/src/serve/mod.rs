@@ -19,7 +19,7 @@ use crate::base::logging::{self, LogFormat};
 use crate::config::{self, ConfigFile, SettingOverride};
 
 /// The default log filter: `info`, with noisy libraries limited to warnings or turned off.
-const LOG_DEFAULT: &str = "info,raft_engine=warn,raft=warn,s3s=off";
+const LOG_DEFAULT: &str = "info,raft_engine=warn,raft=warn,rskafka=off,s3s=off";
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ServerArgs {

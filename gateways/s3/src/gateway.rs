@@ -22,6 +22,7 @@ use crate::auth::buckets::Buckets;
 use crate::auth::identity::Identities;
 use crate::auth::signature;
 use crate::auth::token_service::TokenService;
+use crate::delivery::NotificationDispatcher;
 use crate::http::access_log::AccessLog;
 use crate::http::exchange::RequestRecorder;
 use crate::http::lenient::LenientRoute;
@@ -73,6 +74,7 @@ pub struct S3Gateway {
     certificate: Option<ServerCertificate>,
     stop: CancellationToken,
     server_task: JoinHandle<()>,
+    delivery_task: JoinHandle<()>,
     client: Client,
 }
 
@@ -93,7 +95,11 @@ impl S3Gateway {
         let buckets = Buckets::new(client.clone());
         let region = settings.region.clone();
         let md5_etags = settings.md5_etags;
-        let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags };
+        let stop = CancellationToken::new();
+        let dispatcher =
+            NotificationDispatcher::new(client.objects(), sealing_key.clone(), region.clone(), stop.clone());
+        let rules_changed = dispatcher.waker();
+        let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags, rules_changed };
         let authorizer = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };
         let lenient_route = LenientRoute(service_builder(context.clone(), authorizer.clone(), &settings)?.build());
         let mut service = service_builder(context, authorizer, &settings)?;
@@ -104,7 +110,6 @@ impl S3Gateway {
             .await
             .map_err(|error| Error::Listen { address: settings.listen, error })?;
         let address = listener.local_addr().map_err(|error| Error::Listen { address: settings.listen, error })?;
-        let stop = CancellationToken::new();
         let server = S3Server {
             service,
             preflight,
@@ -119,7 +124,8 @@ impl S3Gateway {
         let server_task = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
         let check = self_check::run(client.clone(), sealing_key, format!("the S3 gateway on {host} ({address})"));
         tokio::spawn(stop.clone().run_until_cancelled_owned(check));
-        Ok(Self { address, certificate, stop, server_task, client })
+        let delivery_task = tokio::spawn(dispatcher.run());
+        Ok(Self { address, certificate, stop, server_task, delivery_task, client })
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -134,8 +140,9 @@ impl S3Gateway {
     /// Stops the gateway, after waiting a limited time for requests in progress.
     pub async fn shutdown(self) {
         self.stop.cancel();
-        // A panic of the task has been reported by the runtime.
+        // A panic of a task has been reported by the runtime.
         self.server_task.await.ok();
+        self.delivery_task.await.ok();
         if let Err(error) = self.client.close().await {
             debug!(%error, "session did not close cleanly");
         }

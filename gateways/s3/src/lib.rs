@@ -12,9 +12,10 @@
 //! 6. A temporary access key works only with its session token, and only for actions that its session policy allows.
 //! 7. A customer key is never stored or logged. Under SSE-KMS and SSE-C, no digest of the content is stored in plaintext.
 //!
-//! The layers, from the bottom: `protocol`, `auth`, `operations` and `http`, `service`, `gateway`.
+//! The layers, from the bottom: `protocol`, `auth`, `operations`, `http` and `delivery`, `service`, `gateway`.
 
 mod auth;
+mod delivery;
 #[doc(hidden)]
 pub mod fuzzing;
 mod gateway;

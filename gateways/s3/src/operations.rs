@@ -19,6 +19,7 @@ pub(crate) mod list;
 pub(crate) mod list_versions;
 pub(crate) mod lock;
 pub(crate) mod lookup;
+pub(crate) mod notification;
 pub(crate) mod ownership;
 pub(crate) mod put;
 pub(crate) mod rename;

@@ -1,6 +1,8 @@
 //! The `s3s` service, which dispatches each operation to its module. All other operations fail with `NotImplemented`
 //! (invariant 5).
 
+use std::sync::Arc;
+
 use client::objects::BucketSetting;
 use http::{HeaderMap, Method, StatusCode};
 use s3s::dto::{
@@ -30,7 +32,8 @@ use s3s::dto::{
     ListObjectVersionsOutput, ListObjectsInput, ListObjectsOutput, ListObjectsV2Input, ListObjectsV2Output,
     ListPartsInput, ListPartsOutput, Payer, PutBucketAclInput, PutBucketAclOutput, PutBucketCorsInput,
     PutBucketCorsOutput, PutBucketEncryptionInput, PutBucketEncryptionOutput, PutBucketLifecycleConfigurationInput,
-    PutBucketLifecycleConfigurationOutput, PutBucketOwnershipControlsInput, PutBucketOwnershipControlsOutput,
+    PutBucketLifecycleConfigurationOutput, PutBucketNotificationConfigurationInput,
+    PutBucketNotificationConfigurationOutput, PutBucketOwnershipControlsInput, PutBucketOwnershipControlsOutput,
     PutBucketPolicyInput, PutBucketPolicyOutput, PutBucketRequestPaymentInput, PutBucketRequestPaymentOutput,
     PutBucketTaggingInput, PutBucketTaggingOutput, PutBucketVersioningInput, PutBucketVersioningOutput,
     PutObjectAclInput, PutObjectAclOutput, PutObjectInput, PutObjectLegalHoldInput, PutObjectLegalHoldOutput,
@@ -40,6 +43,7 @@ use s3s::dto::{
     UploadPartInput, UploadPartOutput,
 };
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
+use tokio::sync::Notify;
 use types::Path;
 
 use crate::auth::access::S3Caller;
@@ -49,7 +53,7 @@ use crate::operations::lookup::requested_object;
 use crate::operations::unsupported::acl_headers;
 use crate::operations::{
     acl, attributes, bucket, bucket_encryption, complete, copy, copy_part, defaults, delete, get, lifecycle, list,
-    list_versions, lock, ownership, put, rename, settings, tags, upload, uploads, versioning,
+    list_versions, lock, notification, ownership, put, rename, settings, tags, upload, uploads, versioning,
 };
 use crate::protocol::{event_hold, xml};
 
@@ -62,6 +66,8 @@ pub(crate) struct OperationContext {
     pub(crate) region: String,
     /// Whether the etag of a new object is the MD5 of its content.
     pub(crate) md5_etags: bool,
+    /// Notified when this gateway has set notification rules.
+    pub(crate) rules_changed: Arc<Notify>,
 }
 
 /// Returns the caller that [`crate::auth::access`] has authorized for a request.
@@ -476,8 +482,16 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketNotificationConfigurationOutput>> {
-        defaults::check(&caller_of(&request)?, &request.input.bucket).await?;
-        Ok(S3Response::new(GetBucketNotificationConfigurationOutput::default()))
+        notification::get(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
+    }
+
+    async fn put_bucket_notification_configuration(
+        &self,
+        request: S3Request<PutBucketNotificationConfigurationInput>,
+    ) -> S3Result<S3Response<PutBucketNotificationConfigurationOutput>> {
+        notification::put(&caller_of(&request)?, request.input).await?;
+        self.rules_changed.notify_one();
+        Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
     }
 
     async fn get_bucket_accelerate_configuration(

@@ -23,6 +23,7 @@ pub use crate::temporary::{MAX_SESSION_TOKEN, TemporaryKeys, generate_temporary_
 
 /// The prefix of the associated data, before the access key ID.
 const AAD_PREFIX: &str = "ashlar access key ";
+const TARGET_AAD_PREFIX: &str = "ashlar target ";
 
 /// The key that seals secrets.
 #[derive(Clone)]
@@ -66,6 +67,17 @@ impl SealingKey {
         let secret = cipher::open(&cipher::new(&self.0), &format!("{AAD_PREFIX}{id}"), sealed);
         let secret = secret.and_then(|secret| String::from_utf8(secret).ok());
         secret.map(Zeroizing::new).ok_or_else(|| SecretError::Sealed { id: id.to_owned() })
+    }
+
+    /// Encrypts the settings of a notification target.
+    pub fn seal_target(&self, name: &str, settings: &[u8]) -> Result<Vec<u8>, SecretError> {
+        cipher::seal(&cipher::new(&self.0), &format!("{TARGET_AAD_PREFIX}{name}"), settings)
+    }
+
+    /// Decrypts the result of [`Self::seal_target`].
+    pub fn open_target(&self, name: &str, sealed: &[u8]) -> Result<Zeroizing<Vec<u8>>, SecretError> {
+        let settings = cipher::open(&cipher::new(&self.0), &format!("{TARGET_AAD_PREFIX}{name}"), sealed);
+        settings.map(Zeroizing::new).ok_or_else(|| SecretError::Sealed { id: format!("target {name}") })
     }
 
     /// Derives the keys of temporary credentials.

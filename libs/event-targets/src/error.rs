@@ -1,0 +1,37 @@
+//! The errors of this crate.
+
+use std::error::Error;
+use std::time::Duration;
+
+use access_keys::SecretError;
+use http::StatusCode;
+
+/// The reason why the settings of a target are unusable, or why it has not acknowledged a message.
+#[derive(Debug, thiserror::Error)]
+pub enum TargetError {
+    #[error("{0}")]
+    Settings(&'static str),
+    #[error(transparent)]
+    Secret(#[from] SecretError),
+    #[error("no answer within {} s", .0.as_secs())]
+    Timeout(Duration),
+    #[error("HTTP status {0}")]
+    Status(StatusCode),
+    #[error("HTTP status {0}; redirects are not followed, so give the target its final URL")]
+    Redirect(StatusCode),
+    #[error("the topic {0} does not exist, or this user may not see it")]
+    NoTopic(String),
+    #[error("{0}")]
+    Transport(String),
+}
+
+impl TargetError {
+    /// Keeps the root cause of an error.
+    pub(crate) fn transport(error: impl Error + 'static) -> Self {
+        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
+        let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+        let remedy =
+            if cause.contains("UnknownIssuer") { "; give the target its authority with --ca-file" } else { "" };
+        Self::Transport(cause + remedy)
+    }
+}
