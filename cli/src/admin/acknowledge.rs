@@ -28,6 +28,9 @@ pub(crate) async fn run(config: Config) -> Result<(), CliError> {
                 format!("{} on volume {volume}", count(*events, "damaged replica", "damaged replicas"))
             }
             IncidentKind::Restore => format!("restore from a backup of {}", local_minutes(*first)),
+            IncidentKind::LostNotifications => {
+                format!("{} from {subject}", count(*events, "unsent change", "unsent changes"))
+            }
             _ => format!("{} of {subject}: {detail}", count(*events, "lost write", "lost writes")),
         };
         out.line(format!("acknowledged: {}  {description}", local_minutes(*last)))?;

@@ -7,12 +7,12 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use access_keys::SealingKey;
 use accounts::{Precedence, ResolvedUser};
 use client::{Client, Config, KeyOwner, KeyPair, User};
 use serde::Serialize;
 
 use self::client_file::PendingClientFile;
+use super::secrets_key::SecretsKeyArgs;
 use crate::base::accounts::unknown_user;
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, Table, local_minutes, rfc3339};
@@ -60,12 +60,8 @@ struct CreateKeyArgs {
     /// Other users that the key may act for, as gateways and multi-user mounts do: uids, such as 1000-59999, or all
     #[arg(long, value_name = "UIDS|all", requires = "client_file")]
     acts_for: Option<ActsFor>,
-    /// File with the key that encrypts secrets [default: secrets.key next to the configuration file]
-    #[arg(long, value_name = "FILE", env = "ASHLAR_SECRETS_KEY", hide_env_values = true)]
-    secrets_key: Option<PathBuf>,
-    /// Use the secrets key although it cannot decrypt the existing secrets, for example after replacing it
-    #[arg(long)]
-    new_secrets_key: bool,
+    #[command(flatten)]
+    secrets_key: SecretsKeyArgs,
     /// Print a JSON object
     #[arg(long)]
     json: bool,
@@ -149,39 +145,10 @@ async fn execute(client: &Client, file: Option<PathBuf>, command: KeyCommand) ->
     }
 }
 
-/// Fails if the cluster has secrets and `sealing_key` decrypts none of them: no gateway could decrypt a new one either.
-async fn check_sealing_key(client: &Client, sealing_key: &SealingKey, path: &Path) -> Result<(), CliError> {
-    let keys = client.objects().access_keys().await?;
-    if keys.is_empty() || keys.iter().any(|key| sealing_key.open(&key.id, &key.sealed).is_ok()) {
-        return Ok(());
-    }
-    Err(CliError::Failed(format!(
-        "{} cannot decrypt any secret in this cluster; use the secrets.key of its gateways, or add \
-         --new-secrets-key if you have replaced it",
-        path.display()
-    )))
-}
-
 async fn create(client: &Client, file: Option<&Path>, args: CreateKeyArgs) -> Result<(), CliError> {
-    let CreateKeyArgs {
-        user,
-        access_key,
-        secret_key_stdin: _,
-        client_file,
-        acts_for,
-        secrets_key,
-        new_secrets_key,
-        json,
-    } = args;
-    let default_path = file.and_then(|file| file.parent().map(|dir| dir.join("secrets.key")));
-    let path = secrets_key.or(default_path).ok_or_else(|| {
-        CliError::Usage("cannot find the key that encrypts secrets; pass it with --secrets-key".to_owned())
-    })?;
+    let CreateKeyArgs { user, access_key, secret_key_stdin: _, client_file, acts_for, secrets_key, json } = args;
     let secret_error = |error: access_keys::SecretError| CliError::Failed(error.to_string());
-    let sealing_key = SealingKey::load(&path).map_err(secret_error)?;
-    if !new_secrets_key {
-        check_sealing_key(client, &sealing_key, &path).await?;
-    }
+    let sealing_key = secrets_key.load(client, file).await?;
     let (owner, name) = find_owner(client, &user).await?;
     let (id, secret, is_generated) = match access_key {
         Some(id) => (id, read_secret()?, false),

@@ -22,10 +22,12 @@ mod reclaim;
 mod report;
 mod safemode;
 mod scrub;
+mod secrets_key;
 mod service;
 mod sessions;
 mod status;
 mod supergroup;
+mod target;
 mod top;
 mod undelete;
 mod upgrade;
@@ -56,7 +58,7 @@ enum AdminCommand {
     Top(top::TopArgs),
     /// Diagnose problems and suggest remedies; exit code 3 if there are any
     Doctor(doctor::DoctorArgs),
-    /// Clear the incidents that `doctor` reports: damaged replicas, lost writes and restores
+    /// Clear the incidents that `doctor` reports: damaged replicas, lost writes or notifications, and restores
     Acknowledge,
     /// Check whether nodes can be stopped without making anything unavailable; exit code 3 if not
     OkToStop(ok_to_stop::OkToStopArgs),
@@ -102,6 +104,8 @@ enum AdminCommand {
     User(user::UserArgs),
     /// Create, list and revoke access keys
     Key(key::KeyArgs),
+    /// Define the webhooks and Kafka topics that receive event notifications
+    Target(target::TargetArgs),
     /// Rotate the cluster key without downtime
     ClusterKey(cluster_key::ClusterKeyArgs),
     /// Validate a configuration file, and show each value with its source
@@ -132,6 +136,7 @@ pub(crate) async fn run(args: AdminArgs) -> Result<(), CliError> {
         AdminCommand::Encryption(args) => encryption::run(config, args).await,
         AdminCommand::User(args) => user::run(config, args).await,
         AdminCommand::Key(args) => key::run(config, file, args).await,
+        AdminCommand::Target(args) => target::run(config, file, args).await,
         AdminCommand::Supergroup(args) => supergroup::run(config, args).await,
         AdminCommand::Invite(args) => session::until_interrupted(invite::run(config, file, args)).await,
         command => session::until_interrupted(run_without_session(config, command)).await,
@@ -178,6 +183,7 @@ async fn run_without_session(config: Config, command: AdminCommand) -> Result<()
         | AdminCommand::Encryption(_)
         | AdminCommand::User(_)
         | AdminCommand::Key(_)
+        | AdminCommand::Target(_)
         | AdminCommand::ClusterKey(_)
         | AdminCommand::Invite(_)
         | AdminCommand::Supergroup(_)

@@ -4,11 +4,15 @@ mod coding;
 
 use client::Config;
 use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Severity, Space};
+use client::objects::SubscriptionStatus;
 
-use super::{reclaim, upgrade};
+use super::{reclaim, target, upgrade};
 use crate::base::exit::CliError;
 use crate::base::output::{Align, CommandOutput, SizeFormat, Table, count, thousands};
 use crate::cluster::address_source::AddressSource;
+
+/// The maximum number of subscriptions that are listed.
+const MAX_SUBSCRIPTIONS: usize = 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {
@@ -41,7 +45,18 @@ pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), CliError
 }
 
 fn lines(
-    DetailedOverview { overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, .. }: &DetailedOverview,
+    DetailedOverview {
+        overview,
+        occupancy,
+        writable,
+        writable_coded,
+        margin,
+        erasure_coding,
+        media,
+        subscriptions,
+        findings,
+        ..
+    }: &DetailedOverview,
     sizes: SizeFormat,
 ) -> Vec<String> {
     let mut lines = vec![overview.health.word().to_owned()];
@@ -135,11 +150,21 @@ fn lines(
         sections.push(("coded", coding::coded_bytes(summary, sizes)));
         sections.push(("not coded", coding::backlog(summary, sizes)));
     }
+    sections.push(("events", subscription_lines(subscriptions.as_deref().unwrap_or_default())));
     for (name, section) in sections {
         section.into_iter().enumerate().for_each(|(index, line)| row(if index == 0 { name } else { "" }, line));
     }
     row("sessions", thousands(overview.sessions));
     lines
+}
+
+fn subscription_lines(subscriptions: &[SubscriptionStatus]) -> Vec<String> {
+    let line = |status: &SubscriptionStatus| {
+        format!("{} -> {}: {}", status.bucket, status.target, target::describe_state(status))
+    };
+    let omitted = subscriptions.len().saturating_sub(MAX_SUBSCRIPTIONS);
+    let hint = (omitted > 0).then(|| format!("and {omitted} more; see ashlar admin target ls"));
+    subscriptions.iter().take(MAX_SUBSCRIPTIONS).map(line).chain(hint).collect()
 }
 
 fn member_lines(overview: &Overview) -> Vec<String> {
