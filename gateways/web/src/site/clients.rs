@@ -1,4 +1,4 @@
-//! `/clients`: gateways, mirrors and sessions. Only superusers see it, because it names the hosts and files of all users.
+//! `/clients`: gateways, mirrors, notifications and sessions. Only superusers see it, because it names the hosts and files of all users.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use client::health::{Assessment, GatewayStatus, MirrorStatus};
+use client::objects::SubscriptionStatus;
 use client::{Admin, ClientSession, Config, SessionId};
 use serde::Deserialize;
 use types::{Path, thousands};
@@ -29,6 +30,7 @@ struct ClientsPage {
     frame: PageFrame,
     gateways: Result<TruncatedRows<GatewayRow>, String>,
     mirrors: Result<TruncatedRows<MirrorRow>, String>,
+    subscriptions: Option<TruncatedRows<SubscriptionLine>>,
     sessions: Result<SessionListing, String>,
     session_count: Option<String>,
     is_first_page: bool,
@@ -91,6 +93,37 @@ fn mirror_rows(mut mirrors: Vec<MirrorStatus>) -> TruncatedRows<MirrorRow> {
             tone,
         }
     })
+}
+
+struct SubscriptionLine {
+    bucket: String,
+    target: String,
+    state: &'static str,
+    tone: &'static str,
+    backlog: String,
+    last_error: String,
+}
+
+impl SubscriptionLine {
+    fn new(status: &SubscriptionStatus) -> Self {
+        let (state, tone) = match (status.is_failing, status.is_late()) {
+            (true, _) => ("failing", "bad"),
+            (false, true) => ("late", "warn"),
+            (false, false) => ("working", "good"),
+        };
+        let last_error = match status.last_error.as_ref().zip(status.last_error_time) {
+            Some((error, time)) => format!("{}: {}", format_time(time), printable(error.as_bytes())),
+            None => "none".to_owned(),
+        };
+        Self {
+            bucket: status.bucket.clone(),
+            target: status.target.clone(),
+            state,
+            tone,
+            backlog: status.backlog(),
+            last_error,
+        }
+    }
 }
 
 struct SessionListing {
@@ -159,12 +192,14 @@ pub(super) async fn page(
     }
     let Some(assessment) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let sessions = list_sessions(&site, &assessment, &session, after).await;
-    // Mirrors name directories, which requires confirmed rights (invariant 6).
+    // Mirrors and subscriptions name directories, which requires confirmed rights (invariant 6).
     let mirrors = assessment.mirrors().filter(|_| session.check_confirmed().is_ok());
+    let subscriptions = assessment.subscriptions.as_deref().filter(|_| session.check_confirmed().is_ok());
     ok(&ClientsPage {
         frame: PageFrame::new("Clients", "clients", &session),
         gateways: assessment.gateways().map(gateway_rows).ok_or_else(|| "no namenode has reported them".to_owned()),
         mirrors: mirrors.map(mirror_rows).ok_or_else(|| "no leader has reported them".to_owned()),
+        subscriptions: subscriptions.map(|statuses| TruncatedRows::new(statuses, SubscriptionLine::new)),
         sessions: sessions.map_err(|error| error.message),
         session_count: assessment.facts.leader().map(|_| thousands(assessment.overview().sessions)),
         is_first_page: after.is_none(),

@@ -5,9 +5,18 @@ use client::health::{Assessment, Cause, DetailedOverview, HealthFinding, Severit
 use super::page::{printable, tone};
 use super::session::WebSession;
 
-/// The causes whose findings name files or directories.
-const CAUSES_WITH_PATHS: [Cause; 6] =
-    [Cause::StuckFile, Cause::StuckLocks, Cause::LostWrites, Cause::KeptWrites, Cause::LateSnapshot, Cause::LateMirror];
+/// The causes whose findings name files, directories or buckets.
+const CAUSES_WITH_PATHS: [Cause; 9] = [
+    Cause::StuckFile,
+    Cause::StuckLocks,
+    Cause::LostWrites,
+    Cause::KeptWrites,
+    Cause::LateSnapshot,
+    Cause::LateMirror,
+    Cause::FailedNotifications,
+    Cause::LateNotifications,
+    Cause::LostNotifications,
+];
 
 /// A finding and its remedy, as `ashlar admin doctor` reports them.
 pub(super) struct FindingCard {
@@ -47,7 +56,8 @@ pub(super) fn visible_overview(assessment: &Assessment, session: &WebSession) ->
     overview
 }
 
-fn remove_paths(DetailedOverview { overview, findings, .. }: &mut DetailedOverview) {
+fn remove_paths(DetailedOverview { overview, subscriptions, findings, .. }: &mut DetailedOverview) {
+    *subscriptions = None;
     for finding in findings.iter_mut().filter(|finding| CAUSES_WITH_PATHS.contains(&finding.cause)) {
         let summary = format!("{}; ashlar admin doctor has the details", finding.cause.name());
         for reason in overview.reasons.iter_mut().filter(|reason| **reason == finding.what) {
