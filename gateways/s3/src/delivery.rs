@@ -6,7 +6,6 @@
 
 mod turn;
 
-use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,11 +13,13 @@ use std::time::Duration;
 
 use access_keys::SealingKey;
 use client::objects::{Objects, SubscriptionStatus};
+use futures::FutureExt as _;
 use tokio::sync::Notify;
 use tokio::task::{self, JoinSet};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
+use types::SubscriptionId;
 
 use self::turn::DeliveryContext;
 
@@ -37,13 +38,15 @@ pub(crate) struct NotificationDispatcher {
     /// Each task returns whether it has completed its turn.
     turns: JoinSet<bool>,
     served: HashMap<task::Id, SubscriptionStatus>,
+    /// The position in the queue of each subscription that the last poll has left without a turn.
+    waiting: HashMap<SubscriptionId, usize>,
 }
 
 impl NotificationDispatcher {
     pub(crate) fn new(objects: Objects, sealing_key: SealingKey, region: String, stop: CancellationToken) -> Self {
         let context =
             Arc::new(DeliveryContext { objects, sealing_key, region, stop, is_contended: AtomicBool::new(false) });
-        Self { context, waker: Arc::default(), turns: JoinSet::new(), served: HashMap::new() }
+        Self { context, waker: Arc::default(), turns: JoinSet::new(), served: HashMap::new(), waiting: HashMap::new() }
     }
 
     /// Returns a signal that triggers a poll.
@@ -59,6 +62,7 @@ impl NotificationDispatcher {
     }
 
     async fn step(&mut self) {
+        while let Some(Some(())) = self.wait_for_completed_turn().now_or_never() {}
         let mut interval = POLL_INTERVAL;
         match self.context.objects.due_subscriptions().await {
             Ok(Some(due)) => self.start_turns(due),
@@ -75,18 +79,18 @@ impl NotificationDispatcher {
 
     fn start_turns(&mut self, mut due: Vec<SubscriptionStatus>) {
         due.retain(|subscription| self.served.values().all(|other| other.id != subscription.id));
-        due.sort_by_key(|subscription| (subscription.is_failing, Reverse(subscription.lag_ms)));
-        let mut is_contended = false;
+        due.sort_by_key(|subscription| self.waiting.get(&subscription.id).copied().unwrap_or(usize::MAX));
+        self.waiting.clear();
         for subscription in due {
             let turns_of_target = self.served.values().filter(|other| other.target == subscription.target).count();
             if self.served.len() < MAX_TURNS && turns_of_target < MAX_TURNS_OF_TARGET {
                 let task = self.turns.spawn(turn::run(Arc::clone(&self.context), subscription.clone()));
                 self.served.insert(task.id(), subscription);
             } else {
-                is_contended = true;
+                self.waiting.insert(subscription.id, self.waiting.len());
             }
         }
-        self.context.is_contended.store(is_contended, Ordering::Relaxed);
+        self.context.is_contended.store(!self.waiting.is_empty(), Ordering::Relaxed);
     }
 
     /// Returns `None` when no turn is left. A refused turn does not count, because an immediate retry would be refused too.

@@ -118,7 +118,8 @@ impl DeliveryTurn {
     }
 
     fn failure(&self, error: &TargetError) -> DeliveryProgress {
-        warn!(bucket = self.subscription.bucket, target = self.subscription.target, %error, "cannot send a notification");
+        let SubscriptionStatus { bucket, target: target_name, .. } = &self.subscription;
+        warn!(bucket, target_name, %error, "cannot send a notification");
         DeliveryProgress::Failed(error.to_string())
     }
 
