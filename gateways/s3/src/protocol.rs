@@ -20,6 +20,7 @@ pub(crate) mod presented_token;
 pub(crate) mod properties;
 pub(crate) mod query;
 pub(crate) mod query_headers;
+pub(crate) mod raw_document;
 pub(crate) mod request_details;
 pub(crate) mod sse;
 pub(crate) mod stored;

@@ -55,7 +55,7 @@ use crate::operations::{
     acl, attributes, bucket, bucket_encryption, complete, copy, copy_part, defaults, delete, get, lifecycle, list,
     list_versions, lock, notification, ownership, put, rename, settings, tags, upload, uploads, versioning,
 };
-use crate::protocol::{event_hold, xml};
+use crate::protocol::{event_hold, raw_document, xml};
 
 /// The state and settings that operations share.
 #[derive(Clone)]
@@ -489,7 +489,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<PutBucketNotificationConfigurationInput>,
     ) -> S3Result<S3Response<PutBucketNotificationConfigurationOutput>> {
-        notification::put(&caller_of(&request)?, request.input).await?;
+        notification::put(&caller_of(&request)?, request.input, &raw_document::bytes(&request.extensions)).await?;
         self.rules_changed.notify_one();
         Ok(S3Response::new(PutBucketNotificationConfigurationOutput {}))
     }

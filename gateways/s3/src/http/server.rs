@@ -26,10 +26,10 @@ use crate::http::exchange::{RequestRecorder, RequestTracker, TrackedBody};
 use crate::http::preflight::CorsHandler;
 use crate::http::sts;
 use crate::protocol::document::{self, DigestErrorSlot, VerifiedBody};
-use crate::protocol::event_hold;
 use crate::protocol::failure::{self, respond};
 use crate::protocol::form;
 use crate::protocol::presented_token::PresentedToken;
+use crate::protocol::raw_document;
 use crate::protocol::sts::request::is_sts;
 use crate::protocol::xml;
 use crate::settings::S3Settings;
@@ -224,7 +224,7 @@ impl S3Server {
                 Err(error) => return Ok(respond(error)),
             },
         };
-        let body = event_hold::scan_document(&mut head, body);
+        let body = raw_document::capture(&mut head, body);
         let mut response = self.service.call(Request::from_parts(head, body)).await?;
         // `s3s` reports its size limit as an internal error, which clients would retry.
         if is_too_long && response.status() == StatusCode::INTERNAL_SERVER_ERROR {

@@ -1,11 +1,12 @@
 //! Converts between the notification configuration of a bucket and its rules.
 
 use client::objects::notification::{self, NotificationRule};
-use s3s::S3Result;
 use s3s::dto::{
     Event, FilterRule, FilterRuleName, GetBucketNotificationConfigurationOutput, NotificationConfiguration,
     NotificationConfigurationFilter, QueueConfiguration, S3KeyFilter, TopicConfiguration,
 };
+use s3s::xml::{DeError, Deserializer};
+use s3s::{S3Error, S3ErrorCode, S3Result};
 use sha2::{Digest as _, Sha256};
 
 use crate::protocol::failure::{invalid, not_implemented, xml_safe};
@@ -28,6 +29,23 @@ pub(crate) fn parse(document: NotificationConfiguration) -> S3Result<Vec<Notific
         return Err(invalid("a queue needs an ARN of the service sqs, and a topic one of sns"));
     }
     Ok(rules)
+}
+
+/// Refuses unknown elements. `s3s` skips them, so a misspelled one would remove all rules.
+pub(crate) fn check_elements(document: &[u8]) -> S3Result<()> {
+    let result = Deserializer::new(document).named_element("NotificationConfiguration", |root| {
+        root.for_each_element(|element, name| match name {
+            b"QueueConfiguration" => element.content::<QueueConfiguration>().map(drop),
+            b"TopicConfiguration" => element.content::<TopicConfiguration>().map(drop),
+            _ => Err(DeError::UnexpectedTagName),
+        })
+    });
+    // Any other error comes from the framing of a chunked body, which `s3s` has parsed.
+    if matches!(result, Err(DeError::UnexpectedTagName)) {
+        Err(S3Error::new(S3ErrorCode::MalformedXML))
+    } else {
+        Ok(())
+    }
 }
 
 fn parse_rule(
