@@ -32,6 +32,7 @@ impl TargetError {
         let cause = causes.last().map(ToString::to_string).unwrap_or_default();
         let remedy =
             if cause.contains("UnknownIssuer") { "; give the target its authority with --ca-file" } else { "" };
-        Self::Transport(cause + remedy)
+        // The Kafka client puts the cause of its retries into the text.
+        Self::Transport(cause.rsplit("Source: ").next().unwrap_or_default().to_owned() + remedy)
     }
 }
