@@ -217,6 +217,20 @@ groups:
         annotations:
           summary: "{{ $value }} mounts or NBD disks have lost writes that were not synced."
           runbook: "`ashlar admin doctor` names the files. Inform their users, then run `ashlar admin acknowledge`."
+      - alert: AshlarNotificationsLate
+        expr: min by (bucket, target) (ashlar_namenode_subscription_lag_seconds) > 600 or min by (bucket, target) (ashlar_namenode_subscription_retention_percent) >= 50
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The notifications from {{ $labels.bucket }} to {{ $labels.target }} are behind."
+          runbook: "`ashlar admin doctor` has the last error and the remedy."
+      - alert: AshlarNotificationsLost
+        expr: max(ashlar_namenode_subscriptions_with_losses) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} subscriptions have lost notifications."
+          runbook: "`ashlar admin doctor` names the buckets. Let their consumers list them again, then run `ashlar admin acknowledge`."
       - alert: AshlarMirrorLate
         expr: min by (directory) (ashlar_namenode_mirror_lag_seconds) > 2 * max by (directory) (ashlar_namenode_mirror_interval_seconds) + 600
         for: 5m
