@@ -124,7 +124,7 @@ quick)
     test_if_built quick
     ;;
 all)
-    prepare "lint deny cluster s3 hdfs nbd python thrasher sign_on encryption web packaging mount exports semver" binary release
+    prepare "lint deny cluster s3 notifications hdfs nbd python thrasher sign_on encryption web packaging mount exports semver" binary release
     prepare_wheel
     start_steps check_at_low_priority
     test_if_built default
@@ -138,7 +138,11 @@ cluster)
     prepare cluster binary release
     test_if_built cluster
     ;;
-s3 | hdfs | nbd | web)
+s3)
+    prepare "cluster s3 notifications" binary
+    test_if_built s3
+    ;;
+hdfs | nbd | web)
     prepare "cluster $1" binary
     test_if_built "$1"
     ;;

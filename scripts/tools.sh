@@ -319,6 +319,13 @@ install_cookbook_kafka() {
     once from_maven cookbook-kafka org.apache.kafka:kafka_2.13:4.3.1 org.apache.kafka:kafka-tools:4.3.1 org.slf4j:slf4j-simple:1.7.36
 }
 
+# The consumers of event notifications. Powertools has Amazon's own model of a record.
+install_notifications() {
+    install_cookbook_kafka
+    once from_pypi notifications pytest==9.2.0 boto3==1.44.5 trustme==1.2.1 standardwebhooks==1.4.2 kafka-python==3.0.13 \
+        aws-lambda-powertools==3.42.2 pydantic==2.14.4
+}
+
 install_cookbook_duckdb() {
     scripts/packages.sh python3-venv
     once from_pypi cookbook-duckdb duckdb==1.5.5 duckdb-extension-httpfs==1.5.5

@@ -127,6 +127,11 @@ fn nbd_serves_qemu_libnbd_and_ext4() -> Result<()> {
 }
 
 #[test]
+fn s3_notifies_webhooks_and_kafka() -> Result<()> {
+    run("notifications/run.sh", &[])
+}
+
+#[test]
 fn exports_serve_nfs_and_smb_clients() -> Result<()> {
     run("exports/run.sh", &[])
 }

@@ -1,0 +1,57 @@
+"""The Kafka broker of the cookbook, with a second listener that requires TLS and SASL."""
+
+import os
+import subprocess
+from pathlib import Path
+
+from ports import reserve_ports
+from stores import wait_until
+
+USER = "producer"
+PASSWORD = "secret"
+CLUSTER_ID = "bm90aWZpY2F0aW9ucy0wMQ"
+# In seconds.
+START_TIMEOUT = 240
+
+
+def java(*arguments: str | Path) -> list[str | Path]:
+    return ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{os.environ['KAFKA_JARS']}/*", *arguments]
+
+
+class KafkaBroker:
+    """A formatted broker. `key_store` has its key and certificate in PEM."""
+
+    def __init__(self, directory: Path, key_store: Path) -> None:
+        self.address, self.secure_address, controller = (f"127.0.0.1:{reserve_ports()}" for _ in range(3))
+        self.config = directory / "server.properties"
+        self.log = directory / "kafka.log"
+        self.process: subprocess.Popen[bytes] | None = None
+        modules = "org.apache.kafka.common.security"
+        settings = {
+            "process.roles": "broker,controller",
+            "node.id": 1,
+            "listeners": f"PLAINTEXT://{self.address},SASL_SSL://{self.secure_address},CONTROLLER://{controller}",
+            "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,SASL_SSL:SASL_SSL,CONTROLLER:PLAINTEXT",
+            "controller.listener.names": "CONTROLLER",
+            "controller.quorum.voters": f"1@{controller}",
+            "log.dirs": directory / "logs",
+            "ssl.keystore.type": "PEM",
+            "ssl.keystore.location": key_store,
+            "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+            "listener.name.sasl_ssl.plain.sasl.jaas.config": f'{modules}.plain.PlainLoginModule required user_{USER}="{PASSWORD}";',
+        } | {f"listener.name.sasl_ssl.scram-sha-{bits}.sasl.jaas.config": f"{modules}.scram.ScramLoginModule required;" for bits in (256, 512)}
+        self.config.write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+        users = [f"--add-scram=SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]" for bits in (256, 512)]
+        subprocess.run(java("kafka.tools.StorageTool", "format", "--config", self.config, "--cluster-id", CLUSTER_ID, *users), check=True)
+
+    def start(self) -> None:
+        with self.log.open("w") as log:
+            process = self.process = subprocess.Popen(java("kafka.Kafka", self.config), stdout=log, stderr=log)
+        wait_until("Kafka has started", lambda: process.poll() is not None or "Kafka Server started" in self.log.read_text(), START_TIMEOUT)
+        if process.returncode is not None:
+            raise RuntimeError(self.log.read_text()[-4000:])
+
+    def kill(self) -> None:
+        if self.process:
+            self.process.kill()
+            self.process.wait()
