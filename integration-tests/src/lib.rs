@@ -32,6 +32,7 @@ mod strace;
 pub mod thrasher;
 mod tree;
 mod wait;
+mod webhook;
 mod wire;
 
 pub use clock::ShiftedClock;
@@ -52,4 +53,5 @@ pub use strace::{SyscallFault, no_strace_here};
 pub use test_ports::ReservedPort;
 pub use tree::{SampleTree, Snapshot, snapshot};
 pub use wait::{DEADLINE, until, until_ok, until_some};
+pub use webhook::TestWebhook;
 pub use wire::{CorruptingProxy, Direction};

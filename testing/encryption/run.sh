@@ -21,5 +21,5 @@ esac
 # Other users reach mounts through this directory.
 chmod 755 "$dir"
 export ASHLAR=$ashlar VAULT_PROGRAM=$tools/vault/bin/vault TMPDIR=$dir PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site
-for modules in encryption interfaces sign-on bench hdfs nbd install s3; do PYTHONPATH+=:$PWD/testing/$modules; done
+for modules in encryption interfaces sign-on bench hdfs nbd install notifications s3; do PYTHONPATH+=:$PWD/testing/$modules; done
 "$python" -m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" "testing/encryption/test_$suite.py" "${@:2}"

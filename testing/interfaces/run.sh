@@ -14,6 +14,7 @@ export ASHLAR_RELEASED
 # The four users reach the mounts and the reference tree through this directory.
 chmod 755 "$dir"
 export TMPDIR=$dir PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:testing/interfaces:testing/bench:testing/hdfs:testing/nbd:testing/install:testing/sign-on
+PYTHONPATH+=:testing/notifications
 if [ "${1:-}" = self-test ]; then
     "$python" -m pytest -q -p no:cacheprovider testing/interfaces "${@:2}"
 else

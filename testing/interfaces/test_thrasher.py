@@ -10,7 +10,7 @@ import pytest
 from thrasher import trial
 from thrasher.checks import Check
 from thrasher.expected import Row, check_row
-from thrasher.features import feeds, file_locks, revocations, scans
+from thrasher.features import feeds, file_locks, notifications, revocations, scans
 from thrasher.features.writers import align_links
 from thrasher.interfaces import INTERFACES
 from thrasher.interfaces.base import Reader
@@ -199,6 +199,14 @@ def test_event_from_a_private_directory_violates_permissions(world, monkeypatch)
     read = feeds.read_with_python
     monkeypatch.setattr(feeds, "read_with_python", lambda trial, user, cursor: read(trial, ROOT, cursor))
     assert "permissions: the feed shows 'd/a', which member" in str(replay(world, FEED_STEPS))
+
+
+def test_lost_notification_violates_feed(world, monkeypatch):
+    steps = parse_steps("root s3 Subscribe()") + FEED_STEPS[1:]
+    assert replay(world, steps) is None
+    monkeypatch.setattr(notifications, "EVENTS", ["s3:ObjectRemoved:*"])
+    monkeypatch.setattr(notifications, "TIMEOUT", 1)
+    assert "feed: no notification gives 'd/a'" in str(replay(world, steps))
 
 
 def test_feed_is_replayed_onto_a_snapshot_after_a_killed_leader(world, monkeypatch):

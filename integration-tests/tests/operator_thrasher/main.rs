@@ -13,6 +13,7 @@ mod locks;
 mod logins;
 mod margin;
 mod master_keys;
+mod notifications;
 mod operations;
 mod scans;
 mod world;
@@ -83,6 +84,7 @@ episodes! {
     locks::contend_locks,
     locks::lose_lock_holder,
     scans::scan_tree,
+    notifications::fail_target,
     encryption::encrypt_and_disable,
     encryption::replace_master_key,
     encryption::wrong_master_key,

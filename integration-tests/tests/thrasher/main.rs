@@ -12,6 +12,7 @@ mod history;
 mod journal;
 mod keys;
 mod locks;
+mod notifications;
 mod relay;
 mod scans;
 mod sign_ins;
@@ -147,7 +148,7 @@ async fn thrash(
     let journal = connect_with_key().await?;
     let journal = JournalWorker::new(journal, Arc::clone(run_state), rng.child(u64::MAX - 1)).await?;
     let versions = Client::connect(superuser.clone()).await?;
-    let versions = VersionWriter::new(versions, Arc::clone(run_state), rng.child(u64::MAX - 2)).await?;
+    let versions = VersionWriter::new(cluster, versions, Arc::clone(run_state), rng.child(u64::MAX - 2)).await?;
     let lockers = [Client::connect(superuser.clone()).await?, Client::connect(superuser.clone()).await?];
     let gateways = [connect_with_key().await?, connect_with_key().await?];
     let relay_writer = RelayedWriter::new(gateways, Arc::clone(run_state), rng.child(u64::MAX - 3)).await?;

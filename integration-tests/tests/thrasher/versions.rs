@@ -7,11 +7,12 @@ use std::time::Duration;
 use anyhow::Result;
 use client::objects::{ListKeys, ObjectLock, PutOptions, Versioning};
 use client::{Client, Error};
-use integration_tests::Pattern;
 use integration_tests::thrasher::ThrasherRng;
+use integration_tests::{Pattern, TestCluster};
 use types::{Code, VersionId};
 
 use crate::keys::SHARED_KEYS;
+use crate::notifications::NotificationCheck;
 use crate::worker::path;
 use crate::world::ThrasherState;
 
@@ -30,30 +31,39 @@ pub(crate) struct VersionWriter {
     rng: ThrasherRng,
     /// The acknowledged versions that have a legal hold, oldest first.
     held: VecDeque<(VersionId, Vec<u8>)>,
+    notifications: NotificationCheck,
 }
 
 impl VersionWriter {
-    pub(crate) async fn new(client: Client, run_state: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
+    pub(crate) async fn new(
+        cluster: &TestCluster,
+        client: Client,
+        run_state: Arc<ThrasherState>,
+        rng: ThrasherRng,
+    ) -> Result<Self> {
         client.objects().create_bucket(BUCKET, &path(DIRECTORY), 0o755).await?;
         client.set_directory_key(path(DIRECTORY), Some(SHARED_KEYS[0])).await?;
         client.objects().set_versioning(BUCKET, Versioning::Enabled).await?;
         client.objects().set_versioning(BUCKET, Versioning::Locking { default: None }).await?;
-        Ok(Self { client, run_state, rng, held: VecDeque::new() })
+        let notifications = NotificationCheck::start(cluster, BUCKET).await?;
+        Ok(Self { client, run_state, rng, held: VecDeque::new(), notifications })
     }
 
     pub(crate) async fn run(mut self) -> Self {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while !self.run_state.is_over() {
+            self.notifications.inject_faults(&mut self.rng);
             let result = self.replace_and_check().await;
             self.run_state.count_and_log("version", &result);
             ticks.tick().await;
         }
+        self.notifications.end_faults();
         self
     }
 
     /// Checks the held versions in the healed cluster, and removes the bucket, which the ledger does not know.
-    pub(crate) async fn finish(self) -> Result<()> {
+    pub(crate) async fn finish(mut self) -> Result<()> {
         self.check_held().await?;
         let objects = self.client.objects();
         let all = ListKeys { prefix: Vec::new(), delimiter: Vec::new(), after: Vec::new(), max: 1000 };
@@ -62,6 +72,7 @@ impl VersionWriter {
             self.release_and_delete(version.id).await?;
         }
         objects.delete_bucket(BUCKET).await?;
+        self.notifications.finish(&self.client).await?;
         Ok(self.client.close().await?)
     }
 
@@ -71,7 +82,9 @@ impl VersionWriter {
         writer.write(content.clone()).await?;
         let lock = ObjectLock { retention: None, legal_hold: Some(true) };
         let stored = writer.finish_version(PutOptions::default(), lock).await?;
-        self.held.push_back((stored.version.expect("the bucket has versioning").id, content.to_vec()));
+        let version = stored.version.expect("the bucket has versioning").id;
+        self.notifications.expect("ObjectCreated:Put", version);
+        self.held.push_back((version, content.to_vec()));
         while self.held.len() > KEPT {
             let (oldest, _) = self.held.pop_front().expect("the queue is not empty");
             self.release_and_delete(oldest).await?;
@@ -79,10 +92,12 @@ impl VersionWriter {
         self.check_held().await
     }
 
-    async fn release_and_delete(&self, version: VersionId) -> Result<(), Error> {
+    async fn release_and_delete(&mut self, version: VersionId) -> Result<(), Error> {
         let objects = self.client.objects();
         objects.set_legal_hold((BUCKET, KEY), Some(version), false).await?;
-        objects.delete_version((BUCKET, KEY), version, None, false).await.map(drop)
+        objects.delete_version((BUCKET, KEY), version, None, false).await?;
+        self.notifications.expect("ObjectRemoved:Delete", version);
+        Ok(())
     }
 
     async fn check_held(&self) -> Result<(), Error> {

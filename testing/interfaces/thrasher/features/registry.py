@@ -13,6 +13,7 @@ from .journals import Journals
 from .lifecycle import Lifecycle
 from .links import Links
 from .mirror import Mirror
+from .notifications import Notifications
 from .object_lock import ObjectLock
 from .quotas import Quotas
 from .readers import Readers
@@ -53,4 +54,5 @@ FEATURES: dict[str, type[Feature]] = {
     "scans": Scans,
     "revocations": Revocations,
     "feeds": Feeds,
+    "notifications": Notifications,
 }
