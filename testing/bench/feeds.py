@@ -15,7 +15,7 @@ from pathlib import Path
 from cluster import Cluster
 from results import report
 
-UNITS = {"feed.apply_without": "us", "feed.apply_with": "us", "feed.changes": "ops/s", "feed.delay_p99": "ms"}
+UNITS = {"feed.apply_without": "us", "feed.apply_with": "us", "feed.apply_increase": "%", "feed.changes": "ops/s", "feed.delay_p99": "ms"}
 
 
 def apply_nanos(cluster: Cluster) -> int:
@@ -56,7 +56,7 @@ def measure(ashlar: str, root: Path, source: Path, count: int) -> tuple[float, .
         plain = apply_us_per_file(cluster, source, "/data/plain", count)
         cluster.run("fs", "feed", "enable", "/data")
         recorded = apply_us_per_file(cluster, source, "/data/recorded", count)
-        return plain, recorded, *delivery(cluster, source, "/data/watched", count)
+        return plain, recorded, 100 * (recorded / plain - 1), *delivery(cluster, source, "/data/watched", count)
 
 
 def main() -> None:
