@@ -93,7 +93,7 @@ impl NotificationDispatcher {
         self.context.is_contended.store(!self.waiting.is_empty(), Ordering::Relaxed);
     }
 
-    /// Returns `None` when no turn is left. A refused turn does not count, because an immediate retry would be refused too.
+    /// Returns `None` when no turn is left. A failed turn does not count, so that it cannot be repeated in a busy loop.
     async fn wait_for_completed_turn(&mut self) -> Option<()> {
         loop {
             let (task, is_complete) = self.turns.join_next_with_id().await?.unwrap_or_else(|panic| (panic.id(), false));

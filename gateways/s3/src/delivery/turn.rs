@@ -30,11 +30,11 @@ pub(super) struct DeliveryContext {
     pub(super) is_contended: AtomicBool,
 }
 
-/// Serves a subscription. Returns whether the turn has ended with the release of its claim.
+/// Serves a subscription. Returns `false` if the target or the cluster has failed.
 pub(super) async fn run(context: Arc<DeliveryContext>, subscription: SubscriptionStatus) -> bool {
     let began = Instant::now();
     let turn = DeliveryTurn { context, subscription, sender: None, began, renewed: began, recorded: 0 };
-    turn.run().await.inspect_err(|error| debug!(%error, "cannot serve a subscription")).is_ok()
+    turn.run().await.inspect_err(|error| debug!(%error, "cannot serve a subscription")).unwrap_or(false)
 }
 
 struct DeliveryTurn {
@@ -50,7 +50,7 @@ struct DeliveryTurn {
 }
 
 impl DeliveryTurn {
-    async fn run(mut self) -> Result<(), Error> {
+    async fn run(mut self) -> Result<bool, Error> {
         let id = self.subscription.id;
         self.context.objects.claim_subscription(id).await?;
         let mut cursor = None;
@@ -59,11 +59,12 @@ impl DeliveryTurn {
         loop {
             let page = self.context.objects.read_notifications(id, cursor, limit.into(), RECORD_INTERVAL).await?;
             if let Some((next, progress)) = self.send_page(&page).await? {
-                return self.record(next, progress).await;
+                let is_complete = progress == DeliveryProgress::Stopped;
+                return self.record(next, progress).await.map(|()| is_complete);
             }
             let next = page.cursor.next;
             if self.is_over() || page.is_last && self.context.is_contended.load(Ordering::Relaxed) {
-                return self.record(next, DeliveryProgress::Stopped).await;
+                return self.record(next, DeliveryProgress::Stopped).await.map(|()| true);
             }
             if next != self.recorded {
                 self.renew_if_due(next).await?;
