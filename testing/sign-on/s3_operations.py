@@ -113,6 +113,7 @@ OPERATIONS = {
         ServerSideEncryptionConfiguration={"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256", "KMSMasterKeyID": "k"}}]},
     ),
     "put_bucket_lifecycle_configuration": on_bucket("PutLifecycleConfiguration", LifecycleConfiguration=EXPIRY),
+    "put_bucket_notification_configuration": on_bucket("PutBucketNotification", NotificationConfiguration={}),
     "put_bucket_ownership_controls": on_bucket("PutBucketOwnershipControls", OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]}),
     "put_bucket_policy": on_bucket("PutBucketPolicy", Policy=BUCKET_POLICY),
     "put_bucket_request_payment": on_bucket("PutBucketRequestPayment", RequestPaymentConfiguration={"Payer": "BucketOwner"}),
