@@ -30,13 +30,13 @@ fn enable_feed() -> EnableFeed {
 }
 
 /// A bucket whose owner has subscribed a target to all events, and the session of a gateway.
-struct Subscribed {
+struct SubscriptionFixture {
     cluster: TestNamespace,
     id: SubscriptionId,
     gateway: SessionId,
 }
 
-impl Subscribed {
+impl SubscriptionFixture {
     fn new(states: &[Versioning]) -> Self {
         let mut cluster = with_bucket(states);
         cluster.run(target("hook")).expect("added");
@@ -99,7 +99,7 @@ impl Subscribed {
 proptest! {
     #[test]
     fn replay_matches_the_listing_of_versions(steps in prop::collection::vec((0..12, 0..5_usize), 1..16)) {
-        let mut fixture = Subscribed::new(&[]);
+        let mut fixture = SubscriptionFixture::new(&[]);
         let mut replayed = BTreeSet::new();
         for (choice, index) in steps {
             let key = ["a", "d/", "d/a", "d/e/", "d/e/a"][index];
@@ -132,7 +132,7 @@ proptest! {
 
 #[test]
 fn files_are_reported_when_they_are_complete() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     fixture.cluster.write(fixture.gateway, "/b/part");
     fixture.run(rename("/b/part", "/b/done", false));
     fixture.run(SetAttr { place: at("/b/done"), change: AttrChange { mode: Some(0o600), ..AttrChange::default() } });
@@ -142,7 +142,7 @@ fn files_are_reported_when_they_are_complete() {
 #[test]
 fn lifecycle_has_its_own_events() {
     for (states, expected) in [(&[][..], "Expiration d/k"), (&[Versioning::Enabled], "ExpirationMarker d/k")] {
-        let mut fixture = Subscribed::new(states);
+        let mut fixture = SubscriptionFixture::new(states);
         fixture.run(publish("d/k", None));
         fixture.run(rule(|rule| rule.expiration = Some(Expiration::Days(1))));
         fixture.cluster.expire_on(3);
@@ -152,7 +152,7 @@ fn lifecycle_has_its_own_events() {
 
 #[test]
 fn names_that_the_owner_cannot_list_are_not_sent() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     fixture.run(Mkdir { place: at("/b/p"), ownership: OwnerAndMode { uid: 7, mode: 0o700, ..OWNER }, parents: false });
     fixture.run(publish("p/secret", None));
     fixture.run(rename("/b/p/secret", "/b/public", false));
@@ -166,7 +166,7 @@ fn names_that_the_owner_cannot_list_are_not_sent() {
 
 #[test]
 fn users_cannot_act_as_operators_or_owners() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     let id = fixture.id;
     let commands: [Command; 5] = [
         target("own").into(),
@@ -183,7 +183,7 @@ fn users_cannot_act_as_operators_or_owners() {
 
 #[test]
 fn lapsed_claim_is_taken_over_and_fenced() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     let other = fixture.cluster.open_session();
     let claim = ClaimSubscription { id: fixture.id };
     fixture.run(publish("k", None));
@@ -199,7 +199,7 @@ fn lapsed_claim_is_taken_over_and_fenced() {
 
 #[test]
 fn failures_back_off_until_the_event_is_skipped() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     let id = fixture.id;
     let sequence = fixture.summary().row.next;
     fixture.run(publish("refused", None));
@@ -221,7 +221,7 @@ fn failures_back_off_until_the_event_is_skipped() {
 #[test]
 fn deleted_bucket_delivers_its_backlog_and_leaves_nothing() {
     for removal in [DeleteBucket { bucket: bucket() }.into(), delete("/b")] {
-        let mut fixture = Subscribed::new(&[]);
+        let mut fixture = SubscriptionFixture::new(&[]);
         fixture.run(enable_feed());
         fixture.run(publish("k", None));
         fixture.run(delete_key("k"));
@@ -238,8 +238,8 @@ fn deleted_bucket_delivers_its_backlog_and_leaves_nothing() {
 
 #[test]
 fn feed_of_readers_is_independent_of_subscriptions() {
-    let mut fixture = Subscribed::new(&[]);
-    let listed = |fixture: &Subscribed| {
+    let mut fixture = SubscriptionFixture::new(&[]);
+    let listed = |fixture: &SubscriptionFixture| {
         feed::summaries(&fixture.cluster.state, AccessContext::SYSTEM, InodeId::NONE, 9).expect("readable").len()
     };
     fixture.run(enable_feed());
@@ -259,7 +259,7 @@ fn feed_of_readers_is_independent_of_subscriptions() {
 
 #[test]
 fn expired_backlog_is_an_incident() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     fixture.run(publish("old", None));
     fixture.cluster.clock += DAY_NANOS / 2;
     assert_eq!(fixture.summary().retention_percent, 50);
@@ -273,7 +273,7 @@ fn expired_backlog_is_an_incident() {
 #[test]
 fn restore_reports_the_backlog_and_keeps_the_rules() {
     for is_deleted in [false, true] {
-        let mut fixture = Subscribed::new(&[]);
+        let mut fixture = SubscriptionFixture::new(&[]);
         fixture.run(publish("k", None));
         fixture.run(delete_key("k"));
         if is_deleted {
@@ -292,7 +292,7 @@ fn restore_reports_the_backlog_and_keeps_the_rules() {
 
 #[test]
 fn targets_and_subscriptions_are_limited() {
-    let mut fixture = Subscribed::new(&[]);
+    let mut fixture = SubscriptionFixture::new(&[]);
     (1..MAX_TARGETS).for_each(|number| fixture.run(target(&number.to_string())));
     assert_eq!(
         fixture.cluster.run(target("more")),
