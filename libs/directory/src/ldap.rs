@@ -11,9 +11,8 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use ldap3::{LdapConnAsync, LdapConnSettings};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
+use tls_trust::TrustedAuthorities;
 use zeroize::Zeroizing;
 
 use self::search::{LdapSearch, ServerError};
@@ -41,11 +40,7 @@ impl LdapDirectory {
         if let Some((_, path)) = &account {
             read_password(path)?;
         }
-        let tls = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions")
-            .with_root_certificates(authorities(settings.ca_file.as_deref())?)
-            .with_no_client_auth();
+        let tls = authorities(settings.ca_file.as_deref())?.into_client_config();
         Ok(Self {
             urls: settings.urls.clone(),
             preferred: AtomicUsize::new(0),
@@ -114,21 +109,16 @@ fn read_password(path: &Path) -> Result<Zeroizing<String>, String> {
     }
 }
 
-fn authorities(ca_file: Option<&Path>) -> Result<RootCertStore, String> {
-    let mut roots = RootCertStore::empty();
+fn authorities(ca_file: Option<&Path>) -> Result<TrustedAuthorities, String> {
     let Some(path) = ca_file else {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        let roots = TrustedAuthorities::of_system();
         let missing = "this machine has no certificate authorities; install ca-certificates, or set ca_file";
         return if roots.is_empty() { Err(missing.to_owned()) } else { Ok(roots) };
     };
     let invalid = |reason: String| format!("ca_file {}: {reason}", path.display());
     let bytes = std::fs::read(path).map_err(|error| invalid(types::text::io_reason(&error)))?;
     let text = types::text::decode(&bytes).map_err(|error| invalid(error.to_string()))?;
-    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
-        let certificate = certificate.map_err(|_| invalid("it is not valid PEM".to_owned()))?;
-        roots.add(certificate).map_err(|error| invalid(error.to_string()))?;
-    }
-    if roots.is_empty() { Err(invalid("it contains no certificate in PEM form".to_owned())) } else { Ok(roots) }
+    TrustedAuthorities::from_pem(&text).map_err(|error| invalid(error.to_string()))
 }
 
 #[cfg(test)]

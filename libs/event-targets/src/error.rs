@@ -28,11 +28,8 @@ pub enum TargetError {
 impl TargetError {
     /// Keeps the root cause of an error.
     pub(crate) fn transport(error: impl Error + 'static) -> Self {
-        let causes = std::iter::successors(Some(&error as &dyn Error), |&error| error.source());
-        let cause = causes.last().map(ToString::to_string).unwrap_or_default();
-        let remedy =
-            if cause.contains("UnknownIssuer") { "; give the target its authority with --ca-file" } else { "" };
+        let cause = tls_trust::describe_failure(&error, "give the target its authority with --ca-file");
         // The Kafka client puts the cause of its retries into the text.
-        Self::Transport(cause.rsplit("Source: ").next().unwrap_or_default().to_owned() + remedy)
+        Self::Transport(cause.rsplit("Source: ").next().unwrap_or_default().to_owned())
     }
 }

@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
@@ -16,9 +15,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::{ClientConfig, RootCertStore};
+use tls_trust::TrustedAuthorities;
 use url::{Host, Url};
 
 /// The default timeout of a request, from the lookup of the host to the end of the body.
@@ -42,19 +39,12 @@ pub struct Transport {
 impl Transport {
     /// Creates a client that trusts the authorities in `ca_pem`, or else those of the system.
     pub fn new(issuer: &str, ca_pem: Option<&str>) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        if let Some(pem) = ca_pem {
-            for certificate in parse_certificates(pem)? {
-                roots.add(certificate).map_err(|error| format!("a certificate is not valid: {error}"))?;
-            }
-        } else if !issuer.starts_with("http:") {
-            roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        }
-        let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default versions of TLS")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let authorities = match ca_pem {
+            Some(pem) => TrustedAuthorities::from_pem(pem).map_err(|error| error.to_string())?,
+            None if issuer.starts_with("http:") => TrustedAuthorities::none(),
+            None => TrustedAuthorities::of_system(),
+        };
+        let config = authorities.into_client_config();
         let connector = HttpsConnectorBuilder::new().with_tls_config(config).https_or_http().enable_http1().build();
         // Requests are rare, and a pooled connection would be stale, or shared with a forked process.
         let client = Client::builder(TokioExecutor::new()).pool_max_idle_per_host(0).build(connector);
@@ -111,12 +101,8 @@ impl<'c> oauth2::AsyncHttpClient<'c> for Transport {
     }
 }
 
-fn root_cause(mut error: &(dyn Error + 'static)) -> String {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    let cause = error.to_string();
-    if cause.contains("UnknownIssuer") { format!("{cause}; set ca_file to the provider's authority") } else { cause }
+fn root_cause(error: &(dyn Error + 'static)) -> String {
+    tls_trust::describe_failure(error, "set ca_file to the provider's authority")
 }
 
 /// Checks that a text can be the URL of an issuer.
@@ -154,7 +140,7 @@ pub fn parse_url(text: &str, issuer: &str) -> Result<Url, String> {
 /// Returns only the certificates of a PEM file. Clients receive the result, and the file may also have a private key.
 pub(crate) fn extract_certificates(pem: &str) -> Result<String, String> {
     let mut text = String::new();
-    for certificate in parse_certificates(pem)? {
+    for certificate in tls_trust::parse_certificates(pem).map_err(|error| error.to_string())? {
         text.push_str("-----BEGIN CERTIFICATE-----\n");
         for line in certificate.chunks(48) {
             STANDARD.encode_string(line, &mut text);
@@ -163,12 +149,4 @@ pub(crate) fn extract_certificates(pem: &str) -> Result<String, String> {
         text.push_str("-----END CERTIFICATE-----\n");
     }
     Ok(text)
-}
-
-fn parse_certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let certificates = CertificateDer::pem_slice_iter(pem.trim_start_matches('\u{feff}').as_bytes());
-    match certificates.collect::<Result<Vec<_>, _>>() {
-        Ok(certificates) if !certificates.is_empty() => Ok(certificates),
-        _ => Err("expected certificates in PEM".to_owned()),
-    }
 }
