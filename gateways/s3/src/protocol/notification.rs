@@ -40,12 +40,7 @@ pub(crate) fn check_elements(document: &[u8]) -> S3Result<()> {
             _ => Err(DeError::UnexpectedTagName),
         })
     });
-    // Any other error comes from the framing of a chunked body, which `s3s` has parsed.
-    if matches!(result, Err(DeError::UnexpectedTagName)) {
-        Err(S3Error::new(S3ErrorCode::MalformedXML))
-    } else {
-        Ok(())
-    }
+    result.map_err(|_| S3Error::new(S3ErrorCode::MalformedXML))
 }
 
 fn parse_rule(

@@ -34,7 +34,7 @@ pub(crate) fn capture(head: &mut Parts, body: Body) -> Body {
     }))
 }
 
-/// Returns the bytes that [`capture`] has copied.
+/// Returns the bytes that [`capture`] has copied. They have no framing, because `s3s` refuses documents in `aws-chunked`.
 pub(crate) fn bytes(extensions: &Extensions) -> Vec<u8> {
     extensions.get::<RawDocument>().map(|document| document.0.lock().clone()).unwrap_or_default()
 }
