@@ -17,6 +17,7 @@ def cluster(tmp_path_factory):
     # A killed gateway loses its claims with its session.
     os.environ.update(ASHLAR_NAMENODE__SESSION_TIMEOUT="10s", ASHLAR_NAMENODE__TTL_INTERVAL="1s")
     with NotifyingCluster(os.environ["ASHLAR"], tmp_path_factory.mktemp("cluster") / "c") as cluster:
+        cluster.use_master_key()
         cluster.start()
         yield cluster
         cluster.check()

@@ -2,6 +2,8 @@
 
 import os
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from ports import reserve_ports
@@ -50,6 +52,15 @@ class KafkaBroker:
         wait_until("Kafka has started", lambda: process.poll() is not None or "Kafka Server started" in self.log.read_text(), START_TIMEOUT)
         if process.returncode is not None:
             raise RuntimeError(self.log.read_text()[-4000:])
+
+    @contextmanager
+    def quota(self, client: str, bytes_per_second: int) -> Iterator[None]:
+        command = java("kafka.admin.ConfigCommand", "--bootstrap-server", self.address, "--alter", "--client", client)
+        subprocess.run([*command, "--add-config", f"producer_byte_rate={bytes_per_second}"], check=True)
+        try:
+            yield
+        finally:
+            subprocess.run([*command, "--delete-config", "producer_byte_rate"], check=True)
 
     def kill(self) -> None:
         if self.process:

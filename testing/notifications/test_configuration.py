@@ -1,5 +1,6 @@
 """The configuration calls of S3, and the targets of the operator."""
 
+import io
 import json
 import os
 import re
@@ -10,9 +11,12 @@ from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
+from botocore.httpchecksum import AwsChunkedWrapper, Crc32Checksum
 from notifying_cluster import OWNER, STRANGER, NotifyingBucket, queue
 from standardwebhooks import Webhook
 from webhook_server import WebhookServer
+
+MISSPELLED = b"<NotificationConfiguration><QueueConfigurations/></NotificationConfiguration>"
 
 
 def stored(bucket):
@@ -65,12 +69,24 @@ def test_invalid_configurations_change_nothing(bucket, webhook):
     assert error_code(bucket.configure, QueueConfigurations=[queue(name, ())]) == "MalformedXML"
     assert error_code(bucket.configure, EventBridgeConfiguration={}) == "NotImplemented"
     assert error_code(bucket.s3.put_bucket_notification_configuration, Bucket="absent", NotificationConfiguration={}) == "NoSuchBucket"
-    misspelled = b"<NotificationConfiguration><QueueConfigurations/></NotificationConfiguration>"
-    for body in (misspelled, b"\xff", b"<Other/>", b"<NotificationConfiguration><QueueConfiguration>"):
+    for body in (MISSPELLED, b"\xff", b"<Other/>", b"<NotificationConfiguration><QueueConfiguration>"):
         s3 = bucket.cluster.s3(OWNER)
         s3.meta.events.register("before-call.s3", lambda params, body=body, **_: params.update(body=body))
         assert error_code(s3.put_bucket_notification_configuration, Bucket=name, NotificationConfiguration={}) == "MalformedXML", body
     assert stored(bucket) == before
+
+
+def test_chunks_cannot_hide_an_unknown_element(cluster, bucket, webhook):
+    def send_in_chunks(params, **_):
+        params["body"] = AwsChunkedWrapper(io.BytesIO(MISSPELLED), Crc32Checksum, "x-amz-checksum-crc32", chunk_size=7).read()
+        params["headers"] |= {"Content-Encoding": "aws-chunked", "X-Amz-Trailer": "x-amz-checksum-crc32", "X-Amz-Decoded-Content-Length": str(len(MISSPELLED))}
+
+    bucket.subscribe(f"--webhook={webhook.url}")
+    s3 = cluster.s3(OWNER)
+    s3.meta.events.register("before-call.s3", send_in_chunks)
+    s3.meta.events.register("before-sign.s3", lambda request, **_: request.context.update(checksum={"request_algorithm": {"in": "trailer"}}))
+    assert error_code(s3.put_bucket_notification_configuration, Bucket=bucket.name, NotificationConfiguration={}) == "IncompleteBody"
+    assert stored(bucket)
 
 
 def test_other_users_need_a_policy(cluster, bucket, webhook):
@@ -128,6 +144,19 @@ def test_invalid_targets_are_refused(cluster, bucket, webhook, tmp_path):
             cluster.run("admin", "target", "add", *arguments)
 
 
+def test_size_of_the_settings_is_limited(bucket, webhook, tmp_path):
+    token = tmp_path / "token"
+    options = [f"--webhook={webhook.url}", f"--token-file={token}"]
+    token.write_text("t" * (30 << 10))
+    with pytest.raises(RuntimeError, match="exceed 30 KiB"):
+        bucket.set_target(*options)
+    token.write_text("t" * ((30 << 10) - 200))
+    bucket.subscribe(*options)
+    bucket.put("k")
+    webhook.wait_for("k")
+    assert webhook.requests[0].headers["authorization"] == f"Bearer {token.read_text()}"
+
+
 def test_certificate_of_a_webhook_is_verified(bucket, authority, ca_file):
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert("127.0.0.1").configure_cert(tls)
@@ -137,6 +166,16 @@ def test_certificate_of_a_webhook_is_verified(bucket, authority, ca_file):
         bucket.wait_for_error("--ca-file")
         bucket.set_target(f"--webhook={webhook.url}", f"--ca-file={ca_file}")
         assert webhook.keys_until("k") == ["k"]
+
+
+def test_long_error_is_truncated(bucket, authority, ca_file):
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    authority.issue_cert(*(f"host-{number}.invalid" for number in range(50))).configure_cert(tls)
+    with WebhookServer(tls) as webhook:
+        bucket.subscribe(f"--webhook={webhook.url}", f"--ca-file={ca_file}")
+        bucket.put("k")
+        bucket.wait_for_error("host-0.invalid")
+        assert len(bucket.subscription()["last_error"]) == 512
 
 
 def test_example_of_the_manual(cluster, bucket, webhook):

@@ -1,10 +1,11 @@
 """Delivery under faults of the webhook, the gateways and the namenode, and what the operator sees of them."""
 
 import re
+import shutil
 import threading
 
 import pytest
-from notifying_cluster import OWNER, NotifyingBucket, queue
+from notifying_cluster import OWNER, NotifyingBucket, NotifyingCluster, queue
 from stores import wait_until
 from webhook_server import DELIVERY_TIMEOUT, WebhookServer
 
@@ -119,3 +120,45 @@ def test_backlog_outlasts_its_bucket_and_follows_its_target(bucket, webhook):
         bucket.wait_until_delivered()
     assert [record["eventName"] for record in webhook.records()] == ["ObjectCreated:Put", "ObjectRemoved:Delete"]
     assert bucket.subscription() == {}
+
+
+def test_backlog_waits_for_the_end_of_safe_mode(cluster, bucket, webhook):
+    bucket.subscribe(f"--webhook={webhook.url}")
+    cluster.kill("s3")
+    cluster.run("fs", "touch", f"{bucket.path}/k")
+    cluster.run("admin", "safemode", "enter")
+    try:
+        cluster.ensure_gateway()
+        since_start = bucket.subscription()["lag_ms"]
+        wait_until("the backlog outlasts several polls", lambda: bucket.subscription()["lag_ms"] > since_start + 2000)
+        assert not webhook.requests
+    finally:
+        cluster.run("admin", "safemode", "leave")
+    assert webhook.keys_until("k") == ["k"]
+
+
+def test_restored_cluster_reports_its_backlog_and_continues(cluster, webhook, tmp_path):
+    with NotifyingCluster(cluster.ashlar, tmp_path / "c") as restored:
+        restored.start()
+        restored.ensure_gateway()
+        bucket = NotifyingBucket(restored, "restored")
+        webhook.answer = lambda request: 503
+        bucket.subscribe(f"--webhook={webhook.url}")
+        bucket.put("pending")
+        restored.run("admin", "backup", tmp_path / "backup")
+        webhook.answer = lambda request: 200
+        bucket.put("undone")
+        webhook.wait_for("undone")
+
+        restored.kill("nn1", "s3")
+        shutil.rmtree(restored.root / "nn1")
+        restored.run("restore", "-c", restored.root / "node-nn1.toml", tmp_path / "backup")
+        restored.start_servers()
+        wait_until("the datanode is back", lambda: (restored.status().get("datanodes") or {}).get("alive"), DELIVERY_TIMEOUT)
+        restored.run("admin", "safemode", "leave")
+        assert "up to 1 change" in restored.wait_for_finding("lost-notifications")["what"]
+        restored.ensure_gateway()
+        bucket.put("later")
+        assert webhook.keys_until("later") == ["pending", "undone", "later"]
+        sequencers = [record["s3"]["object"]["sequencer"] for record in webhook.records()]
+        assert sequencers == sorted(set(sequencers))

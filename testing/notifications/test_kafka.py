@@ -8,6 +8,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 from kafka.admin import NewTopic
 from kafka_broker import PASSWORD, USER, KafkaBroker
+from ports import reserve_ports
 from webhook_server import DELIVERY_TIMEOUT
 
 PARTITIONS = 3
@@ -77,3 +78,14 @@ def test_tls_and_sasl(cluster, bucket, broker, ca_file, mechanism):
     bucket.subscribe(*options)
     bucket.put("k")
     assert consume(broker, bucket.name, 1)[0].key.decode() == f"{bucket.name}/k"
+
+
+def test_backlog_passes_a_quota_and_a_dead_bootstrap_server(cluster, bucket, broker):
+    create_topic(broker, bucket.name)
+    bucket.subscribe(f"--kafka=127.0.0.1:{reserve_ports()},{broker.address}", f"--topic={bucket.name}")
+    # The broker allows a burst of ten seconds, which is about 150 records.
+    keys = [f"{bucket.name}/{number}" for number in range(200)]
+    with broker.quota("ashlar", bytes_per_second=10_000):
+        cluster.run("fs", "touch", *(f"/s3/{key}" for key in keys))
+        bucket.wait_until_delivered()
+    assert {message.key.decode() for message in consume(broker, bucket.name, len(keys))} == set(keys)

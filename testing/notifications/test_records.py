@@ -56,6 +56,17 @@ def test_each_operation_has_its_event(bucket, webhook):
     assert sequencers == sorted(set(sequencers))
 
 
+def test_copy_between_encryption_keys_is_a_put(cluster, bucket, webhook):
+    cluster.create_encryption_key("payroll")
+    bucket.put("plain")
+    bucket.subscribe(f"--webhook={webhook.url}")
+    for source, key in (("plain", "rewritten"), ("rewritten", "shared")):
+        bucket.call("copy_object", Key=key, CopySource=f"{bucket.name}/{source}", ServerSideEncryption="aws:kms", SSEKMSKeyId="payroll")
+    assert events(bucket, webhook) == ["Created:Put rewritten", "Created:Copy shared"]
+    for record in webhook.records():
+        assert f'"{record["s3"]["object"]["eTag"]}"' == bucket.call("head_object", Key=key_of(record))["ETag"]
+
+
 def test_versions_and_markers_have_their_ids(bucket, webhook):
     bucket.subscribe(f"--webhook={webhook.url}")
     bucket.call("put_bucket_versioning", VersioningConfiguration={"Status": "Enabled"})
