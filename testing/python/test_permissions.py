@@ -35,6 +35,12 @@ def test_umask_applies_to_files_and_their_parents(fs, root, umask):
     assert found == {("file", 0o666 & ~umask), ("directory", 0o777 & ~umask)}
 
 
+def test_mode_of_mkdir_applies_to_the_last_directory(fs, root):
+    os.umask(0o022)
+    fs.mkdir(f"{root}/parent/team", mode=0o770)
+    assert [fs.info(f"{root}/{name}")["mode"] & 0o7777 for name in ("parent", "parent/team")] == [0o755, 0o750]
+
+
 @pytest.mark.parametrize("write", WRITES.values(), ids=WRITES)
 def test_rewritten_file_keeps_its_mode_and_owner(fs, root, stranger, write):
     fs.chmod(root, 0o777)

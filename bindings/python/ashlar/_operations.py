@@ -124,11 +124,12 @@ class PathOperations(AsyncFileSystem):
             entries = [await self._info(directory)]
         return entries if detail else [entry["name"] for entry in entries]
 
-    async def _mkdir(self, path: StrPath, create_parents: bool = True, **kwargs: Any) -> None:
+    async def _mkdir(self, path: StrPath, create_parents: bool = True, *, mode: int | None = None, **kwargs: Any) -> None:
+        """Creates a directory. As in `os.makedirs`, the umask restricts `mode`, and missing parents do not get it."""
         name = self._strip_protocol(path)
         if create_parents:
             await self._makedirs(self._parent(name), exist_ok=True)
-        await complete(self._connection.mkdir(name, False, DIRECTORY_MODE))
+        await complete(self._connection.mkdir(name, False, DIRECTORY_MODE if mode is None else mode & 0o7777))
 
     async def _makedirs(self, path: StrPath, exist_ok: bool = False) -> None:
         await (complete(self._connection.mkdir(self._strip_protocol(path), True, DIRECTORY_MODE)) if exist_ok else self._mkdir(path))
