@@ -240,15 +240,21 @@ async fn copy(args: &MirrorArgs, options: MirrorOptions, source: &Client, target
 async fn verify(mirror: &Mirror, round: &MirrorRound) -> Result<(), RoundError> {
     let progress = TransferProgress::default();
     let mut mismatches = 0;
+    let mut has_only_wrong_keys = true;
     let comparison = mirror.verify(round, &progress, |mismatch| {
         mismatches += 1;
+        has_only_wrong_keys &= mismatch.is_wrong_key();
         print_error(&format!("./{}: {}", String::from_utf8_lossy(&mismatch.path), mismatch.problem));
     });
     transfer::with_progress("verified", &progress, comparison).await?;
     transfer::warn_of_omissions(&progress);
     if mismatches > 0 {
-        let remedy =
-            format!("in the target, delete the snapshot {} and these paths, then run with --force", round.copy.name);
+        let remedy = if has_only_wrong_keys {
+            "in the target, run `ashlar fs encrypt -R --key NAME FILE` or `ashlar admin policy set key NAME --path DIR`"
+                .to_owned()
+        } else {
+            format!("in the target, delete the snapshot {} and these paths, then run with --force", round.copy.name)
+        };
         let message = format!("the copy differs in {} ({remedy})", count(mismatches, "path", "paths"));
         return Err(RoundError::Other(CliError::Failed(message)));
     }

@@ -27,6 +27,8 @@ use crate::model::object_state::FileVersion;
 /// The maximum number of entries in a batch of concurrent comparisons.
 const BATCH: usize = 256;
 const CHUNK: usize = 4 << 20;
+const KEY_MISMATCH: &str = "the encryption keys differ";
+const NONCURRENT_KEY_MISMATCH: &str = "the encryption keys of a noncurrent version differ";
 
 /// A path at which the copy of a mirror differs from the original.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,6 +38,13 @@ pub struct MirrorMismatch {
     pub path: Vec<u8>,
     /// A human-readable description of the difference.
     pub problem: &'static str,
+}
+
+impl MirrorMismatch {
+    /// Returns whether the copy has the wrong encryption key. It can get another one without being copied again.
+    pub fn is_wrong_key(&self) -> bool {
+        matches!(self.problem, KEY_MISMATCH | NONCURRENT_KEY_MISMATCH)
+    }
 }
 
 /// A path, the original and the copy.
@@ -158,7 +167,7 @@ impl MirrorVerifier<'_> {
         // The top directory may inherit its key, and so may those that another user than the superuser has copied.
         let compares_key = !original.attributes.is_directory() || (self.is_superuser && !path.is_empty());
         if compares_key && self.has_wrong_key(original, copy).await? {
-            return Ok(Some("the encryption keys differ"));
+            return Ok(Some(KEY_MISMATCH));
         }
         let original = &original.attributes;
         let copy = &copy.attributes;
@@ -217,7 +226,7 @@ impl MirrorVerifier<'_> {
         if let Some((original, copy)) = original.file.as_ref().zip(copy.file.as_ref())
             && self.has_wrong_key(original, copy).await?
         {
-            return Ok(Some("the encryption keys of a noncurrent version differ"));
+            return Ok(Some(NONCURRENT_KEY_MISMATCH));
         }
         let is_equal = match (&original.file, &copy.file) {
             (Some(original), Some(copy)) if original.attributes.length == copy.attributes.length => {

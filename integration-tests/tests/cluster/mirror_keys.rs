@@ -89,7 +89,8 @@ async fn mirror_writes_plaintext_only_on_request() -> Result<()> {
     ensure!(output.contains("plaintext there") && !sites.standby.files_containing(&marker)?.is_empty(), "{output}");
     sites.standby.create_encryption_key("late")?;
     refused(&round, "new/file: the encryption keys differ")?;
-    sites.standby.shell("ashlar fs encrypt --key late /data/new/file")?;
+    refused(&round, "in the target, run `ashlar fs encrypt -R --key NAME FILE`")?;
+    sites.standby.shell("ashlar fs encrypt -R --key late /data/new/file")?;
     sites.run(&round)?;
     sites.finish().await
 }
@@ -130,7 +131,9 @@ async fn mirror_stages_plaintext_sources_under_their_final_key() -> Result<()> {
         cluster.create_encryption_key("next")?;
     }
     sites.primary.shell("ashlar admin policy set key next --path /data/sub && ashlar fs encrypt -R /data/sub")?;
-    for message in ["run `ashlar fs encrypt -R` on the target", "keys of a noncurrent version differ"] {
+    for message in
+        ["run `ashlar fs encrypt -R` on the target", "keys of a noncurrent version differ", "--key NAME FILE"]
+    {
         check_refused(&sites.primary, &sites.fill(ROUND), message)?;
     }
     check_keys(&target, &[("sub", "next"), ("sub/link", "next"), ("sub/long", "next")]).await?;
