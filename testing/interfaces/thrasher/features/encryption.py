@@ -131,6 +131,7 @@ class Encryption(Feature):
     def __init__(self, trial: Trial) -> None:
         super().__init__(trial)
         self.changes = 0
+        self.has_rewritten_files = False
         # The key that all files must have, if the empty root got it and no other change followed.
         self.only_key = ""
 
@@ -140,6 +141,7 @@ class Encryption(Feature):
             is_first = self.changes == 0 and isinstance(operation, SetKey) and len(before) == 1
             self.only_key = operation.key if is_first else ""
             self.changes += 1
+            self.has_rewritten_files |= isinstance(operation, EncryptFiles)
 
     def may_cross_keys(self, operation: Operation) -> bool:
         if not self.changes or self.only_key or operation.method not in ("move", "link"):

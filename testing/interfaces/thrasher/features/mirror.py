@@ -12,16 +12,32 @@ from ..tree import Tree, name_of
 from ..trial import Trial
 from ..users import USERS
 from .base import Command, Feature, as_root
+from .encryption import Encryption
 from .transfers import as_any_user, transfer, without_owners
 from .versions import Versions
 
 # The file that changes while the target is in use.
 FAILOVER_FILE = "failover"
+# The advice of a verification that has found no other difference.
+ONLY_KEYS_DIFFER = "fs encrypt -R --key NAME FILE"
 
 
 def mirror(trial: Trial, step: Step, source: str, target: str) -> bytes:
     config = trial.world.config(USERS[step.user])
-    return trial.client_as(CommandLine, step).run("mirror", "--verify", source, f"--to={config}:{target}")
+    try:
+        return trial.client_as(CommandLine, step).run("mirror", "--verify", source, f"--to={config}:{target}")
+    except OSError as error:
+        if ONLY_KEYS_DIFFER in str(error) and may_keep_keys(trial, target):
+            return b""
+        raise
+
+
+def may_keep_keys(trial: Trial, target: str) -> bool:
+    """A round does not change the keys of the versions in its target, and a failback does not encrypt the unchanged originals."""
+    encryption = trial.feature(Encryption)
+    if target == trial.root:
+        return encryption.changes > 0 and not encryption.only_key
+    return encryption.has_rewritten_files and trial.feature(Versions).is_enabled
 
 
 def check_equal_versions(trial: Trial, target: str) -> None:
