@@ -59,6 +59,19 @@ pub enum Difference {
     Unexpected(Stored),
     /// The volume has an unfinished replica without a writer.
     Abandoned { block: BlockId, generation: GenStamp },
+    /// The volume has a damaged replica. If its header is unusable, it appears in no digest and no listing.
+    Damaged { block: BlockId, generation: GenStamp },
+}
+
+impl Difference {
+    pub fn block(&self) -> BlockId {
+        match self {
+            Self::Missing(block)
+            | Self::Unexpected(Stored { block, .. })
+            | Self::Abandoned { block, .. }
+            | Self::Damaged { block, .. } => *block,
+        }
+    }
 }
 
 /// The action to take for a mismatch.
@@ -130,13 +143,20 @@ pub fn judge(
                 verdict => verdict,
             }
         }
-        (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Abandoned { generation, .. }) => {
-            judge_abandoned(row, storage, *generation, facts)
+        // The listed replicas may not exist, so the intact chunks of this one may be the last.
+        (ExpectedReplica::Restored(row), Difference::Damaged { generation, .. }) if *generation == row.generation => {
+            InventoryVerdict::Wait
         }
-        (ExpectedReplica::Removed, Difference::Unexpected(_) | Difference::Abandoned { .. }) => InventoryVerdict::Drop,
+        (
+            ExpectedReplica::Row(row) | ExpectedReplica::Restored(row),
+            Difference::Abandoned { generation, .. } | Difference::Damaged { generation, .. },
+        ) => judge_unusable(row, storage, *generation, facts),
+        (
+            ExpectedReplica::Removed,
+            Difference::Unexpected(_) | Difference::Abandoned { .. } | Difference::Damaged { .. },
+        ) => InventoryVerdict::Drop,
         // Unknown inodes are left alone (invariant 4).
-        (ExpectedReplica::NeverAllocated, Difference::Unexpected(_) | Difference::Abandoned { .. })
-        | (ExpectedReplica::Removed | ExpectedReplica::NeverAllocated, Difference::Missing(_)) => {
+        (ExpectedReplica::NeverAllocated, _) | (ExpectedReplica::Removed, Difference::Missing(_)) => {
             InventoryVerdict::Leave
         }
     }
@@ -148,6 +168,10 @@ fn contains_storage(list: &[crate::model::block::BlockLocation], storage: Storag
 
 fn matches_row(row: &BlockRow, stored: &Stored) -> bool {
     (stored.generation, stored.length) == (row.generation, row.length)
+}
+
+fn needs_replicas(row: &BlockRow, facts: &ClusterFacts) -> bool {
+    repair::health(row, facts).short() || availability::dependable(row, facts).count() < facts.copies(row)
 }
 
 fn judge_missing(row: &BlockRow, storage: StorageId) -> InventoryVerdict {
@@ -171,7 +195,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
         return if is_match { InventoryVerdict::Leave } else { judge_missing(row, storage) };
     }
     // Until the block is fully replicated, any replica may still be needed (invariant 2).
-    if repair::health(row, facts).short() || availability::dependable(row, facts).count() < facts.copies(row) {
+    if needs_replicas(row, facts) {
         return if is_match { InventoryVerdict::Adopt } else { InventoryVerdict::Wait };
     }
     // A coded block has one listed replica, which repair reads before it removes this one.
@@ -182,12 +206,12 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if stored.generation <= row.generation { InventoryVerdict::Drop } else { InventoryVerdict::Wait }
 }
 
-/// Decides about an unfinished replica. It was never acknowledged or its pipeline failed, so a block that is complete
-/// elsewhere does not need it.
-fn judge_abandoned(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &ClusterFacts) -> InventoryVerdict {
+/// Decides about an unfinished or damaged replica. It cannot be adopted, and a block that is complete elsewhere does not
+/// need it.
+fn judge_unusable(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &ClusterFacts) -> InventoryVerdict {
     let is_listed = row.is_listed_on(storage);
     // Only an unlisted replica of a fully replicated block is dropped (invariants 1 and 2).
-    let is_fully_replicated = row.state == BlockState::Committed && !repair::health(row, facts).short();
+    let is_fully_replicated = row.state == BlockState::Committed && !needs_replicas(row, facts);
     if is_fully_replicated && !is_listed && generation <= row.generation {
         InventoryVerdict::Drop
     } else {

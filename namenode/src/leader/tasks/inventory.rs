@@ -293,8 +293,8 @@ impl InventoryComparison {
                 self.differing_buckets.entry((location.storage, *bucket)).or_insert(differing_bucket);
                 return Ok(());
             }
-            // The task for replica reports has already recorded the damage.
-            ReplicaChange::Bad { .. } => return Ok(()),
+            // The task for replica reports marks a listed replica as damaged, and ignores an orphan.
+            ReplicaChange::Bad { block, generation } => Difference::Damaged { block: *block, generation: *generation },
         };
         handle_difference(ctx, location, &difference, facts, orphans).map(drop)
     }
@@ -384,11 +384,7 @@ fn handle_difference(
     facts: &ClusterFacts,
     orphans: &mut OrphanActions,
 ) -> Result<bool, ViewError> {
-    let block = match difference {
-        Difference::Missing(block)
-        | Difference::Unexpected(Stored { block, .. })
-        | Difference::Abandoned { block, .. } => *block,
-    };
+    let block = difference.block();
     if ctx.status.orders.is_copying(block) {
         if let Difference::Unexpected(stored) = difference {
             orphans.postponed_replicas.push((location, *stored));
@@ -431,7 +427,9 @@ fn handle_difference(
         (
             InventoryVerdict::Drop,
             _,
-            Difference::Unexpected(Stored { generation, .. }) | Difference::Abandoned { generation, .. },
+            Difference::Unexpected(Stored { generation, .. })
+            | Difference::Abandoned { generation, .. }
+            | Difference::Damaged { generation, .. },
         ) => {
             debug!(%block, %generation, storage = %location.storage, "replica is not needed");
             let (_, replicas) = orphans.drops.entry(location.storage).or_insert_with(|| (location, Vec::new()));

@@ -242,6 +242,27 @@ proptest! {
         }
     }
 
+    /// Damage neither keeps an unneeded replica on its disk nor removes one that would be kept if it were intact.
+    #[test]
+    fn damaged_replica_is_dropped_exactly_if_an_intact_one_is(
+        row in any_row(), alive in prop::array::uniform5(liveness()), generation in 1_u64..4,
+    ) {
+        let intact = stored_replica(1, generation, row.length.get());
+        let damaged = Difference::Damaged { block: intact.block, generation: intact.generation };
+        let states =
+            [ExpectedReplica::Row(&row), ExpectedReplica::Restored(&row), ExpectedReplica::Removed, ExpectedReplica::NeverAllocated];
+        for facts in [facts(alive), facts(ALIVE)] {
+            for expected in states {
+                let verdict = judge(expected, SCANNED_VOLUME, &damaged, &facts);
+                if judge(expected, SCANNED_VOLUME, &Difference::Unexpected(intact), &facts) == InventoryVerdict::Drop {
+                    prop_assert_eq!(verdict, InventoryVerdict::Drop);
+                } else {
+                    prop_assert!(matches!(verdict, InventoryVerdict::Wait | InventoryVerdict::Leave), "{verdict:?}");
+                }
+            }
+        }
+    }
+
     /// The differences do not depend on how the listing is split into pages.
     #[test]
     fn paged_comparison_matches_full_comparison(
@@ -282,12 +303,7 @@ proptest! {
                 (Some(ExpectedState::Leaving { .. }) | None, None) => {}
             }
         }
-        let order = |difference: &Difference| match difference {
-            Difference::Missing(block) => (*block, 0),
-            Difference::Unexpected(stored) => (stored.block, 1),
-            Difference::Abandoned { block, .. } => (*block, 2),
-        };
-        paged_differences.sort_by_key(order);
+        paged_differences.sort_by_key(Difference::block);
         prop_assert_eq!(paged_differences, reference);
     }
 }
