@@ -41,7 +41,7 @@ pub struct MirrorMismatch {
 }
 
 impl MirrorMismatch {
-    /// Returns whether the copy has the wrong encryption key. It can get another one without being copied again.
+    /// Returns whether the copy differs only in its encryption key. It can get another one without being copied again.
     pub fn is_wrong_key(&self) -> bool {
         matches!(self.problem, KEY_MISMATCH | NONCURRENT_KEY_MISMATCH)
     }
@@ -166,9 +166,7 @@ impl MirrorVerifier<'_> {
             original.object.version.is_some_and(|expected| is_versioned && !is_copy(expected, copy.object.version));
         // The top directory may inherit its key, and so may those that another user than the superuser has copied.
         let compares_key = !original.attributes.is_directory() || (self.is_superuser && !path.is_empty());
-        if compares_key && self.has_wrong_key(original, copy).await? {
-            return Ok(Some(KEY_MISMATCH));
-        }
+        let has_wrong_key = compares_key && self.has_wrong_key(original, copy).await?;
         let original = &original.attributes;
         let copy = &copy.attributes;
         let has_same_shape = (&expected.identity, expected.length) == (&actual.identity, actual.length);
@@ -178,8 +176,11 @@ impl MirrorVerifier<'_> {
             Some(problem)
         } else if xattrs(self.source, original).await? != xattrs(self.target, copy).await? {
             Some("the extended attributes differ")
+        } else if has_other_version {
+            Some("the versions or their locks differ")
         } else {
-            has_other_version.then_some("the versions or their locks differ")
+            // The key comes last, because encrypting the copy corrects nothing else.
+            has_wrong_key.then_some(KEY_MISMATCH)
         })
     }
 
@@ -223,11 +224,6 @@ impl MirrorVerifier<'_> {
         let Some(copy) = copy else {
             return Ok(Some("a noncurrent version or a delete marker is missing in the copy"));
         };
-        if let Some((original, copy)) = original.file.as_ref().zip(copy.file.as_ref())
-            && self.has_wrong_key(original, copy).await?
-        {
-            return Ok(Some(NONCURRENT_KEY_MISMATCH));
-        }
         let is_equal = match (&original.file, &copy.file) {
             (Some(original), Some(copy)) if original.attributes.length == copy.attributes.length => {
                 match original.attributes.kind != Kind::File || copy.attributes.kind != Kind::File {
@@ -247,7 +243,11 @@ impl MirrorVerifier<'_> {
             }
             (original, copy) => original.is_none() && copy.is_none(),
         };
-        Ok((!is_equal).then_some("the contents of a noncurrent version differ"))
+        if !is_equal {
+            return Ok(Some("the contents of a noncurrent version differ"));
+        }
+        let Some((original, copy)) = original.file.as_ref().zip(copy.file.as_ref()) else { return Ok(None) };
+        Ok(self.has_wrong_key(original, copy).await?.then_some(NONCURRENT_KEY_MISMATCH))
     }
 
     async fn has_wrong_key(&self, original: &InodeStatus, copy: &InodeStatus) -> Result<bool, Error> {

@@ -1,8 +1,10 @@
 //! Mirrors and restores of encrypted files.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
 use client::objects::{CUSTOMER_KEY_MARK, PutOptions, Versioning};
-use client::{Client, CreateOptions, Path, XattrMode};
+use client::{Client, CreateOptions, Mirror, MirrorOptions, Path, TransferProgress, XattrMode};
 use integration_tests::{ClusterOptions, TestCluster, random_marker};
 use types::Reason;
 
@@ -92,6 +94,42 @@ async fn mirror_writes_plaintext_only_on_request() -> Result<()> {
     refused(&round, "in the target, run `ashlar fs encrypt -R --key NAME FILE`")?;
     sites.standby.shell("ashlar fs encrypt -R --key late /data/new/file")?;
     sites.run(&round)?;
+    sites.finish().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wrong_key_hides_no_other_mismatch() -> Result<()> {
+    let sites = Sites::start_with_master_keys(true).await?;
+    let source = sites.primary.client().await?;
+    let target = sites.standby.client().await?;
+    let top = path("/data");
+    let progress = TransferProgress::default();
+    for cluster in [&sites.primary, &sites.standby] {
+        cluster.create_encryption_key("right")?;
+    }
+    sites.primary.create_encrypted_directory("/data", "right")?;
+    for file in ["/data/content", "/data/key", "/data/xattr"] {
+        store(&source, file, "original".to_owned()).await?;
+    }
+    let mirror = Mirror::new((&source, &top), (&target, &top)).await?;
+    let mut round = mirror.round(MirrorOptions::default(), &progress).await?;
+
+    let overwrite = CreateOptions { overwrite: true, ..CreateOptions::default() };
+    target.put(path("/data/content"), "replaced".into(), overwrite).await?;
+    target.set_xattr(path("/data/xattr"), b"user.added", b"value", XattrMode::Any).await?;
+    sites.standby.create_encryption_key("wrong")?;
+    sites.standby.shell("ashlar fs encrypt -R --key wrong /data")?;
+    round.copy = target.create_snapshot(&top, "changed").await?;
+
+    let mut problems = BTreeMap::new();
+    mirror.verify(&round, &progress, |mismatch| problems.extend([(mismatch.path, mismatch.problem)])).await?;
+    for (file, expected) in [
+        ("content", "the contents differ"),
+        ("key", "the encryption keys differ"),
+        ("xattr", "the extended attributes differ"),
+    ] {
+        assert_eq!(problems.get(file.as_bytes()), Some(&expected), "{file}");
+    }
     sites.finish().await
 }
 

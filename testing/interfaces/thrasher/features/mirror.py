@@ -18,7 +18,7 @@ from .versions import Versions
 
 # The file that changes while the target is in use.
 FAILOVER_FILE = "failover"
-# The advice of a verification that reports only wrong keys. It compares nothing else of such a file.
+# The advice of a verification that has found no other difference.
 ONLY_KEYS_DIFFER = "fs encrypt -R --key NAME FILE"
 
 
