@@ -58,6 +58,19 @@ print_slowest_tests() {
         sed -n 1,20p
 }
 
+# Turns the XML of a report into text.
+strip_markup() { sed "s/<[^>]*>//g; s/&apos;/'/g; s/&quot;/\"/g; s/&lt;/</g; s/&gt;/>/g; s/&amp;/\\&/g"; }
+
+# print_failures REPORT: prints the name of each failed test and the start of its error, which can be hard to find in its output.
+print_failures() {
+    awk -F '"' '
+        /^ *<testcase / { name = $4 " " $2 }
+        /^ *<(failure|error)[ >]/ { print "\nFailed: " name; remaining = 12 }
+        remaining > 0 { print; remaining-- }
+        /<\/(failure|error)>|\/>$/ { remaining = 0 }
+    ' "$1" | strip_markup | cut --characters 1-400
+}
+
 # run_tests PROFILE: a profile of .config/nextest.toml.
 run_tests() {
     local status=0 report=target/nextest/$1/junit.xml
@@ -66,8 +79,9 @@ run_tests() {
     ASHLAR=$CARGO_TARGET_DIR/tested/ashlar PATH=$PATH:$ashlar_cache/tools/s3-clients/bin \
         cargo nextest run "${workspace[@]}" --tests --cargo-quiet --profile "$1" --color "$color" \
         --test-threads "${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}" || status=$?
-    sed "s/<[^>]*>//g; s/&apos;/'/g; s/&quot;/\"/g" "$report" | record_skips
+    strip_markup <"$report" | record_skips
     print_slowest_tests "$report"
+    print_failures "$report"
     return "$status"
 }
 
