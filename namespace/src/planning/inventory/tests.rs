@@ -242,7 +242,7 @@ proptest! {
         }
     }
 
-    /// Damage neither keeps an unneeded replica on its disk nor removes one that would be kept if it were intact.
+    /// This holds for replicated blocks. An intact orphan of a coded block is adopted instead of dropped.
     #[test]
     fn damaged_replica_is_dropped_exactly_if_an_intact_one_is(
         row in any_row(), alive in prop::array::uniform5(liveness()), generation in 1_u64..4,
