@@ -17,7 +17,8 @@ impl Release {
     pub const V0_1: Self = Self { commit: "978d528", level: 1 };
     pub const V0_2: Self = Self { commit: "4af501f", level: 2 };
     pub const V0_3: Self = Self { commit: "daa8924", level: 3 };
-    pub const ALL: [Self; 3] = [Self::V0_1, Self::V0_2, Self::V0_3];
+    pub const V0_4: Self = Self { commit: "8a40897", level: 4 };
+    pub const ALL: [Self; 4] = [Self::V0_1, Self::V0_2, Self::V0_3, Self::V0_4];
     pub const NEWEST: Self = Self::ALL[Self::ALL.len() - 1];
 
     /// Returns the release to test against: the commit in `ASHLAR_TEST_RELEASE`, or else the newest.
