@@ -14,7 +14,7 @@ end_all() {
         { kill "${started[at]}" && wait "${started[at]}"; } 2>/dev/null || true
     done
     local stripes=
-    [ -z "${ASHLAR_TEST_CODED:-}" ] || stripes=$(grep -rh --include='*.log' 'stripe committed' "$dir/cluster" | wc -l) || true
+    [ -z "${ASHLAR_TEST_CODED:-}" ] || stripes=$(grep -rhs --include='*.log' 'stripe committed' "$dir" | wc -l) || true
     rm -rf "$dir"
     [ -z "$stripes" ] || echo "$stripes stripes were committed"
     [ "$stripes" != 0 ] || exit 1
@@ -29,6 +29,23 @@ skip() {
 
 # need_tool FILE GROUP WHAT: skips WHAT unless the file, which `tools.sh GROUP` installs below $tools, exists.
 need_tool() { [ -e "$tools/$1" ] || skip "$3" "$1 is missing; run scripts/tools.sh $2"; }
+
+# unpack_wheel: makes the Python package importable for with_harness. Its wheel is in ASHLAR_WHEELS, or in wheel/ beside the binary.
+wheels=${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}
+unpack_wheel() { python3 -m zipfile --extract "$wheels"/ashlar_fs-*.whl "$dir/site"; }
+
+# with_harness COMMAND..: runs a command whose Python can import testing/harness, and whose temporary files end with the script.
+checkout=$PWD
+with_harness() {
+    # Other users reach mounts through this directory.
+    chmod 0755 "$dir"
+    ASHLAR=$ashlar TMPDIR=$dir PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:$checkout/testing "${launcher[@]}" "$@"
+}
+# A script can set this to a command that precedes that of with_harness.
+launcher=()
+
+# run_pytest PYTHON ARGUMENT..: runs tests with the pytest of this interpreter.
+run_pytest() { with_harness "$1" -m pytest -c "$checkout/testing/pytest.ini" --basetemp "$dir/pytest" "${@:2}"; }
 
 # until_line TEXT FILE PID: waits until the process has printed it.
 until_line() {
@@ -56,7 +73,7 @@ start_cluster() {
     [ -z "${ASHLAR_TEST_ENCRYPTED:-}" ] || use_master_key
     [ ! -e "$dir/master.key" ] || set -- "$@" --master-key-file "$dir/master.key"
     # Two ports for each of up to eight nodes.
-    testing/bench/ports.py 16 "$ashlar" quickstart --dir "$dir/cluster" "$@" >"$dir/out" 2>&1 &
+    testing/harness/ports.py 16 "$ashlar" quickstart --dir "$dir/cluster" "$@" >"$dir/out" 2>&1 &
     started+=($!)
     until_line 'ashlar is ready' "$dir/out" $!
     export ASHLAR_CONFIG=$dir/cluster/client.toml

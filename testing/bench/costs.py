@@ -19,10 +19,10 @@ from functools import partial
 from pathlib import Path
 
 import tables
-from cluster import DURABILITY_MODES, MOUNT, Cluster
-from postgres import Postgres
+from harness.cluster import DURABILITY_MODES, MOUNT, Cluster
+from harness.postgres import Postgres
+from harness.results import Measurement, parse, report
 from programs import PGBENCH_CLIENTS, PGBENCH_SCALE, Programs
-from results import Measurement, parse, report
 from users import as_root, as_user, user_directory
 
 SYNCS = 3000

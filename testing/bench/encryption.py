@@ -12,9 +12,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from cluster import Cluster
-from results import parse, report
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.results import parse, report
+from harness.wait import wait_until
 
 NODES = 3
 MIB = 1 << 20

@@ -16,9 +16,9 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from cluster import Cluster
-from results import Measurement, parse, report
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.results import Measurement, parse, report
+from harness.wait import wait_until
 
 DATANODES = 11
 MIB = 1 << 20

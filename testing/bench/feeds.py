@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 from pathlib import Path
 
-from cluster import Cluster
-from results import report
+from harness.cluster import Cluster
+from harness.results import report
 
 UNITS = {"feed.apply_without": "us", "feed.apply_with": "us", "feed.apply_increase": "%", "feed.changes": "ops/s", "feed.delay_p99": "ms"}
 

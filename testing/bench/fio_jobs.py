@@ -4,7 +4,7 @@ import json
 import os
 from pathlib import Path
 
-from nbd_servers import run
+from harness.commands import run
 
 MIB = 1 << 20
 FIO_SECONDS = 1

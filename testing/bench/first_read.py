@@ -8,8 +8,8 @@ import sys
 import time
 from pathlib import Path
 
-from cluster import Cluster
-from results import report
+from harness.cluster import Cluster
+from harness.results import report
 
 FILES = 32
 FILE_MIB = 16

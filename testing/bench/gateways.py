@@ -5,11 +5,11 @@ releases.py runs it. It needs `scripts/tools.sh interfaces hdfs`."""
 import sys
 from pathlib import Path
 
-from benchmark import GROUPS
 from fio_jobs import FIO_JOBS, fio
-from hadoop import Hadoop, HdfsCluster
-from nbd_servers import NbdServer
-from results import report
+from harness.hadoop import Hadoop, HdfsCluster
+from harness.nbd_servers import NbdServer
+from harness.results import report
+from hdfs_benchmark import GROUPS
 
 
 def nbd(cluster: HdfsCluster) -> None:

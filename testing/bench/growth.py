@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from results import report
+from harness.results import report
 from users import as_root, as_user
 
 PAGE = b"x" * 4096

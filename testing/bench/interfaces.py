@@ -20,12 +20,13 @@ import numpy
 import pyarrow
 import pyarrow.dataset
 import tables
-from cluster import Cluster
 from fio_jobs import FIO_JOBS, drop_caches, fio
-from hadoop import HdfsCluster
-from nbd_servers import NbdServer, run
-from results import report
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.commands import run
+from harness.hadoop import HdfsCluster
+from harness.nbd_servers import NbdServer
+from harness.results import report
+from harness.wait import wait_until
 
 MIB = 1 << 20
 ROUNDS = 3
@@ -50,7 +51,7 @@ def seconds(work: Callable[[], object]) -> float:
 def file_systems(cluster: Cluster) -> dict[str, tuple[Any, str]]:
     """Returns the package and s3fs, each with a directory."""
     key = json.loads(cluster.run("admin", "key", "create", "--user=root", "--json"))
-    s3 = fsspec.filesystem("s3", endpoint_url=cluster.start_gateway(), key=key["access_key"], secret=key["secret_key"], use_listings_cache=False)
+    s3 = fsspec.filesystem("s3", endpoint_url=cluster.start_s3(), key=key["access_key"], secret=key["secret_key"], use_listings_cache=False)
     s3.mkdir("bench")
     return {"Python": (fsspec.filesystem("ashlar", config=cluster.root / "client.toml"), "/bench"), "S3 (s3fs)": (s3, "bench")}
 

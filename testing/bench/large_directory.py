@@ -19,8 +19,8 @@ import fsspec
 import hdfs_native
 import tables
 from botocore.config import Config
-from hadoop import HdfsCluster
-from results import Measurement, report
+from harness.hadoop import HdfsCluster
+from harness.results import Measurement, report
 
 BUCKET = "large"
 PREFIX = "directory"
@@ -92,7 +92,7 @@ def webhdfs(cluster: HdfsCluster) -> DirectoryClient:
 def s3(cluster: HdfsCluster) -> DirectoryClient:
     key = json.loads(cluster.run("admin", "key", "create", "--user=root", "--json"))
     credentials = {"aws_access_key_id": key["access_key"], "aws_secret_access_key": key["secret_key"]}
-    client = boto3.client("s3", "us-east-1", endpoint_url=cluster.start_gateway(), config=Config(signature_version="s3v4", proxies={}), **credentials)
+    client = boto3.client("s3", "us-east-1", endpoint_url=cluster.start_s3(), config=Config(signature_version="s3v4", proxies={}), **credentials)
 
     def listing() -> Iterator[str]:
         # boto3 would spend most of the time on parsing dates.

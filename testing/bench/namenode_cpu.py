@@ -10,8 +10,8 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster import Cluster
-from results import report
+from harness.cluster import Cluster
+from harness.results import report
 
 SAMPLE_SECONDS = 1
 WARM_UP = 200

@@ -20,7 +20,7 @@ import tempfile
 import time
 from collections.abc import Callable
 
-from results import parse, report
+from harness.results import parse, report
 
 ASHLAR = os.environ.get("ASHLAR", "ashlar")
 MIB = 1 << 20

@@ -14,8 +14,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from cluster import Cluster, role_of
-from results import report
+from harness.cluster import Cluster, role_of
+from harness.results import report
 
 PAGE = 4096
 MIB = 1 << 20

@@ -20,9 +20,9 @@ from itertools import product
 from pathlib import Path
 
 import tables
-from cluster import DURABILITY_MODES, Cluster
-from postgres import Postgres
-from results import Measurement, report
+from harness.cluster import DURABILITY_MODES, Cluster
+from harness.postgres import Postgres
+from harness.results import Measurement, report
 from users import USER_ID, as_root, as_user, user_directory
 
 REPOSITORY = Path(__file__).resolve().parents[2]

@@ -17,7 +17,7 @@ import traceback
 from pathlib import Path
 
 import tables
-from results import Measurement
+from harness.results import Measurement
 from suites import SUITES, Suites
 
 ROOT = Path(__file__).resolve().parents[2]

@@ -16,9 +16,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import tables
-from cluster import Cluster
-from ports import reserve_ports
-from results import Measurement, report
+from harness.cluster import Cluster
+from harness.ports import reserve_ports
+from harness.results import Measurement, report
 
 RACK = 10
 REPLICAS = 3

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import tables
-from results import Measurement, report
+from harness.results import Measurement, report
 from stores import Stores
 from suites import HERE, Suites, run
 from users import USER_ID

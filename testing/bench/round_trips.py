@@ -19,10 +19,10 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "hdfs"))
 
 import tables
-from cluster import DURABILITY_MODES
 from delayed_cluster import DelayedCluster
-from hadoop import Hadoop
-from results import Measurement, report
+from harness.cluster import DURABILITY_MODES
+from harness.hadoop import Hadoop
+from harness.results import Measurement, report
 from round_trip_workloads import WARM_UP, WORKLOADS, Job
 from users import USER_ID, as_root, as_user, user_directory
 

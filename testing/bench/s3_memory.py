@@ -12,8 +12,8 @@ import tempfile
 import threading
 from pathlib import Path
 
-from ports import reserve_ports
-from results import report
+from harness.ports import reserve_ports
+from harness.results import report
 
 ASHLAR = os.environ["ASHLAR"]
 CLIENTS, MIB = (int(argument) for argument in (sys.argv[1:] + ["200", "16"][len(sys.argv) - 1:])[:2])

@@ -19,8 +19,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import tables
-from results import report
-from stores import TOOLS, Stores, wait_until
+from harness.commands import TOOLS
+from harness.results import report
+from harness.wait import wait_until
+from stores import Stores
 
 OBJECT_MIB = 16
 OBJECTS = 16

@@ -19,8 +19,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import tables
-from cluster import MOUNT, Cluster
-from results import Measurement, parse, report
+from harness.cluster import MOUNT, Cluster
+from harness.results import Measurement, parse, report
 
 # Longer than the default of `inline_max`, so that a file of this content has a block.
 BLOCK_CONTENT = os.urandom(17 << 10)
@@ -177,7 +177,7 @@ def mount_load(cluster: Cluster) -> Callable[[int], None]:
 
 def s3_load(cluster: Cluster) -> Callable[[int], None]:
     key = json.loads(cluster.run("admin", "key", "create", "--user=root", "--json"))
-    environment = {"AWS_ENDPOINT_URL": cluster.start_gateway(), "AWS_ACCESS_KEY_ID": key["access_key"], "AWS_SECRET_ACCESS_KEY": key["secret_key"]}
+    environment = {"AWS_ENDPOINT_URL": cluster.start_s3(), "AWS_ACCESS_KEY_ID": key["access_key"], "AWS_SECRET_ACCESS_KEY": key["secret_key"]}
     cluster.run("object", "mb", "load")
     urls = {method: cluster.run("object", "presign", f"--method={method}", "--expires=168h", "load/object", **environment).strip() for method in ("PUT", "GET")}
     opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -15,8 +15,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from ports import reserve_ports
-from results import report
+from harness.ports import reserve_ports
+from harness.results import report
 
 CHANGES = 100
 RUNS = 5

@@ -2,28 +2,15 @@
 
 import os
 import subprocess
-import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TypeVar
 
-TOOLS = Path.home() / ".cache/ashlar/tools"
+from harness.commands import TOOLS
+from harness.wait import wait_until
+
 MOOSEFS = TOOLS / "moosefs"
 # MooseFS refuses loopback addresses. This one exists only in the benchmark's namespace.
 MOOSEFS_ADDRESS = "10.77.1.1"
-START_TIMEOUT = 60
-T = TypeVar("T")
-
-
-def wait_until(what: str, condition: Callable[[], T], timeout: float = START_TIMEOUT) -> T:
-    """Returns the first true result of the condition."""
-    deadline = time.monotonic() + timeout
-    while not (result := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting until {what}")
-        time.sleep(0.1)
-    return result
 
 
 class Stores(ExitStack):

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from results import Measurement, parse
+from harness.results import Measurement, parse
 from stores import Stores
 from users import USER_ID
 

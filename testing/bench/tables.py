@@ -3,7 +3,7 @@
 import re
 from collections.abc import Callable
 
-from results import Measurement
+from harness.results import Measurement
 
 GENERATED = re.compile(r"(<!-- generated: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
 

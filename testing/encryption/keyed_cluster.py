@@ -5,9 +5,9 @@ import secrets
 from pathlib import Path
 from typing import Any
 
-from deployment import Deployment, wait_until
-from person import TIMEOUT
-from settings import Table
+from harness.deployment import Deployment
+from harness.settings import Table
+from harness.wait import TIMEOUT, wait_until
 
 # One file is inline, and the other has a block.
 SAMPLES = {"small": "inline content", "large": "content of a block " * 2000}

@@ -9,13 +9,13 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-import cluster as cluster_module
 import fsspec
 import hdfs_native
 import pytest
-from hadoop import HdfsCluster
-from key_streams import KeyStreamLedger
-from stores import wait_until
+from harness import cluster as cluster_module
+from harness.hadoop import HdfsCluster
+from harness.key_streams import KeyStreamLedger
+from harness.wait import wait_until
 
 # Above the inline limit, and ends inside a checksum chunk and a unit of the cipher.
 PIECE = 70_001

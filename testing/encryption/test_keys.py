@@ -8,11 +8,10 @@ import shutil
 
 import boto3
 import pytest
-import settings
-from deployment import wait_until
-from disk_search import search
+from harness import settings
+from harness.disk_search import search
+from harness.wait import TIMEOUT, wait_until
 from keyed_cluster import key_file, write_secret
-from person import TIMEOUT
 
 ENCRYPTION = ("admin", "encryption")
 

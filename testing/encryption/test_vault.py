@@ -3,10 +3,9 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from deployment import wait_until
-from disk_search import search
+from harness.disk_search import search
+from harness.wait import TIMEOUT, wait_until
 from keyed_cluster import key_file
-from person import TIMEOUT
 from vault import Vault, VaultProxy
 
 OFTEN = {"refresh_interval": "200ms"}

@@ -14,11 +14,10 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
 
+from harness.ports import reserve_ports
+from harness.settings import Table
+from harness.wait import TIMEOUT, wait_until
 from keyed_cluster import write_secret
-from person import TIMEOUT
-from ports import reserve_ports
-from settings import Table
-from stores import wait_until
 
 
 class Vault(ExitStack):

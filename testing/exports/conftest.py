@@ -6,9 +6,9 @@ from contextlib import ExitStack, closing
 
 import pytest
 from file_server import ANN, EXPORT, start_file_server
+from harness.wait import wait_until
 from libnfs import NfsClient
 from smb_client import SmbClient
-from stores import wait_until
 
 
 @pytest.fixture(scope="module")

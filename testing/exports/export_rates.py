@@ -11,8 +11,8 @@ from contextlib import closing
 from pathlib import Path
 
 from file_server import ANN, EXPORT, FileServer, start_file_server
+from harness.results import report
 from libnfs import NfsClient
-from results import report
 from smb_client import LOCAL_FILE, SmbClient
 
 

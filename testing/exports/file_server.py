@@ -8,10 +8,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from cluster import Cluster
-from commands import ASHLAR, CHECKOUT, TOOLS, run
-from nspawn import boot, mount_copy
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.commands import ASHLAR, CHECKOUT, TOOLS, run
+from harness.nspawn import boot, mount_copy
+from harness.wait import wait_until
 
 PAGE = CHECKOUT / "docs/exports.md"
 BLOCK = re.compile(r"(?:`(?P<file>/[^`\n]+)`:\n\n)?```(?P<language>\w+)\n(?P<text>.*?)```", re.DOTALL)

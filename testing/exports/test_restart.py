@@ -7,10 +7,10 @@ import struct
 import nfs3_requests as nfs3
 import pytest
 from file_server import EXPORT, TIMEOUT
+from harness.wait import wait_until
 from smb_client import READ, WRITE, lock_range
 from smbprotocol.exceptions import SMBException
 from smbprotocol.open import LockFlags
-from stores import wait_until
 
 NFS_READY = "NFS SERVER INITIALIZED"
 

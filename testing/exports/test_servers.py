@@ -8,9 +8,9 @@ from contextlib import suppress
 import nfs3_requests as nfs3
 import pytest
 from file_server import ANN, BOB, EXPORT, TEAM, Account
+from harness.wait import wait_until
 from smb_client import READ
 from smbprotocol.exceptions import SMBResponseException
-from stores import wait_until
 
 # More than the mount fetches with one query.
 NAMES = int(os.environ.get("ASHLAR_EXPORTS_NAMES", "1200"))

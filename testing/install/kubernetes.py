@@ -11,9 +11,9 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
-from commands import run, succeeds
+from harness.commands import run, succeeds
+from harness.wait import wait_until
 from sandbox import HOST_ADDRESS, Container, ContainerSpec, Mount, Sandbox
-from stores import wait_until
 
 NAMESPACE = "ashlar"
 PORT = "6443"

@@ -8,11 +8,11 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import grpc
-from commands import ASHLAR, TOOLS, run, succeeds
+from harness.commands import ASHLAR, TOOLS, run, succeeds
+from harness.wait import wait_until
 from images import ImageSet
 from kubernetes import create, kubectl, start_api_server, start_daemon
 from sandbox import build_image
-from stores import wait_until
 
 NODE_ADDRESS = "10.99.0.1"
 API_ADDRESS = "10.96.0.1"

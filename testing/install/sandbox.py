@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from commands import ASHLAR, CHECKOUT, TOOLS, run, succeeds
+from harness.commands import ASHLAR, CHECKOUT, TOOLS, run, succeeds
 
 HOST_ADDRESS = "10.77.0.1"
 ROOT_CAPABILITIES = ["CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER", "CAP_FSETID"]

@@ -11,11 +11,12 @@ import tomllib
 
 import pytest
 import yaml
-from commands import CHECKOUT, LAST_RELEASE, RELEASED, blocks, run, run_as
-from csi_client import CsiClient
+from harness.commands import CHECKOUT, blocks, run, run_as
+from harness.csi_client import CsiClient
+from harness.releases import LAST_RELEASE, RELEASED
+from harness.wait import wait_until
 from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
 from sandbox import Sandbox
-from stores import wait_until
 
 PAGE = "docs/operations/kubernetes.md"
 CHART = CHECKOUT / "packaging/helm/ashlar"

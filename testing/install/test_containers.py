@@ -6,9 +6,9 @@ import shlex
 import shutil
 
 import pytest
-from commands import ASHLAR, CHECKOUT, blocks, run, succeeds
+from harness.commands import ASHLAR, CHECKOUT, blocks, run, succeeds
+from harness.wait import wait_until
 from sandbox import Container, ContainerSpec, Mount, Sandbox
-from stores import wait_until
 
 PAGE = "docs/operations/containers.md"
 

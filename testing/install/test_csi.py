@@ -9,10 +9,10 @@ import subprocess
 
 import grpc
 import pytest
-from cluster import Cluster
-from commands import ASHLAR, run, run_as
-from csi_client import CsiClient
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.commands import ASHLAR, run, run_as
+from harness.csi_client import CsiClient
+from harness.wait import wait_until
 
 MIB = 1 << 20
 

@@ -12,10 +12,10 @@ from pathlib import Path
 
 import grpc
 import pytest
-from cluster import Cluster
-from commands import ASHLAR, run, run_as, succeeds
-from csi_client import CsiClient
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.commands import ASHLAR, run, run_as, succeeds
+from harness.csi_client import CsiClient
+from harness.wait import wait_until
 
 ENDPOINT = "/run/csi.sock"
 # Writes files until it is told to end, and logs the outcome for each. It fails if an open does.

@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from commands import run
+from harness.commands import run
 from kubernetes import kubectl
 from node import PLUGIN, Node
 from workloads import APPS, Workload, ashlar, chart_values, create_claim, create_from_manual, create_namespace, fuse_mounts, install, kill, pods_of, upgrade

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import pytest
-from commands import run, succeeds
+from harness.commands import run, succeeds
 from kubernetes import get, kubectl
 from node import Node
 from workloads import Workload, ashlar, chart_values, create_from_manual, create_namespace, follow, install, is_ready, kill, pods_of, upgrade

@@ -6,7 +6,7 @@ import time
 
 import pytest
 import yaml
-from commands import blocks, succeeds
+from harness.commands import blocks, succeeds
 from kubernetes import create, get, kubectl
 from node import IMAGE, Node
 from workloads import APPS, PAGE, Workload, ashlar, chart_values, create_from_manual, follow, install, is_ready

@@ -4,7 +4,8 @@ import json
 from pathlib import Path
 
 import pytest
-from commands import CHECKOUT, LAST_RELEASE, run
+from harness.commands import CHECKOUT, run
+from harness.releases import LAST_RELEASE
 from kubernetes import kubectl
 from node import IMAGE, Node
 from workloads import Workload, ashlar, chart_values, create_from_manual, is_ready, pods_of, upgrade

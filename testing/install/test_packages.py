@@ -7,8 +7,9 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from commands import ASHLAR, CHECKOUT, LAST_RELEASE, TOOLS, blocks, run
-from nspawn import boot, mount_copy
+from harness.commands import ASHLAR, CHECKOUT, TOOLS, blocks, run
+from harness.nspawn import boot, mount_copy
+from harness.releases import LAST_RELEASE
 
 PAGE = "docs/operations/install.md"
 # Packing is not what is tested, and takes long.

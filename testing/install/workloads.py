@@ -6,10 +6,10 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from commands import CHECKOUT, blocks, run, succeeds
+from harness.commands import CHECKOUT, blocks, run, succeeds
+from harness.wait import wait_until
 from kubernetes import Resource, create, get, kubectl
 from node import IMAGE, SIDECAR_IMAGES, Node
-from stores import wait_until
 
 PAGE = "docs/operations/kubernetes.md"
 CSI_PAGE = "docs/operations/csi.md"

@@ -17,9 +17,9 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "bench"))
 
-import postgres
-from cluster import MOUNT, Cluster
-from stores import wait_until
+from harness import postgres
+from harness.cluster import MOUNT, Cluster
+from harness.wait import wait_until
 
 CLIENTS = 4
 PROGRESS_TIMEOUT = 300

@@ -4,7 +4,7 @@ import os
 import re
 
 import pytest
-from cluster import Cluster
+from harness.cluster import Cluster
 
 
 @pytest.fixture(scope="session")

@@ -7,7 +7,8 @@ import struct
 from pathlib import Path
 
 import pytest
-from nbd_servers import NbdServer, run
+from harness.commands import run
+from harness.nbd_servers import NbdServer
 
 MIB = 1 << 20
 ERROR = 1 << 31

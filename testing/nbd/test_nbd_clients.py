@@ -10,7 +10,8 @@ from pathlib import Path
 
 import nbd
 import pytest
-from nbd_servers import NbdServer, run
+from harness.commands import run
+from harness.nbd_servers import NbdServer
 
 MIB = 1 << 20
 

@@ -8,8 +8,9 @@ import subprocess
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from nbd_servers import NbdServer, run
-from stores import wait_until
+from harness.commands import run
+from harness.nbd_servers import NbdServer
+from harness.wait import wait_until
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or not os.path.exists("/dev/loop-control"), reason="needs root and loop devices")
 

@@ -7,9 +7,10 @@ from contextlib import contextmanager
 
 import nbd
 import pytest
-from nbd_servers import NbdServer, run
-from ports import reserve_ports
-from stores import wait_until
+from harness.commands import run
+from harness.nbd_servers import NbdServer
+from harness.ports import reserve_ports
+from harness.wait import wait_until
 from test_nbd_bad_input import RawClient
 from test_nbd_clients import connect
 

@@ -1,7 +1,7 @@
 """Replies that reach the limits of the server."""
 
 import nbd
-from nbd_servers import NbdServer
+from harness.nbd_servers import NbdServer
 
 SECTOR = 512
 

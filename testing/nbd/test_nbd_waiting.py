@@ -10,9 +10,9 @@ from unittest.mock import patch
 
 import nbd
 import pytest
-from cluster import Cluster
-from nbd_servers import NbdServer
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.nbd_servers import NbdServer
+from harness.wait import wait_until
 
 KIB = 1 << 10
 MIB = 1 << 20

@@ -6,8 +6,8 @@ import os
 
 import pytest
 import trustme
+from harness.webhook_server import WebhookServer
 from notifying_cluster import NotifyingBucket, NotifyingCluster
-from webhook_server import WebhookServer
 
 NUMBERS = itertools.count()
 

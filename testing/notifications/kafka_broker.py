@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ports import reserve_ports
-from stores import wait_until
+from harness.ports import reserve_ports
+from harness.wait import wait_until
 
 USER = "producer"
 PASSWORD = "secret"

@@ -9,10 +9,10 @@ from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, ProxyHandler, Request, build_opener
 
 import boto3
-from cluster import Cluster
-from ports import reserve_ports
-from stores import wait_until
-from webhook_server import DELIVERY_TIMEOUT
+from harness.cluster import Cluster
+from harness.ports import reserve_ports
+from harness.wait import wait_until
+from harness.webhook_server import DELIVERY_TIMEOUT
 
 OWNER = 1001
 STRANGER = 1002

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from botocore.exceptions import ClientError
 from botocore.httpchecksum import AwsChunkedWrapper, Crc32Checksum
+from harness.webhook_server import WebhookServer
 from notifying_cluster import OWNER, STRANGER, NotifyingBucket, queue
 from standardwebhooks import Webhook
-from webhook_server import WebhookServer
 
 MISSPELLED = b"<NotificationConfiguration><QueueConfigurations/></NotificationConfiguration>"
 

@@ -5,9 +5,9 @@ import shutil
 import threading
 
 import pytest
+from harness.wait import wait_until
+from harness.webhook_server import DELIVERY_TIMEOUT, WebhookServer
 from notifying_cluster import OWNER, NotifyingBucket, NotifyingCluster, queue
-from stores import wait_until
-from webhook_server import DELIVERY_TIMEOUT, WebhookServer
 
 KEYS = [f"key-{number:02}" for number in range(30)]
 

@@ -5,11 +5,11 @@ from contextlib import closing
 
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
+from harness.ports import reserve_ports
+from harness.webhook_server import DELIVERY_TIMEOUT
 from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
 from kafka.admin import NewTopic
 from kafka_broker import PASSWORD, USER, KafkaBroker
-from ports import reserve_ports
-from webhook_server import DELIVERY_TIMEOUT
 
 PARTITIONS = 3
 

@@ -5,9 +5,9 @@ from datetime import UTC, datetime
 
 import pytest
 from aws_lambda_powertools.utilities.parser.models import S3Model
+from harness.webhook_server import key_of
 from notifying_cluster import OWNER, STRANGER, queue
 from standardwebhooks import Webhook, WebhookVerificationError
-from webhook_server import key_of
 
 
 def events(bucket, webhook):

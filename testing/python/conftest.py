@@ -5,7 +5,7 @@ import uuid
 
 import fsspec
 import pytest
-from cluster import Cluster
+from harness.cluster import Cluster
 
 
 @pytest.fixture(scope="session", autouse=True)

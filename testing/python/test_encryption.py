@@ -6,7 +6,7 @@ import os
 
 import fsspec
 import pytest
-from cluster import Cluster
+from harness.cluster import Cluster
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ import tomllib
 import fsspec
 import pytest
 from ashlar import AshlarFileSystem
-from cluster import Cluster
+from harness.cluster import Cluster
 
 
 def test_url_may_name_the_cluster(cluster, fs, root, monkeypatch):

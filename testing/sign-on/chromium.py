@@ -9,9 +9,8 @@ import urllib.request
 from contextlib import ExitStack
 from typing import Any
 
-from person import TIMEOUT
-from ports import reserve_ports
-from stores import wait_until
+from harness.ports import reserve_ports
+from harness.wait import TIMEOUT, wait_until
 
 FLAGS = [
     "--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",

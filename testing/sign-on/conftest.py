@@ -7,11 +7,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from deployment import Deployment
-from issuer import Issuer
+from harness.deployment import Deployment
+from harness.issuer import Issuer
 
 USER_NUMBERS = itertools.count(1)
-LOG_LINES = 25
 
 
 @pytest.fixture(scope="module")
@@ -56,14 +55,3 @@ def wheel():
 def fuse():
     if os.geteuid() != 0 or not Path("/dev/fuse").exists():
         pytest.skip("a mount needs root and /dev/fuse")
-
-
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_makereport(item):
-    """Adds the ends of all logs to the report of a failure."""
-    report = yield
-    if report.failed:
-        for value in item.funcargs.values():
-            for log in sorted(value.root.glob("*.log")) if isinstance(value, Deployment) else []:
-                report.sections.append((log.name, "\n".join(log.read_text(errors="replace").splitlines()[-LOG_LINES:])))
-    return report

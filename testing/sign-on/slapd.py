@@ -9,11 +9,10 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-from person import TIMEOUT
-from ports import reserve_ports
-from settings import Table
-from signing import write_certificates
-from stores import wait_until
+from harness.ports import reserve_ports
+from harness.settings import Table
+from harness.signing import write_certificates
+from harness.wait import TIMEOUT, wait_until
 
 # `scripts/tools.sh sign_on` unpacks the server here.
 PACKAGES = Path.home() / ".cache/ashlar/tools/slapd"

@@ -17,8 +17,8 @@ from botocore.awsrequest import AWSRequest
 from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
-from deployment import Deployment
-from person import TIMEOUT
+from harness.deployment import Deployment
+from harness.wait import TIMEOUT
 
 REGION = "us-east-1"
 ROLE = "arn:aws:iam::000000000000:role/any"

@@ -12,12 +12,12 @@ from typing import Any
 
 import boto3
 import pytest
-import settings
 from botocore.exceptions import ClientError
-from deployment import Deployment, wait_until
-from issuer import next_second
-from person import TIMEOUT
-from ports import reserve_ports
+from harness import settings
+from harness.deployment import Deployment
+from harness.issuer import next_second
+from harness.ports import reserve_ports
+from harness.wait import TIMEOUT, wait_until
 from slapd import PASSWORD, Slapd, group_dn, group_entry, libraries, user_dn, user_entry
 
 STAFF = 3000

@@ -4,7 +4,7 @@ import json
 import statistics
 import time
 
-from deployment import wait_until
+from harness.wait import wait_until
 from slapd import Slapd, group_entry, user_dn, user_entry
 
 USERS = 100_000

@@ -4,7 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from deployment import wait_until
+from harness.wait import wait_until
 from sts_clients import TOOLS, Gateway, error_of
 
 # The SDK for Java renews credentials with this lifetime every second, so only one request must fit into it.

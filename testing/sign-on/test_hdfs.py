@@ -10,12 +10,14 @@ import ssl
 import subprocess
 import time
 from contextlib import closing, contextmanager
+from pathlib import Path
 
 import pytest
-from deployment import wait_until
-from hadoop import TOOLS, Hadoop
-from issuer import next_second
-from signing import SigningKey, write_certificates
+from harness.commands import TOOLS
+from harness.hadoop import Hadoop
+from harness.issuer import next_second
+from harness.signing import SigningKey, write_certificates
+from harness.wait import wait_until
 
 TIMEOUT = 120
 HOME = "/?op=GETHOMEDIRECTORY"
@@ -75,7 +77,7 @@ def hadoop(tmp_path):
         # The connection stays open, and a refused read is not repeated for long.
         timing = {"ipc.client.connection.maxidletime": "3600000", "dfs.client.retry.window.base": "1"}
         client = Hadoop(tmp_path / "hadoop", {"fs.defaultFS": f"hdfs://{gateway.address}", "dfs.replication": "1"} | timing | (properties or {}))
-        client.compile("TokenClient")
+        client.compile(Path(__file__).parent / "java/TokenClient.java")
         environment = os.environ | {"HADOOP_TOKEN": token}
         command = client.command("-XX:TieredStopAtLevel=1", "TokenClient")
         with subprocess.Popen(command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as process:

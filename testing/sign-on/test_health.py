@@ -4,10 +4,9 @@ import json
 import time
 
 import pytest
-import settings
-from deployment import wait_until
-from issuer import Issuer
-from person import TIMEOUT
+from harness import settings
+from harness.issuer import Issuer
+from harness.wait import TIMEOUT, wait_until
 
 FAILING = 'ashlar_namenode_provider_failing{provider="corp"}'
 

@@ -11,11 +11,10 @@ from pathlib import Path
 
 import pytest
 from chromium import Chromium
-from deployment import wait_until
-from issuer import next_second
-from person import TIMEOUT
-from ports import reserve_ports
-from stores import TOOLS
+from harness.commands import TOOLS
+from harness.issuer import next_second
+from harness.ports import reserve_ports
+from harness.wait import TIMEOUT, wait_until
 
 PAGE = (Path(__file__).parents[2] / "docs/operations/sign-on.md").read_text()
 ADMIN_PASSWORD = "admin-password"

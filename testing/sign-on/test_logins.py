@@ -15,10 +15,11 @@ from typing import Any
 import boto3
 import nbd
 import pytest
-import settings
-from deployment import Deployment, wait_until
-from issuer import Reply, next_second
-from person import TIMEOUT, Person
+from harness import settings
+from harness.deployment import Deployment
+from harness.issuer import Reply, next_second
+from harness.person import Person
+from harness.wait import TIMEOUT, wait_until
 
 ADVICE = "run ashlar login"
 # Sessions must outlast the outages of a test on a slow machine.

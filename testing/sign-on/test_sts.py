@@ -15,11 +15,10 @@ from urllib.parse import urlencode, urlsplit
 import pytest
 import urllib3
 from botocore.exceptions import ClientError
-from deployment import wait_until
-from issuer import next_second
-from person import TIMEOUT
+from harness.issuer import next_second
+from harness.signing import SigningKey
+from harness.wait import TIMEOUT, wait_until
 from s3_operations import BUCKET, KEY, OPERATIONS, UPLOAD, served_operations
-from signing import SigningKey
 from sts_clients import ROLE, TOOLS, Gateway, LogLine, Signer, allow, deny, error_of, policy, send
 
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}

@@ -9,7 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from urllib.parse import urlsplit
 
-from person import TIMEOUT
+from harness.wait import TIMEOUT
 from sts_clients import Signer, allow
 
 SECONDS = 20

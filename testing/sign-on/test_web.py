@@ -11,9 +11,8 @@ from http.cookies import SimpleCookie
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
 import pytest
-from deployment import wait_until
-from issuer import Issuer, Reply, next_second
-from person import TIMEOUT
+from harness.issuer import Issuer, Reply, next_second
+from harness.wait import TIMEOUT, wait_until
 
 
 @dataclass

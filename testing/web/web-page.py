@@ -13,7 +13,7 @@ import time
 import urllib.error
 import urllib.request
 
-from ports import reserve_ports
+from harness.ports import reserve_ports
 
 PAGE = os.environ["PAGE"].rstrip("/")
 SHOTS = pathlib.Path(os.environ["SCREENSHOTS"])

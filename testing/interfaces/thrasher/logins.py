@@ -4,10 +4,10 @@ import time
 from pathlib import Path
 
 import boto3
-import settings
 from botocore.config import Config
-from issuer import Issuer, next_second
-from person import Person
+from harness import settings
+from harness.issuer import Issuer, next_second
+from harness.person import Person
 
 from .users import ROOT, USERS, User
 

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import cast
 
-from csi_client import CsiClient
-from stores import wait_until
+from harness.csi_client import CsiClient
+from harness.wait import wait_until
 
 from .tree import name_of, parent
 from .users import OWNER

@@ -16,11 +16,11 @@ from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 
 import fsspec
-import settings
-from cluster import Cluster
-from issuer import Issuer
-from ports import reserve_ports
-from stores import wait_until
+from harness import settings
+from harness.cluster import Cluster
+from harness.issuer import Issuer
+from harness.ports import reserve_ports
+from harness.wait import wait_until
 
 from .logins import Logins
 from .relay import Relay, http2_frames, tls_records

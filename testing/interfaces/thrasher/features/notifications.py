@@ -2,8 +2,8 @@
 
 from dataclasses import dataclass
 
-from stores import wait_until
-from webhook_server import Record, WebhookServer, key_of
+from harness.wait import wait_until
+from harness.webhook_server import Record, WebhookServer, key_of
 
 from ..checks import Check, Result, Violation
 from ..interfaces.s3 import S3

@@ -7,7 +7,7 @@ from concurrent.futures import Future
 from dataclasses import dataclass
 from pathlib import Path
 
-from stores import wait_until
+from harness.wait import wait_until
 
 from ..checks import Check, Result, Violation
 from ..dice import Dice

@@ -3,7 +3,7 @@
 import os
 from dataclasses import dataclass
 
-from stores import wait_until
+from harness.wait import wait_until
 
 from ..checks import Result
 from ..dice import Dice

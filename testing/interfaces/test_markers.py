@@ -13,10 +13,10 @@ import subprocess
 from contextlib import suppress
 
 import pytest
-from disk_search import search
-from key_streams import replicas
+from harness.disk_search import search
+from harness.key_streams import replicas
+from harness.wait import wait_until
 from stored_keys import block_keys, inline_keys, named_keys
-from stores import wait_until
 from thrasher import world as world_module
 from thrasher.interfaces import INTERFACES
 from thrasher.interfaces.posix import CREATE

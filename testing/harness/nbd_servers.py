@@ -1,4 +1,4 @@
-"""Starts `ashlar nbd` and its clients."""
+"""Starts `ashlar nbd`."""
 
 import os
 import re
@@ -7,16 +7,8 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from cluster import Cluster
-from stores import wait_until
-
-
-def run(*command: str | Path) -> str:
-    """Runs a program, and returns its output."""
-    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=900)
-    if done.returncode != 0:
-        raise RuntimeError(f"{command} ended with status {done.returncode}:\n{done.stdout}{done.stderr}")
-    return done.stdout
+from harness.cluster import Cluster
+from harness.wait import wait_until
 
 
 class NbdServer:

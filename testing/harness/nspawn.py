@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from commands import run
-from stores import wait_until
+from harness.commands import run
+from harness.wait import wait_until
 
 
 def mount_copy(system: Path, directory: Path) -> Path:

@@ -10,7 +10,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from urllib.parse import unquote_plus
 
-from stores import wait_until
+from harness.wait import wait_until
 
 Record = dict[str, Any]
 # In seconds. It exceeds the longest pause between two attempts.

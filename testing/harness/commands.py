@@ -5,16 +5,14 @@ import re
 import subprocess
 from pathlib import Path
 
-CHECKOUT = Path(__file__).parents[2]
-RELEASED = CHECKOUT / "integration-tests/released"
-LAST_RELEASE = (RELEASED / "NEWEST").read_text().strip()
+CHECKOUT = Path(__file__).resolve().parents[2]
 TOOLS = Path.home() / ".cache/ashlar/tools"
 ASHLAR = os.environ.get("ASHLAR", "")
 
 
 def run(*command: str | Path, stdin: str = "", cwd: Path | None = None) -> str:
     """Runs a program, and returns its output."""
-    done = subprocess.run(command, check=False, capture_output=True, text=True, input=stdin, cwd=cwd, timeout=600)
+    done = subprocess.run(command, check=False, capture_output=True, text=True, input=stdin, cwd=cwd, timeout=900)
     if done.returncode != 0:
         raise RuntimeError(f"{command} ended with status {done.returncode}:\n{done.stdout}{done.stderr}")
     return done.stdout

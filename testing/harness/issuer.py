@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlencode, urlsplit
 
-from settings import assignments
-from signing import SigningKey, base64url, without_none, write_certificates
+from harness.settings import assignments
+from harness.signing import SigningKey, base64url, without_none, write_certificates
 
 CLIENT_ID = "ashlar"
 USER_CODE = re.compile(r"\b[A-Z]{4}-[A-Z]{4}\b")

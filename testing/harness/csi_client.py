@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 import grpc
-from commands import CHECKOUT, run
+
+from harness.commands import CHECKOUT, run
 
 MANY_WRITERS = {"mount": {}, "access_mode": {"number": 5}}
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import ChaCha20Poly1305
-from key_streams import BlockId, replicas
+from harness.key_streams import BlockId, replicas
 
 # The CBOR of a wrapped secret, and of a cipher whose key and version are below 24.
 WRAPPED = re.compile(rb"file:[0-9a-f]{16}\x58\x48(.{24})(.{48})", re.DOTALL)

@@ -10,17 +10,14 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from xml.sax.saxutils import escape
 
-from cluster import Cluster
-from ports import reserve_ports
-from stores import wait_until
+from harness.cluster import Cluster
+from harness.commands import TOOLS
+from harness.ports import reserve_ports
+from harness.wait import wait_until
 
-TOOLS = Path.home() / ".cache/ashlar/tools"
 JARS = f"{TOOLS}/hadoop/jars/*"
 NAMESERVICE = "hdfs://ashlar"
 SUPERUSER = 'superusers = ["hdfs"]'
-# See scripts/cluster.sh.
-IS_CODED = bool(os.environ.get("ASHLAR_TEST_CODED"))
-IS_ENCRYPTED = bool(os.environ.get("ASHLAR_TEST_ENCRYPTED"))
 LOGGING = """log4j.rootLogger=ERROR,console
 log4j.appender.console=org.apache.log4j.ConsoleAppender
 log4j.appender.console.target=System.err
@@ -43,10 +40,10 @@ class Hadoop:
             (directory / f"{program}-site.xml").write_text(f"<configuration>\n{rows}</configuration>\n")
         (directory / "log4j.properties").write_text(LOGGING)
 
-    def compile(self, *classes: str) -> None:
-        sources = Path(__file__).parent / "java"
-        files = [sources / f"{name}.java" for name in classes]
-        subprocess.run(["javac", "-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", self.jars, "-sourcepath", sources, "-d", self.directory, *files], check=True)
+    def compile(self, *sources: Path) -> None:
+        """Compiles Java files of one directory, and the classes of that directory that they use."""
+        options = ["-nowarn", "-proc:none", "-encoding", "UTF-8", "-cp", self.jars]
+        subprocess.run(["javac", *options, "-sourcepath", sources[0].parent, "-d", self.directory, *sources], check=True)
 
     def command(self, *arguments: str) -> list[str]:
         options = [f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in ("java.lang", "java.nio", "sun.nio.ch")]
@@ -63,14 +60,14 @@ class Hadoop:
         stack.callback(process.kill)
         return process
 
-    def junit(self, name: str, *options: str) -> None:
-        self.compile(name)
-        self.run(*options, "org.junit.runner.JUnitCore", name)
+    def junit(self, source: Path, *options: str) -> None:
+        self.compile(source)
+        self.run(*options, "org.junit.runner.JUnitCore", source.stem)
 
     @contextmanager
     def workloads(self, *launcher: str) -> Iterator[RunWorkload]:
         """Runs one client for all workloads. `launcher` precedes its command."""
-        self.compile("Workloads")
+        self.compile(Path(__file__).parent / "java/Workloads.java")
         with subprocess.Popen([*launcher, *self.command("Workloads")], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1) as client:
 
             def run(workload: str, count: int, directory: str, threads: int) -> float:
@@ -133,11 +130,8 @@ class HdfsCluster(Cluster):
         self, ashlar: str, root: Path, nodes: int, gateways: int, settings: str = "", keys: bool = False, datanodes: int = 0,
         in_namenodes: bool = False, redirects: bool = True,
     ) -> None:
-        super().__init__(ashlar, root, nodes, keys=keys, datanodes=4 if IS_CODED else datanodes)
+        super().__init__(ashlar, root, nodes, keys=keys, datanodes=datanodes)
         self.nodes = nodes
-        self.needs_root_key = IS_ENCRYPTED
-        if IS_ENCRYPTED:
-            self.use_master_key()
         separate = {f"hd{number + 1}": reserve_ports() for number in range(gateways)}
         embedded = {f"nn{number + 1}": reserve_ports() for number in range(nodes) if in_namenodes}
         self.ports = separate | embedded
@@ -153,10 +147,6 @@ class HdfsCluster(Cluster):
             else:
                 config.write_text(re.sub(r'listen = ".*:9820"', section, (root / "node-hdfs.toml").read_text()))
 
-    def leader(self) -> str:
-        number = wait_until("the cluster has a leader", lambda: self.status().get("leader"))
-        return f"nn{number}"
-
     def rpc_address(self) -> str:
         """Returns the address at which the clients of a nameservice end up."""
         return f"127.0.0.1:{self.ports[self.leader()]}" if "nn2" in self.ports else self.address
@@ -168,12 +158,6 @@ class HdfsCluster(Cluster):
             self.spawn(name, "hdfs", f"--config={self.root}/node-{name}.toml")
         wait_until("the gateways reach each other", lambda: all("ashlar_hdfs_unavailable_peers 0" in self.metrics(name) for name in self.ports), timeout=120)
         super().start()
-        if IS_CODED:
-            self.run("admin", "class", "set", "STANDARD", "any:2+2")
-        if self.needs_root_key:
-            self.create_encryption_key("test")
-            self.create_encrypted_directory("/", "test")
-            self.needs_root_key = False
 
     def metrics(self, name: str) -> str:
         self.check()

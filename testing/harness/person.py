@@ -10,11 +10,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from issuer import USER_CODE, Issuer
-from stores import wait_until
-
-# Only a failing test waits this long.
-TIMEOUT = 120
+from harness.issuer import USER_CODE, Issuer
+from harness.wait import TIMEOUT, wait_until
 
 
 class PendingLogin:

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from stores import wait_until
+from harness.wait import wait_until
 
 USER = "postgres"
 INSTALLATIONS = Path("/usr/lib/postgresql")
