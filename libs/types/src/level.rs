@@ -17,7 +17,7 @@ impl ClusterLevel {
     /// The level of release 0.1.0, and of every node that does not report one.
     pub const FIRST: Self = Self(1);
     /// The highest level that this program supports. All lower levels are supported too.
-    pub const HIGHEST: Self = Self(4);
+    pub const HIGHEST: Self = Self(5);
     /// The level from which a cluster has groups, subjects and logins.
     pub const SIGN_ON: Self = Self(4);
 
