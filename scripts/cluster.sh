@@ -7,11 +7,11 @@
 ashlar=${ASHLAR:?the path of the ashlar binary}
 tools=$HOME/.cache/ashlar/tools
 dir=$(mktemp -d)
-started=()
+started_pids=()
 end_all() {
     local at
-    for ((at = ${#started[@]} - 1; at >= 0; at--)); do
-        { kill "${started[at]}" && wait "${started[at]}"; } 2>/dev/null || true
+    for ((at = ${#started_pids[@]} - 1; at >= 0; at--)); do
+        { kill "${started_pids[at]}" && wait "${started_pids[at]}"; } 2>/dev/null || true
     done
     local stripes=
     [ -z "${ASHLAR_TEST_CODED:-}" ] || stripes=$(grep -rhs --include='*.log' 'stripe committed' "$dir" | wc -l) || true
@@ -49,7 +49,7 @@ run_pytest() { with_harness "$1" -m pytest -c "$checkout/testing/pytest.ini" --b
 
 # until_line TEXT FILE PID: waits until the process has printed it.
 until_line() {
-    for _ in $(seq 600); do
+    for _ in $(seq 1800); do
         grep -qs "$1" "$2" && return
         kill -0 "$3" 2>/dev/null || break
         sleep 0.1
@@ -61,20 +61,19 @@ until_line() {
 
 [ -z "${ASHLAR_TEST_CODED:-}" ] || export ASHLAR_NAMENODE__CODING_INTERVAL=50ms ASHLAR_NAMENODE__STRIPE_DEAD_AGE=1s
 
-# use_master_key: gives the cluster of start_cluster a master key. That alone encrypts nothing.
-use_master_key() { (umask 077 && od -An -vtx1 -N32 /dev/urandom | tr -d ' \n' >"$dir/master.key"); }
-
 # start_cluster [ARGUMENTS OF quickstart]: --datanodes is the last one.
 start_cluster() {
     if [ -n "${ASHLAR_TEST_CODED:-}" ]; then
         [ "${*: -2:1}" != --datanodes ] || set -- "${@:1:$#-2}"
         set -- "$@" --datanodes 4
     fi
-    [ -z "${ASHLAR_TEST_ENCRYPTED:-}" ] || use_master_key
-    [ ! -e "$dir/master.key" ] || set -- "$@" --master-key-file "$dir/master.key"
+    if [ -n "${ASHLAR_TEST_ENCRYPTED:-}" ]; then
+        [ -e "$dir/master.key" ] || (umask 077 && od -An -vtx1 -N32 /dev/urandom | tr -d ' \n' >"$dir/master.key")
+        set -- "$@" --master-key-file "$dir/master.key"
+    fi
     # Two ports for each of up to eight nodes.
     testing/harness/ports.py 16 "$ashlar" quickstart --dir "$dir/cluster" "$@" >"$dir/out" 2>&1 &
-    started+=($!)
+    started_pids+=($!)
     until_line 'ashlar is ready' "$dir/out" $!
     export ASHLAR_CONFIG=$dir/cluster/client.toml
     [ -z "${ASHLAR_TEST_CODED:-}" ] || "$ashlar" admin class set STANDARD any:2+2 >/dev/null
@@ -90,29 +89,4 @@ start_s3_cluster() {
     # shellcheck source=/dev/null
     . "$dir/cluster/s3.env"
     export AWS_EC2_METADATA_DISABLED=true
-}
-
-# start_tls_gateway PYTHON [SETTING..]: starts a second gateway, with a certificate for localhost that $dir/ca.pem vouches for,
-# and further settings of its section. PYTHON has the package trustme. Sets $tls_endpoint; the gateway prints to $dir/tls.out.
-start_tls_gateway() {
-    "$1" - "$dir" <<'END'
-import sys
-
-import trustme
-
-authority = trustme.CA()
-authority.cert_pem.write_to_path(f"{sys.argv[1]}/ca.pem")
-authority.issue_cert("localhost", "127.0.0.1").private_key_and_cert_chain_pem.write_to_path(f"{sys.argv[1]}/tls.pem")
-END
-    {
-        sed '/^\[s3\]/,$d' "$dir/cluster/node-s3.toml"
-        printf '[s3]\nlisten = "127.0.0.1:0"\nsecrets_key = "%s"\n' "$dir/cluster/secrets.key"
-        printf 'tls = { certificate = "%s/tls.pem", key = "%s/tls.pem" }\n' "$dir" "$dir"
-        printf '%s\n' "${@:2}"
-    } >"$dir/node-s3-tls.toml"
-    "$ashlar" s3 -c "$dir/node-s3-tls.toml" >"$dir/tls.out" 2>&1 &
-    started+=($!)
-    until_line '127\.0\.0\.1:[1-9]' "$dir/tls.out" $!
-    # shellcheck disable=SC2034 # for the script that calls this
-    tls_endpoint=https://localhost:$(sed -n 's/.*127\.0\.0\.1:\([0-9]*\).*/\1/p' "$dir/tls.out" | tail -1)
 }

@@ -22,7 +22,7 @@ may_mount() {
 until_gone() {
     local pid
     for pid in "$@"; do
-        for _ in $(seq 600); do
+        for _ in $(seq 1800); do
             kill -0 "$pid" 2>/dev/null || continue 2
             sleep 0.1
         done

@@ -4,6 +4,9 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
+# This suite writes through the clients of the interface thrasher.
+[ "${1:-}" != markers ] || exec testing/interfaces/run.sh "$@"
+
 . scripts/cluster.sh
 suite=${1:?the name of a suite}
 need_tool thrasher/bin/pytest encryption "encryption suite $suite"
@@ -13,13 +16,7 @@ keys) ;;
 vault) need_tool vault/bin/vault encryption "encryption suite $suite" ;;
 *)
     [[ $(id -u) -eq 0 && -e /dev/fuse ]] || skip "encryption suite $suite" "it needs root and /dev/fuse"
-    "$python" -m zipfile --extract "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar_fs-*.whl "$dir/site"
-    ASHLAR_RELEASED=${ASHLAR_RELEASED:-$(scripts/released.sh "$(<integration-tests/released/NEWEST)")}
-    export ASHLAR_RELEASED
+    unpack_wheel
     ;;
 esac
-# Other users reach mounts through this directory.
-chmod 755 "$dir"
-export ASHLAR=$ashlar VAULT_PROGRAM=$tools/vault/bin/vault TMPDIR=$dir PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site
-for modules in encryption interfaces sign-on bench hdfs nbd install notifications s3; do PYTHONPATH+=:$PWD/testing/$modules; done
-"$python" -m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" "testing/encryption/test_$suite.py" "${@:2}"
+VAULT_PROGRAM=$tools/vault/bin/vault run_pytest "$python" "testing/encryption/test_$suite.py" "${@:2}"

@@ -12,7 +12,6 @@ from contextlib import suppress
 import fsspec
 import hdfs_native
 import pytest
-from harness import cluster as cluster_module
 from harness.hadoop import HdfsCluster
 from harness.key_streams import KeyStreamLedger
 from harness.wait import wait_until
@@ -33,9 +32,9 @@ SETTINGS = {
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):
     root = tmp_path_factory.mktemp("key-streams") / "cluster"
-    with pytest.MonkeyPatch.context() as patch, HdfsCluster(os.environ["ASHLAR"], root, nodes=1, gateways=1, datanodes=3) as started:
+    with HdfsCluster(os.environ["ASHLAR"], root, nodes=1, gateways=1, datanodes=3) as started:
         for name, value in SETTINGS.items():
-            patch.setitem(cluster_module.SETTINGS, f"ASHLAR_NAMENODE__{name}", value)
+            started.variables[f"ASHLAR_NAMENODE__{name}"] = value
         started.use_master_key()
         started.start()
         started.create_encryption_key("first")

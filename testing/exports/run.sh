@@ -8,12 +8,11 @@ cd "$(dirname "$0")/../.."
 # The servers listen on their usual ports of all addresses.
 [[ -n ${ASHLAR_ISOLATED:-} && -e /dev/fuse ]] || skip "NFS and SMB" "it needs root, /dev/fuse, and the namespaces of scripts/isolate.sh"
 for tool in file-server/usr/bin/smbtorture exports/bin/pytest; do need_tool $tool exports "NFS and SMB"; done
-if [ "${1:-}" = benchmark ]; then
-    arguments=(testing/exports/export_rates.py "$dir" "${@:2}")
-else
-    arguments=(-m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" testing/exports "$@")
-fi
 umask 022
 # The mounts end with the inner namespace.
-ASHLAR=$ashlar PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=testing/bench:testing/install \
-    unshare --mount sh -c 'mount -t tmpfs run /run && exec "$@"' - "$tools/exports/bin/python" "${arguments[@]}"
+launcher=(unshare --mount sh -c 'mount -t tmpfs run /run && exec "$@"' -)
+if [ "${1:-}" = benchmark ]; then
+    with_harness "$tools/exports/bin/python" testing/exports/export_rates.py "$dir" "${@:2}"
+else
+    run_pytest "$tools/exports/bin/python" testing/exports "$@"
+fi

@@ -3,11 +3,11 @@
 import fcntl
 import os
 import re
-from contextlib import suppress
 
 import nfs3_requests as nfs3
 import pytest
 from file_server import ANN, BOB, EXPORT, TEAM, Account
+from harness.seeds import seed
 from harness.wait import wait_until
 from smb_client import READ
 from smbprotocol.exceptions import SMBResponseException
@@ -36,12 +36,7 @@ def create(path, data=b"", mode=0o644, owner=(ANN.uid, ANN.uid)):
 
 def eventually(what, condition):
     """Waits for an invalidation, which reaches a mount shortly after the change."""
-
-    def holds():
-        with suppress(FileNotFoundError):
-            return condition()
-
-    wait_until(what, holds, COHERENCE_TIMEOUT)
+    wait_until(what, condition, COHERENCE_TIMEOUT, tolerate=(FileNotFoundError,))
 
 
 def test_servers_accept_every_setting(server):
@@ -241,7 +236,7 @@ def test_smbtorture(server, connect, suite):
     # It works in the root of the share.
     os.chown(server.path(EXPORT), ANN.uid, ANN.uid)
     cases = [f"{suite}.{case}" for case in TORTURE_CASES[suite]]
-    options = ["--target=samba3", "--seed=1", "--basedir=/tmp", f"--option=torture:localdir={EXPORT}"]
+    options = ["--target=samba3", f"--seed={seed(1)}", "--basedir=/tmp", f"--option=torture:localdir={EXPORT}"]
     done = server.try_run("smbtorture", *connect("smb").arguments, *options, *cases)
     results = re.findall(r"(?m)^(success|skip|failure|error): ", done.stdout)
     assert done.returncode == 0 and set(results) == {"success"} and len(results) >= len(cases), done.stdout

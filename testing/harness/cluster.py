@@ -59,7 +59,6 @@ class Cluster(ExitStack):
         self.servers = self.namenodes + [f"dn{number + 1}" for number in range(self.datanodes)]
         self.processes: dict[str, subprocess.Popen[bytes]] = {}
         self._gateway_starters: dict[str, Callable[[], None]] = {}
-        self._mount_points: dict[str, Path] = {}
         self._needs_coding = coded
         self._needs_root_key = encrypted
         subprocess.run([ashlar, "init", root, *self.layout(), *(["--keys"] if keys else [])], check=True, stdout=subprocess.DEVNULL)
@@ -164,16 +163,18 @@ class Cluster(ExitStack):
             if name not in self.processes:
                 self.spawn(name, role_of(name), f"--config={self.config_file(name)}")
 
-    def start(self) -> None:
-        """Starts the servers that do not run, and waits until the cluster is healthy."""
-
+    def wait_for_health(self) -> None:
         def is_healthy() -> bool:
             self.check()
             status = self.status()
             return status.get("health") == "healthy" and status["datanodes"]["alive"] == self.datanodes
 
-        self.start_servers()
         wait_until("the cluster is healthy", is_healthy, timeout=600)
+
+    def start(self) -> None:
+        """Starts the servers that do not run, and waits until the cluster is healthy."""
+        self.start_servers()
+        self.wait_for_health()
         if self._needs_coding:
             self.run("admin", "class", "set", "STANDARD", "any:2+2")
         if self._needs_root_key:
@@ -221,7 +222,8 @@ class Cluster(ExitStack):
         """Runs `ashlar mount` with the options of `spawn`. The name of the directory is also that of the process."""
         point.mkdir(exist_ok=True)
         entry = f" {point.resolve()} "
-        self._mount_points[point.name] = point
+        if point != self.point:
+            self.callback(unmount, point)
         self.spawn(point.name, "mount", "--foreground", *arguments, str(point), **options)
         # `is_mount` would need access to the mount, which may belong to another user.
         wait_until(f"{point} is mounted", lambda: self.check() or entry in Path("/proc/self/mounts").read_text().replace("\\040", " "))
@@ -237,12 +239,12 @@ class Cluster(ExitStack):
         return statuses
 
     def kill(self, *names: str) -> None:
-        """Sends SIGKILL to all these processes before it waits for any of them."""
+        """Sends SIGKILL to all these processes before it waits for any of them. Of the mounts, only that of `mount` is unmounted."""
         killed = [self.processes.pop(name) for name in names]
         for process in killed:
             process.kill()
-        for name in self._mount_points.keys() & names:
-            unmount(self._mount_points.pop(name))
+        if MOUNT in names:
+            unmount(self.point)
         for process in killed:
             process.wait()
 

@@ -19,6 +19,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from harness.settings import assignments
 from harness.signing import SigningKey, base64url, without_none, write_certificates
+from harness.wait import wait_until
 
 CLIENT_ID = "ashlar"
 USER_CODE = re.compile(r"\b[A-Z]{4}-[A-Z]{4}\b")
@@ -51,8 +52,7 @@ def refusal(error: str) -> Reply:
 def next_second() -> None:
     """Waits until new tokens are later than all that has happened: their times are whole seconds."""
     second = int(time.time())
-    while int(time.time()) == second:
-        time.sleep(0.02)
+    wait_until("the next second begins", lambda: int(time.time()) != second, interval=0.02)
 
 
 class Issuer(ExitStack):

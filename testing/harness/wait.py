@@ -11,8 +11,12 @@ T = TypeVar("T")
 
 def wait_until(
     what: str, condition: Callable[[], T], timeout: float = TIMEOUT, *, interval: float = 0.1, tolerate: tuple[type[Exception], ...] = (),
+    describe: Callable[[], str] = str,
 ) -> T:
-    """Returns the first true result of the condition, or raises `TimeoutError`. An exception in `tolerate` counts as a false result."""
+    """Returns the first true result of the condition, or raises `TimeoutError`. An exception in `tolerate` counts as a false result.
+
+    `describe` returns further lines for the message of the timeout.
+    """
     deadline = time.monotonic() + timeout
     while True:
         # The clock is read first, so that a process that was stalled beyond the deadline evaluates the condition once more.
@@ -24,5 +28,5 @@ def wait_until(
         except tolerate as error:
             cause = error
         if is_last:
-            raise TimeoutError(f"timed out after {timeout} s waiting until {what}") from cause
+            raise TimeoutError(f"timed out after {timeout} s waiting until {what}\n{describe()}".rstrip()) from cause
         time.sleep(interval)

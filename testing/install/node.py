@@ -143,8 +143,5 @@ class Node(ExitStack):
         self.callback(server.stop, None)
 
     def until(self, what: str, condition: Callable[[], object], timeout: float = 300) -> None:
-        try:
-            wait_until(what, condition, timeout=timeout)
-        except TimeoutError as error:
-            state = "kubectl get pods,pvc -A; kubectl events -A --types=Warning | tail -n 20; tail -n 4 kubelet.log /var/log/pods/*/*/*.log"
-            raise TimeoutError(f"{error}\n{run('sh', '-c', f'({state}) 2>&1 | cut -c -300', cwd=self.directory)}") from None
+        state = "kubectl get pods,pvc -A; kubectl events -A --types=Warning | tail -n 20; tail -n 4 kubelet.log /var/log/pods/*/*/*.log"
+        wait_until(what, condition, timeout, describe=lambda: run("sh", "-c", f"({state}) 2>&1 | cut -c -300", cwd=self.directory))

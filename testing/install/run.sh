@@ -9,20 +9,17 @@ suite="installation suite ${1:?SUITE is missing}"
 [ -n "${ASHLAR_ISOLATED:-}" ] || skip "$suite" "it needs root, and the namespaces of scripts/isolate.sh"
 # The mounts and the names of network namespaces end with the inner namespace.
 # shellcheck disable=SC2016
-namespaces=(unshare --mount sh -c 'mount -t tmpfs run /run && exec "$@"' -)
+launcher=(unshare --mount sh -c 'mount -t tmpfs run /run && exec "$@"' -)
 case $1 in
 kubelet*)
     grep -qw cpuset /proc/self/cgroup || skip "$suite" "it needs version 1 of the control groups"
     for tool in debian/etc/debian_version kubernetes/bin/kubelet coredns/bin/coredns containerd/usr/bin/ctr csi-sidecars/bin/csi-provisioner; do
         need_tool $tool packaging "$suite"
     done
-    namespaces=(testing/install/node.sh "$dir")
+    launcher=(testing/install/node.sh "$dir")
     ;;
 packages) need_tool debian/etc/debian_version packaging "$suite" ;;
 csi*) need_tool bin/csi-sanity packaging "$suite" ;;
 *) need_tool debian/etc/debian_version packaging "$suite" && need_tool kubernetes/bin/helm packaging "$suite" ;;
 esac
-chmod 0755 "$dir"
-ASHLAR=$ashlar ASHLAR_TEST_PACKAGE=1 PATH=$tools/kubernetes/bin:$tools/bin:$PATH PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=testing/bench \
-    "${namespaces[@]}" \
-    /usr/bin/python3 -m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" "testing/install/test_$1.py" "${@:2}"
+ASHLAR_TEST_PACKAGE=1 PATH=$tools/kubernetes/bin:$tools/bin:$PATH run_pytest /usr/bin/python3 "testing/install/test_$1.py" "${@:2}"

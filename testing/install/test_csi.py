@@ -12,6 +12,7 @@ import pytest
 from harness.cluster import Cluster
 from harness.commands import ASHLAR, run, run_as
 from harness.csi_client import CsiClient
+from harness.seeds import seed
 from harness.wait import wait_until
 
 MIB = 1 << 20
@@ -49,7 +50,7 @@ def code_of(call):
 
 def test_sanity_suite_passes_and_leaves_nothing(cluster, tmp_path):
     paths = [f"--csi.mountdir={tmp_path}/mount", f"--csi.stagingdir={tmp_path}/staging"]
-    output = run("csi-sanity", "--csi.endpoint=/run/csi.sock", *paths, "--ginkgo.no-color", "--ginkgo.seed=1")
+    output = run("csi-sanity", "--csi.endpoint=/run/csi.sock", *paths, "--ginkgo.no-color", f"--ginkgo.seed={seed(1)}")
     summary = re.findall(r"(\d+) Passed.*", output)
     print(output.splitlines()[-2:])
     assert int(summary[0]) >= 40

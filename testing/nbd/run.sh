@@ -7,5 +7,4 @@ cd "$(dirname "$0")/../.."
 . scripts/cluster.sh
 # Debian's interpreter has the bindings of libnbd.
 /usr/bin/python3 -c 'import nbd, pytest' 2>/dev/null || skip "NBD clients" "libnbd or pytest is missing; run scripts/tools.sh nbd"
-ASHLAR=$ashlar PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=testing/bench \
-    /usr/bin/python3 -m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" testing/nbd "$@"
+run_pytest /usr/bin/python3 testing/nbd "$@"

@@ -12,6 +12,7 @@ import nbd
 import pytest
 from harness.commands import run
 from harness.nbd_servers import NbdServer
+from harness.seeds import seed
 
 MIB = 1 << 20
 
@@ -57,7 +58,7 @@ def test_qcow2_image_is_consistent(cluster, disk):
 def test_random_requests_on_two_connections_match_a_model(cluster, disk, tmp_path, structured):
     server = NbdServer(cluster, disk)
     handles = [connect(server.uri(), structured) for _ in range(2)]
-    model, dice = bytearray(64 * MIB), random.Random(structured)
+    model, dice = bytearray(64 * MIB), random.Random(seed(structured))
     for _ in range(500):
         handle, length = dice.choice(handles), dice.choice([1, 512, 4096, 70_001, MIB + 1])
         offset = dice.randrange(4 * MIB)

@@ -1,8 +1,6 @@
 """A cluster with S3 gateways, and buckets of an ordinary user that have a target of the same name."""
 
 import json
-import subprocess
-import tomllib
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
@@ -29,14 +27,12 @@ class NotifyingCluster(Cluster):
         super().__init__(ashlar, root, nodes=1)
         self.addresses = {name: f"127.0.0.1:{reserve_ports()}" for name in ("s3", "s3-spare")}
         self.endpoint = f"http://{self.addresses['s3']}"
-        self.web = "http://" + tomllib.loads((root / "node-nn1.toml").read_text())["http"]["listen"]
         self._keys: dict[int, dict[str, str]] = {}
 
     def ensure_gateway(self, name: str = "s3") -> None:
         if name not in self.processes:
             self.log(name).unlink(missing_ok=True)
-            self.spawn(name, "s3", f"--config={self.root}/node-s3.toml", f"--set=s3.listen={self.addresses[name]}")
-            wait_until("the gateway is ready", lambda: self.check() or "is ready" in self.log(name).read_text())
+            self.start_s3({"s3": {"listen": self.addresses[name]}}, name)
 
     def key(self, uid: int) -> dict[str, str]:
         if uid not in self._keys:
@@ -49,8 +45,7 @@ class NotifyingCluster(Cluster):
 
     def report(self, *arguments: str) -> str:
         """Returns the output of an `admin` command, whatever its exit code."""
-        command = [self.ashlar, "admin", *arguments, f"--config={self.root}/client.toml"]
-        return subprocess.run(command, check=False, capture_output=True, text=True).stdout
+        return self.attempt("admin", *arguments).stdout
 
     def wait_for_finding(self, cause: str) -> dict[str, Any]:
         def find() -> list[dict[str, Any]]:
@@ -61,8 +56,8 @@ class NotifyingCluster(Cluster):
     def page(self, path: str, uid: int = 0) -> str:
         browser = build_opener(ProxyHandler({}), HTTPCookieProcessor())
         form = urlencode({name: self.key(uid)[name] for name in ("access_key", "secret_key")})
-        browser.open(Request(f"{self.web}/sign-in", form.encode(), {"Origin": self.web})).close()
-        with browser.open(self.web + path) as response:
+        browser.open(Request(f"{self.web_page()}/sign-in", form.encode(), {"Origin": self.web_page()})).close()
+        with browser.open(self.web_page() + path) as response:
             return str(response.read().decode())
 
 

@@ -5,5 +5,4 @@ cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
 need_tool notifications/bin/pytest notifications "event notifications"
-ASHLAR=$ashlar KAFKA_JARS=$tools/cookbook-kafka/jars PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=testing/bench \
-    "$tools/notifications/bin/pytest" -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" testing/notifications "$@"
+KAFKA_JARS=$tools/cookbook-kafka/jars run_pytest "$tools/notifications/bin/python" testing/notifications "$@"

@@ -6,9 +6,6 @@ cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
 need_tool python/bin/pytest python "the Python package"
-"$tools/python/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" \
-    "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar_fs-*.whl
-checkout=$PWD
+"$tools/python/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" "$wheels"/ashlar_fs-*.whl
 cd "$dir"
-ASHLAR=$ashlar PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:$checkout/testing/bench \
-    "$tools/python/bin/python" -m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" "$checkout/testing/python" "$@"
+run_pytest "$tools/python/bin/python" "$checkout/testing/python" "$@"

@@ -6,12 +6,13 @@ import random
 import fsspec
 import numpy
 import pytest
+from harness.seeds import seed
 
 MIB = 1 << 20
 
 
 def test_random_reads_match_a_local_file(fs, root):
-    dice = random.Random(1)
+    dice = random.Random(seed(1))
     model = io.BytesIO(dice.randbytes(20 * MIB))
     with fs.open(f"{root}/a", "wb") as file:
         while data := model.read(dice.choice([1, 5000, 700_000, 9 * MIB])):

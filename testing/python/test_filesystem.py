@@ -12,6 +12,7 @@ import fsspec
 import pytest
 from ashlar import AshlarFileSystem
 from harness.cluster import Cluster
+from harness.wait import TIMEOUT
 
 
 def test_url_may_name_the_cluster(cluster, fs, root, monkeypatch):
@@ -27,7 +28,7 @@ def test_url_may_name_the_cluster(cluster, fs, root, monkeypatch):
 def test_keys_come_from_the_configuration(cluster, tmp_path):
     with Cluster(cluster.ashlar, tmp_path / "c", 1, keys=True) as secured:
         secured.start()
-        fs = AshlarFileSystem(config=secured.root / "client.toml", timeout=10, skip_instance_cache=True)
+        fs = AshlarFileSystem(config=secured.root / "client.toml", timeout=TIMEOUT, skip_instance_cache=True)
         fs.pipe("/a", bytes(1 << 20))
         assert fs.cat("/a") == bytes(1 << 20)
         del fs

@@ -9,11 +9,5 @@ suite=${1:?the name of a suite}
 need_tool thrasher/bin/pytest sign_on "sign-on suite $suite"
 python=$tools/thrasher/bin/python
 # Only tests with the fixture `wheel` need it.
-for wheel in "${ASHLAR_WHEELS:-$(dirname "$ashlar")/wheel}"/ashlar_fs-*.whl; do
-    [ ! -e "$wheel" ] || "$python" -m zipfile --extract "$wheel" "$dir/site"
-done
-# Other users reach mounts through this directory.
-chmod 755 "$dir"
-export ASHLAR=$ashlar TMPDIR=$dir PYTHONDONTWRITEBYTECODE=1
-export PYTHONPATH=$dir/site:$PWD/testing/sign-on:$PWD/testing/bench:$PWD/testing/hdfs:$PWD/testing/nbd:$PWD/testing/install:$PWD/testing/s3
-"$python" -m pytest -q -p no:cacheprovider -p pytest_skips --basetemp "$dir/pytest" "testing/sign-on/test_$suite.py" "${@:2}"
+if compgen -G "$wheels/ashlar_fs-*.whl" >/dev/null; then unpack_wheel; fi
+run_pytest "$python" "testing/sign-on/test_$suite.py" "${@:2}"

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from chromium import Chromium
+from harness.chromium import Chromium
 from harness.commands import TOOLS
 from harness.issuer import next_second
 from harness.ports import reserve_ports

@@ -21,27 +21,21 @@ FLAGS = [
 class Chromium(ExitStack):
     """One window with a new profile. It reaches only 127.0.0.1."""
 
-    def __init__(self) -> None:
+    def __init__(self, *flags: str) -> None:
         super().__init__()
         port = reserve_ports()
         self._base = f"http://127.0.0.1:{port}"
         profile = self.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
         driver = self.enter_context(subprocess.Popen(["chromedriver", f"--port={port}", "--log-level=WARNING"], stdout=subprocess.DEVNULL))
         self.callback(driver.terminate)
-        wait_until("chromedriver answers", self._is_ready, TIMEOUT)
+        wait_until("chromedriver answers", lambda: self.call("GET", "/status")["ready"], tolerate=(OSError,))
         # The sandbox does not start as root.
-        arguments = [*FLAGS, f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
-        capabilities = {"goog:chromeOptions": {"args": arguments}, "timeouts": {"implicit": TIMEOUT * 500}}
-        self._base += "/session/" + self._call("POST", "/session", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
-        self.callback(self._call, "DELETE", "")
+        arguments = [*FLAGS, *flags, f"--user-data-dir={profile}", *(["--no-sandbox"] if os.geteuid() == 0 else [])]
+        capabilities = {"goog:chromeOptions": {"args": arguments}, "goog:loggingPrefs": {"browser": "ALL"}, "timeouts": {"implicit": TIMEOUT * 500}}
+        self._base += "/session/" + self.call("POST", "/session", {"capabilities": {"alwaysMatch": capabilities}})["sessionId"]
+        self.callback(self.call, "DELETE", "")
 
-    def _is_ready(self) -> bool:
-        try:
-            return bool(self._call("GET", "/status")["ready"])
-        except OSError:
-            return False
-
-    def _call(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
+    def call(self, method: str, path: str, body: dict[str, Any] | None = None) -> Any:
         data = json.dumps(body or {}).encode() if method == "POST" else None
         request = urllib.request.Request(self._base + path, data, {"content-type": "application/json"}, method=method)
         try:
@@ -52,23 +46,24 @@ class Chromium(ExitStack):
 
     def _element(self, selector: str) -> str:
         """Waits for an element, and returns its path in the protocol."""
-        return "/element/" + next(iter(self._call("POST", "/element", {"using": "css selector", "value": selector}).values()))
+        return "/element/" + next(iter(self.call("POST", "/element", {"using": "css selector", "value": selector}).values()))
 
     def open(self, url: str) -> None:
-        self._call("POST", "/url", {"url": url})
+        self.call("POST", "/url", {"url": url})
 
     def type(self, selector: str, text: str) -> None:
-        self._call("POST", f"{self._element(selector)}/value", {"text": text})
+        self.call("POST", f"{self._element(selector)}/value", {"text": text})
 
     def click(self, selector: str) -> None:
-        self._call("POST", f"{self._element(selector)}/click")
+        self.call("POST", f"{self._element(selector)}/click")
 
-    def text(self) -> str:
-        return str(self._call("POST", "/execute/sync", {"script": "return document.body?.innerText ?? ''", "args": []}))
+    def script(self, text: str) -> Any:
+        return self.call("POST", "/execute/sync", {"script": text, "args": []})
+
+    def text(self, selector: str = "body") -> str:
+        # A page that is loading may have no body. Any other missing element is an error.
+        return self.script("return document.body?.innerText ?? ''" if selector == "body" else f"return document.querySelector({json.dumps(selector)}).innerText")
 
     def wait_for(self, *texts: str) -> str:
         """Returns the first of these texts that the page shows."""
-        try:
-            return wait_until("the page shows a text", lambda: next((text for text in texts if text in self.text()), ""), TIMEOUT / 2)
-        except TimeoutError:
-            raise AssertionError(f"the page shows none of {texts}:\n{self.text()}") from None
+        return wait_until(f"the page shows one of {texts}", lambda: next((text for text in texts if text in self.text()), ""), describe=self.text)
