@@ -1,6 +1,5 @@
 """A cluster with TLS whose hosts are network namespaces, with the same delay between any two. Needs root."""
 
-import json
 import re
 import subprocess
 import sys
@@ -11,6 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import network
+from harness.wait import wait_until
 
 NAMENODE_PORT = 8020
 METRICS_URL = "http://127.0.0.1:8030/metrics"
@@ -24,19 +24,18 @@ print(*timeit.repeat(lambda: socket.create_connection(sys.argv[1:], timeout=10).
 """
 
 
-class DelayedCluster(network.Cluster):
+class DelayedCluster(network.NetworkCluster):
     """`round_trip` is in seconds. Mounts and gateways run on the host `client`."""
 
     def __init__(self, program: str, round_trip: float) -> None:
-        super().__init__()
-        self.program = program
+        super().__init__(program, namenodes=3, datanodes=3)
         self.round_trip = round_trip
-        self.leader: str | None = None
+        self.leader_host: str | None = None
 
     def connect(self) -> None:
         router = Path(__file__).with_name("delayed_router.py")
         devices = [f"{host}={address}" for host, address in self.address.items()]
-        self.spawn("switch", sys.executable, router, self.round_trip / 2, *devices).stdout.readline()
+        self.spawn_on("switch", sys.executable, router, self.round_trip / 2, *devices).stdout.readline()
         for host in self.address:
             self.switch(f"link set {host} netns {self.namespace[host]} name eth0")
 
@@ -57,16 +56,15 @@ class DelayedCluster(network.Cluster):
             time.sleep(IDLE_SECONDS)
             return self.counters()[0] == commits
 
-        status = subprocess.run(self.on("client", self.program, "admin", "status", "--json"), check=False, stdout=subprocess.PIPE)
-        self.leader = f"nn{json.loads(status.stdout)['leader']}"
-        network.until("the leader is idle", is_idle)
+        self.leader_host = self.leader()
+        wait_until("the leader is idle", is_idle)
 
     def counters(self) -> tuple[int, Counter[str]]:
         """Returns the leader's commit index, and its completed operations by name. Uses no delayed link. Call `settle` first."""
         curl = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", METRICS_URL]
-        metrics = subprocess.check_output(self.on(self.leader, *curl), text=True)
+        metrics = subprocess.check_output(self.on(self.leader_host, *curl), text=True)
         if "ashlar_namenode_leads 1" not in metrics.splitlines():
-            raise RuntimeError(f"{self.leader} lost the leadership during a measurement; is the machine overloaded?")
+            raise RuntimeError(f"{self.leader_host} lost the leadership during a measurement; is the machine overloaded?")
         operations: Counter[str] = Counter()
         for name, count in re.findall(r'(?m)^ashlar_namenode_operations_total\{.*operation="([^"]+)".* (\d+)$', metrics):
             operations[name] += int(count)
@@ -77,8 +75,8 @@ class DelayedCluster(network.Cluster):
     @contextmanager
     def serving(self, *arguments: str | Path) -> Iterator[None]:
         """Runs a mount or a gateway, and stops it cleanly, so that its session does not expire during a later measurement."""
-        log = Path(self.dir, "client.log")
-        command = self.on("client", self.program, *arguments)
+        log = self.log("client")
+        command = self.on("client", self.ashlar, *arguments)
         with log.open("w") as errors, subprocess.Popen(command, stdout=subprocess.PIPE, stderr=errors) as process:
             try:
                 if not process.stdout.readline():

@@ -5,5 +5,4 @@ cd "$(dirname "$0")/../.."
 
 . scripts/cluster.sh
 [[ ${1:-} == nbd* ]] || "$tools/interfaces/bin/pip" install --quiet --disable-pip-version-check --no-index --no-deps --target "$dir/site" dist/ashlar_fs-*.whl
-PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:testing/hdfs:testing/nbd:testing/s3 \
-    "$tools/interfaces/bin/python" testing/bench/interfaces.py "$ashlar" "$@"
+with_harness "$tools/interfaces/bin/python" testing/bench/interfaces.py "$ashlar" "$@"

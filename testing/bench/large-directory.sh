@@ -6,5 +6,6 @@ cd "$(dirname "$0")/../.."
 . scripts/cluster.sh
 scripts/tools.sh thrasher
 python=$tools/thrasher/bin/python
-"$python" -m zipfile --extract "${ASHLAR_WHEELS:-dist}"/ashlar_fs-*.whl "$dir/site"
-PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$dir/site:testing/hdfs "$python" testing/bench/large_directory.py "$ashlar" "$@"
+wheels=${ASHLAR_WHEELS:-dist}
+unpack_wheel
+with_harness "$python" testing/bench/large_directory.py "$ashlar" "$@"

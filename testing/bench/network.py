@@ -19,8 +19,11 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from pathlib import Path
 
+from harness.cluster import Cluster, role_of
 from harness.results import parse, report
+from harness.wait import wait_until
 
 ASHLAR = os.environ.get("ASHLAR", "ashlar")
 MIB = 1 << 20
@@ -35,31 +38,39 @@ def ip(line):
     return subprocess.check_output(["ip", *line.split()])
 
 
-def until(what, holds):
-    deadline = time.monotonic() + 120
-    while not holds():
-        if time.monotonic() > deadline:
-            sys.exit(f"timed out waiting until {what}")
-        time.sleep(0.05)
-
-
 def seconds(work, *args):
     begun = time.monotonic()
     work(*args)
     return time.monotonic() - begun
 
 
-class Cluster(contextlib.ExitStack):
-    """Hosts on one bridge. Everything ends with the `with` block."""
+class NetworkCluster(Cluster):
+    """A cluster whose servers and client are hosts on one bridge."""
 
-    program = ASHLAR
+    def __init__(self, ashlar: str, namenodes: int, datanodes: int) -> None:
+        self.datanode_hosts = [f"dn{at + 1}" for at in range(datanodes)]
+        hosts = [*(f"nn{at + 1}" for at in range(namenodes)), *self.datanode_hosts, "client"]
+        self.address = {host: f"10.77.0.{at + 1}" for at, host in enumerate(hosts)}
+        self.namespace = {host: f"ashlar-{os.getpid()}-{host}" for host in [*hosts, "switch"]}
+        directory = tempfile.TemporaryDirectory(prefix="ashlar-network-")
+        super().__init__(ashlar, Path(directory.name), namenodes, datanodes=datanodes, coded=False)
+        self.enter_context(directory)
+        # The servers must end before their directory is removed.
+        self.callback(lambda: self.kill(*self.processes))
+        self.variables["ASHLAR_NAMENODE__HOLD_DOWN"] = "1ms"
 
-    def start(self, namenodes, datanodes):
-        self.dir = self.enter_context(tempfile.TemporaryDirectory(prefix="ashlar-network-"))
-        self.datanodes = [f"dn{at + 1}" for at in range(datanodes)]
-        roles = {f"nn{at + 1}": "namenode" for at in range(namenodes)} | dict.fromkeys(self.datanodes, "datanode")
-        self.address = {host: f"10.77.0.{at + 1}" for at, host in enumerate([*roles, "client"])}
-        self.namespace = {host: f"ashlar-{os.getpid()}-{host}" for host in [*self.address, "switch"]}
+    def layout(self) -> list[str]:
+        return [f"--{role_of(host)}-at={self.address[host]}" for host in self.servers]
+
+    def config_file(self, name: str) -> Path:
+        return self.root / name / f"node-{name}.toml" if name in self.servers else super().config_file(name)
+
+    def launcher(self, name: str) -> list[str]:
+        # The hosts share their files, and a reader would open the datanodes' files.
+        return [*self.enter(name), "env", f"ASHLAR_CONFIG={self.client_config}", "ASHLAR_CLIENT__LOCAL_READS=false"]
+
+    def start(self) -> None:
+        """Creates the hosts, and starts their servers."""
         for namespace in self.namespace.values():
             ip(f"netns add {namespace}")
             self.callback(ip, f"netns del {namespace}")
@@ -67,11 +78,7 @@ class Cluster(contextlib.ExitStack):
         for host, address in self.address.items():
             for line in (f"address add {address}/24 dev eth0", "link set eth0 up", "link set lo up"):
                 ip(f"-n {self.namespace[host]} {line}")
-        self.ashlar("init", self.dir, *(f"--{role}-at={self.address[host]}" for host, role in roles.items()))
-        for host, role in roles.items():
-            self.spawn(host, self.program, role, "-c", f"{self.dir}/{host}/node-{host}.toml", stderr=subprocess.DEVNULL).stdout.readline()
-        self.until_healthy()
-        until("all datanodes are known", lambda: self.ashlar("admin", "report").count(b"alive") == datanodes)
+        super().start()
 
     def connect(self) -> None:
         """Gives each host a device named eth0."""
@@ -86,26 +93,16 @@ class Cluster(contextlib.ExitStack):
         return ["ip", "netns", "exec", self.namespace[host]]
 
     def on(self, host, *command):
-        # The hosts share their files, and a reader would open the datanodes' files.
-        variables = [f"ASHLAR_CONFIG={self.dir}/client.toml", "ASHLAR_CLIENT__LOCAL_READS=false", "ASHLAR_NAMENODE__HOLD_DOWN=1ms",
-                     "ASHLAR_NAMENODE__DELETE_GRACE=1s", "ASHLAR_NAMENODE__DELETE_HOLDOFF=1s"]
-        return [*self.enter(host), "env", *variables, *map(str, command)]
+        return [*self.launcher(host), *map(str, command)]
 
-    def spawn(self, host, *command, **options):
+    def spawn_on(self, host, *command, **options):
         process = self.enter_context(subprocess.Popen(self.on(host, *command), stdout=subprocess.PIPE, **options))
         self.callback(process.kill)
         return process
 
-    def ashlar(self, *arguments):
-        return subprocess.check_output(self.on("client", self.program, *arguments))
-
-    def until_healthy(self):
-        status = self.on("client", self.program, "admin", "status")
-        until("the cluster is healthy", lambda: subprocess.run(status, capture_output=True, check=False).returncode == 0)
-
     def traffic(self):
         links = {link["ifname"]: link["stats64"] for link in json.loads(self.switch("-s -j link"))}
-        return collections.Counter({host: links[f"to-{host}"]["rx"]["bytes"] + links[f"to-{host}"]["tx"]["bytes"] for host in self.datanodes})
+        return collections.Counter({host: links[f"to-{host}"]["rx"]["bytes"] + links[f"to-{host}"]["tx"]["bytes"] for host in self.datanode_hosts})
 
     @contextlib.contextmanager
     def without(self, host):
@@ -115,7 +112,7 @@ class Cluster(contextlib.ExitStack):
         self.switch(f"link set to-{host} master lan")
         # Until then the next loss would be a second fault.
         sockets = [self.on(node, "ss", "-ti", "state", "established") for node in self.address if node.startswith("nn")]
-        until("TCP has recovered", lambda: all(b"backoff:" not in subprocess.check_output(each) for each in sockets))
+        wait_until("TCP has recovered", lambda: all(b"backoff:" not in subprocess.check_output(each) for each in sockets))
 
 
 def relay(delay, loss):
@@ -162,13 +159,13 @@ def tcp_send(address, path):
 
 def slow_links(runs):
     for round_trip, loss, size in ((20, 0, 64), (100, 0, 64), (20, 1, 32), (100, 1, 32)):
-        with Cluster() as cluster:
-            cluster.start(1, 3)
-            cluster.spawn("switch", sys.executable, __file__, "relay", round_trip / 2000, loss / 100).stdout.readline()
+        with NetworkCluster(ASHLAR, 1, 3) as cluster:
+            cluster.start()
+            cluster.spawn_on("switch", sys.executable, __file__, "relay", round_trip / 2000, loss / 100).stdout.readline()
             for line in ("add name wan up type bridge", "set near up master wan", "set far up master lan", "set to-client master wan"):
                 cluster.switch(f"link {line}")
-            cluster.spawn("dn1", sys.executable, __file__, "tcp_receive", cluster.address["dn1"]).stdout.readline()
-            path = f"{cluster.dir}/file"
+            cluster.spawn_on("dn1", sys.executable, __file__, "tcp_receive", cluster.address["dn1"]).stdout.readline()
+            path = f"{cluster.root}/file"
             with open(path, "wb") as file:
                 file.write(random.randbytes(size * MIB))
             commands = {
@@ -185,12 +182,12 @@ def slow_links(runs):
 
 def throughput(runs: int | None, replicas: tuple[int, ...] = (1, 3), levels: tuple[str, ...] = ("memory", "close")) -> None:
     for datanodes in replicas:
-        with Cluster() as cluster:
-            cluster.start(1, datanodes)
-            config = f"--config={cluster.dir}/client.toml"
-            outputs = (cluster.ashlar("bench", *bench, f"--runs={runs or 3}", "--size=512MiB", "--json")
+        with NetworkCluster(ASHLAR, 1, datanodes) as cluster:
+            cluster.start()
+            config = f"--config={cluster.root}/client.toml"
+            outputs = (cluster.run("bench", *bench, f"--runs={runs or 3}", "--size=512MiB", "--json")
                        for bench in (["limits", "--only=limit.tls"], ["write", config, *(f"--level={level}" for level in levels)], ["read", config, "--count=1"]))
-            found = {each["metric"]: each for output in outputs for each in parse(output.decode())}
+            found = {each["metric"]: each for output in outputs for each in parse(output)}
             limit = {"limit": found["limit.tls"]["value"], "limit_metric": "limit.tls"}
             for metric in (*(f"write.{level}" for level in levels), "read.sequential"):
                 case = {"case": "1 replica" if datanodes == 1 else f"{datanodes} replicas", "ratio": found[metric]["value"] / limit["limit"]}
@@ -199,17 +196,16 @@ def throughput(runs: int | None, replicas: tuple[int, ...] = (1, 3), levels: tup
 
 def lost_leader(cluster):
     """Yields how long a mkdir on a mount takes that begins when the leader's host disappears."""
-    point = f"{cluster.dir}/mount"
-    os.mkdir(point)
-    mount = cluster.spawn("client", ASHLAR, "mount", "--foreground", point, stderr=subprocess.DEVNULL)
+    point = cluster.point
+    mount = cluster.spawn_on("client", ASHLAR, "mount", "--foreground", point, stderr=subprocess.DEVNULL)
     mount.stdout.readline()
     directory = f"/proc/{mount.pid}/root{point}/directory"
     os.mkdir(directory)
     while True:
         os.rmdir(directory)
-        with cluster.without(f"nn{json.loads(cluster.ashlar('admin', 'status', '--json'))['leader']}"):
+        with cluster.without(cluster.leader()):
             took = seconds(os.mkdir, directory)
-        cluster.until_healthy()
+        cluster.wait_for_health()
         yield took
 
 
@@ -224,20 +220,20 @@ def lost_datanode(cluster, writes):
         with subprocess.Popen(put if writes else cat, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as client:
             assert client.stdin.write(first) if writes else client.stdout.read(len(first)) == first
             busy = [host for host, moved in (cluster.traffic() - before).items() if moved > MIB]
-            with cluster.without(random.choice(busy or cluster.datanodes)):
+            with cluster.without(random.choice(busy or cluster.datanode_hosts)):
                 begun = time.monotonic()
                 assert client.stdin.write(rest) if writes else client.stdout.read() == bytes(rest)
                 client.stdin.close()
                 assert client.wait() == 0, "the client failed"
                 took = time.monotonic() - begun
-        assert cluster.ashlar("fs", "cat", "/file") == bytes(content)
-        cluster.until_healthy()
+        assert subprocess.check_output(cat) == bytes(content)
+        cluster.wait_for_health()
         yield took
 
 
 def lost_hosts(runs, name, shape, *args):
-    with Cluster() as cluster:
-        cluster.start(*shape)
+    with NetworkCluster(ASHLAR, *shape) as cluster:
+        cluster.start()
         trials = lost_datanode(cluster, *args) if args else lost_leader(cluster)
         report(name, "s", [next(trials) for _ in range(runs or 100)])
 

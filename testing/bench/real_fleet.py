@@ -19,6 +19,7 @@ import tables
 from harness.cluster import Cluster
 from harness.ports import reserve_ports
 from harness.results import Measurement, report
+from harness.wait import wait_until
 
 RACK = 10
 REPLICAS = 3
@@ -79,12 +80,7 @@ class RealFleet:
         return subprocess.run(command, check=False, stdout=subprocess.PIPE, text=True).stdout
 
     def until(self, what: str, condition: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + TIMEOUT
-        while not condition():
-            self.cluster.check()
-            if time.monotonic() > deadline:
-                raise TimeoutError(f"timed out waiting until {what}:\n{self.admin('doctor')}\n{self.admin('report')}")
-            time.sleep(1)
+        wait_until(what, lambda: condition() or self.cluster.check(), TIMEOUT, interval=1, describe=lambda: self.admin("doctor") + self.admin("report"))
 
     def until_settled(self) -> None:
         """Waits until the running datanodes hold exactly the wanted replicas, and the leader agrees."""

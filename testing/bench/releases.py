@@ -48,8 +48,7 @@ def first_read(suites: Suites, driver: str) -> list[Measurement]:
 
 
 def gateway(suites: Suites, name: str) -> list[Measurement]:
-    modules = f"PYTHONPATH={HERE.parent}/hdfs:{HERE.parent}/nbd"
-    return run("env", modules, sys.executable, HERE / "gateways.py", suites.ashlar, suites.scratch, name)
+    return run(sys.executable, HERE / "gateways.py", suites.ashlar, suites.scratch, name)
 
 
 def growth(suites: Suites) -> list[Measurement]:

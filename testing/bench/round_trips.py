@@ -16,8 +16,6 @@ from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "hdfs"))
-
 import tables
 from delayed_cluster import DelayedCluster
 from harness.cluster import DURABILITY_MODES
@@ -74,7 +72,7 @@ class RoundTrips:
             if prepare := WORKLOADS[row].prepare:
                 prepare(source, self.count(row, mode))
         owner = [f"ASHLAR_CLIENT__USER__{name}={USER_ID}" for name in ("UID", "GID")]
-        subprocess.check_output(self.cluster.on("client", *owner, self.cluster.program, "fs", "put", "-r", root, "/rows"))
+        subprocess.check_output(self.cluster.on("client", *owner, self.cluster.ashlar, "fs", "put", "-r", root, "/rows"))
 
     def mount_row(self, row: str, mode: str) -> None:
         """Uses a new mount, so that nothing is cached from earlier rows."""
@@ -91,7 +89,7 @@ class RoundTrips:
         """The gateway is on the client's host, so only the requests behind it are delayed."""
         hadoop = Hadoop(self.scratch / "hadoop", {})
         count = self.scale * HDFS_FILES
-        with self.cluster.serving("hdfs", f"--config={self.cluster.dir}/node-hdfs.toml"), hadoop.workloads(*self.cluster.on("client")) as run:
+        with self.cluster.serving("hdfs", f"--config={self.cluster.root}/node-hdfs.toml"), hadoop.workloads(*self.cluster.on("client")) as run:
             run("put-64k", WARM_UP, "hdfs://127.0.0.1:9820/hdfs", 1)
             with self.meter(HDFS_ROW, "", "file", count):
                 run("put-64k", count, "hdfs://127.0.0.1:9820/hdfs/measured", 1)
@@ -100,8 +98,8 @@ class RoundTrips:
 def measure(program: str, label: str, arguments: argparse.Namespace) -> list[Measurement]:
     with tempfile.TemporaryDirectory(prefix="ashlar-round-trips-") as scratch, DelayedCluster(program, arguments.round_trip / 1000) as cluster:
         os.chmod(scratch, 0o755)
-        cluster.start(3, 3)
-        cluster.ashlar("fs", "chmod", "777", "/")
+        cluster.start()
+        cluster.run("fs", "chmod", "777", "/")
         rows = RoundTrips(cluster, Path(scratch), arguments.scale, label)
         modes = [arguments.durability] if arguments.durability else DURABILITY_MODES
         cases = [(row, mode) for row in dict.fromkeys(arguments.only) if row != HDFS_ROW for mode in modes]

@@ -3,30 +3,19 @@
 the gateway's resident memory as JSON. Clients and bytes: s3_memory.py [CLIENTS [MIB_EACH]]."""
 
 import os
-import re
-import signal
 import socket
-import subprocess
 import sys
 import tempfile
-import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness.ports import reserve_ports
+from harness.cluster import Cluster
 from harness.results import report
 
 ASHLAR = os.environ["ASHLAR"]
 CLIENTS, MIB = (int(argument) for argument in (sys.argv[1:] + ["200", "16"][len(sys.argv) - 1:])[:2])
 PIECE = bytes(1 << 20)
 CONNECTIONS = 300
-
-
-def wait_for(process, pattern):
-    for line in process.stdout:
-        found = re.search(pattern, line)
-        if found:
-            return found
-    raise AssertionError(f"the server ended without {pattern}")
 
 
 def move(host, target, method, bytes_):
@@ -49,53 +38,23 @@ def move(host, target, method, bytes_):
         assert method == "PUT" or received == bytes_, f"{received} of {bytes_} bytes came"
 
 
-def peak(pid):
-    with open(f"/proc/{pid}/status") as status:
-        return int(re.search(r"VmHWM:\s+(\d+) kB", status.read())[1]) / 1024
+def measure(cluster: Cluster) -> None:
+    def report_peak(case: str) -> None:
+        report("s3.peak_memory", "MiB", [cluster.memory_mib("VmHWM")["gateway"]], case=case)
+
+    url = cluster.start_s3({"s3": {"connections_per_address": CONNECTIONS + CLIENTS}})
+    access, secret = cluster.access_key(os.getuid())
+    variables = {"AWS_ENDPOINT_URL": url, "AWS_ACCESS_KEY_ID": access, "AWS_SECRET_ACCESS_KEY": secret}
+    cluster.run("object", "mb", "memory")
+    report_peak("idle")
+    for method in ["PUT", "GET"]:
+        targets = [cluster.run("object", "presign", "--method", method, f"memory/{at}", **variables).strip().removeprefix(url) for at in range(CLIENTS)]
+        with ThreadPoolExecutor(CLIENTS) as clients:
+            list(clients.map(lambda target: move(url.removeprefix("http://"), target, method, MIB << 20), targets))
+        report_peak(f"after {CLIENTS} concurrent {method}s of {MIB} MiB")
 
 
-with tempfile.TemporaryDirectory() as directory:
-    cluster = subprocess.Popen([ASHLAR, "quickstart", "--dir", f"{directory}/c", "--s3", "127.0.0.1:0", f"--ports={reserve_ports(12)}"],
-                               stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-    gateway = None
-    try:
-        wait_for(cluster, "ashlar is ready")
-        threading.Thread(target=cluster.stdout.read, daemon=True).start()
-        environment = dict(os.environ, ASHLAR_CONFIG=f"{directory}/c/client.toml")
-        for line in Path(f"{directory}/c/s3.env").read_text().splitlines():
-            found = re.match(r"export (\w+)=(.*)", line)
-            if found:
-                environment[found[1]] = found[2]
-        with open(f"{directory}/c/node-s3.toml") as file:
-            text = re.sub(r"(?m)^listen = .*$", f'listen = "127.0.0.1:0"\nconnections_per_address = {CONNECTIONS + CLIENTS}', file.read())
-        with open(f"{directory}/c/node-s3-alone.toml", "w") as file:
-            file.write(text)
-        gateway = subprocess.Popen([ASHLAR, "s3", "-c", f"{directory}/c/node-s3-alone.toml"], stdout=subprocess.PIPE,
-                                   stderr=subprocess.DEVNULL, text=True)
-        host = wait_for(gateway, r"(127\.0\.0\.1:\d+)")[1]
-        environment["AWS_ENDPOINT_URL"] = f"http://{host}"
-        run = lambda *arguments: subprocess.run([ASHLAR, *arguments], env=environment, check=True, capture_output=True, text=True).stdout
-        run("object", "mb", "memory")
-        report("s3.peak_memory", "MiB", [peak(gateway.pid)], case="idle")
-        for method in ["PUT", "GET"]:
-            targets = [run("object", "presign", "--method", method, f"memory/{at}").strip().removeprefix(f"http://{host}") for at in range(CLIENTS)]
-            failed: list[Exception] = []
-
-            def one(target):
-                try:
-                    move(host, target, method, MIB << 20)
-                except Exception as error:
-                    failed.append(error)
-
-            threads = [threading.Thread(target=one, args=[target]) for target in targets]
-            for thread in threads:
-                thread.start()
-            for thread in threads:
-                thread.join()
-            assert not failed, f"{len(failed)} of {CLIENTS} failed: {failed[0]}"
-            report("s3.peak_memory", "MiB", [peak(gateway.pid)], case=f"after {CLIENTS} concurrent {method}s of {MIB} MiB")
-    finally:
-        for process in [gateway, cluster]:
-            if process:
-                process.send_signal(signal.SIGTERM)
-                process.wait(60)
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as directory, Cluster(ASHLAR, Path(directory, "c"), 3, variables={}) as started:
+        started.start()
+        measure(started)

@@ -7,7 +7,6 @@ Prints one JSON object per line, and tables of the rates and of the CPU times on
 import argparse
 import hashlib
 import os
-import re
 import statistics
 import subprocess
 import sys
@@ -78,9 +77,8 @@ class Endpoint:
 
 def start_ashlar(stores: Stores, binary: str, nodes: int) -> Endpoint:
     own_stores = stores.enter_context(Stores(binary, Path(tempfile.mkdtemp(dir=stores.root))))
-    cluster = own_stores.start_ashlar("ashlar", nodes, "--s3=127.0.0.1:0")
-    settings = dict(re.findall(r"export (\w+)=(.*)", (cluster / "s3.env").read_text()))
-    return Endpoint(settings["AWS_ENDPOINT_URL"], f"{settings['AWS_ACCESS_KEY_ID']}:{settings['AWS_SECRET_ACCESS_KEY']}", cluster).create_bucket()
+    cluster = own_stores.start_ashlar("ashlar", nodes)
+    return Endpoint(cluster.start_s3(), ":".join(cluster.access_key(os.getuid())), cluster.root).create_bucket()
 
 
 def start_minio(stores: Stores) -> Endpoint:

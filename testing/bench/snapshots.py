@@ -12,10 +12,9 @@ import time
 from collections import defaultdict
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 
-from harness.ports import reserve_ports
+from harness.cluster import Cluster
 from harness.results import report
 
 CHANGES = 100
@@ -30,43 +29,31 @@ PAGE_DISTANCE = 8
 CPU_CLOCK = 2
 
 
-@dataclass
-class Cluster:
-    program: str
-    config: Path
-    gateway: str
-    pid: int
+class TimedCluster(Cluster):
+    def exact_cpu_seconds(self) -> float:
+        """Returns the CPU time of all processes. The ticks of `cpu_seconds` are longer than many commands."""
+        return sum(time.clock_gettime(~process.pid << 3 | CPU_CLOCK) for process in self.processes.values())
 
-    def cpu_seconds(self) -> float:
-        return time.clock_gettime(~self.pid << 3 | CPU_CLOCK)
-
-    def run(self, *arguments: str) -> dict[str, float]:
+    def timed(self, *arguments: str) -> dict[str, float]:
         """Runs a command. Returns its time, its CPU time together with that of the servers, and its peak memory, by unit."""
-        memory = self.config.with_name("memory")
-        command = ["/usr/bin/time", "-f", "%M", "-o", str(memory), self.program, *arguments]
-        begun, servers = time.monotonic(), self.cpu_seconds()
-        with subprocess.Popen(command, env={**os.environ, "ASHLAR_CONFIG": str(self.config)}, stdout=subprocess.DEVNULL,
+        memory = self.client_config.with_name("memory")
+        command = ["/usr/bin/time", "-f", "%M", "-o", str(memory), self.ashlar, *arguments]
+        begun, servers = time.monotonic(), self.exact_cpu_seconds()
+        with subprocess.Popen(command, env={**os.environ, "ASHLAR_CONFIG": str(self.client_config)}, stdout=subprocess.DEVNULL,
                               stderr=subprocess.PIPE, text=True) as process:
             errors = process.stderr.read() if process.stderr else ""
             _, status, usage = os.wait4(process.pid, 0)
-        took, cpu = time.monotonic() - begun, usage.ru_utime + usage.ru_stime + self.cpu_seconds() - servers
+        took, cpu = time.monotonic() - begun, usage.ru_utime + usage.ru_stime + self.exact_cpu_seconds() - servers
         if status != 0:
             raise SystemExit(f"ashlar {' '.join(arguments[:4])} failed: {errors}")
         return {"ms": took * 1000, "CPU ms": cpu * 1000, "MiB": int(memory.read_text()) / 1024}
 
 
 @contextmanager
-def start_cluster(program: str) -> Iterator[Cluster]:
-    """Runs one namenode, one datanode and a gateway in one process."""
-    with tempfile.TemporaryDirectory() as root:
-        gateway = f"127.0.0.1:{reserve_ports()}"
-        command = [program, "quickstart", "--dir", f"{root}/cluster", "--namenodes", "1", "--datanodes", "1"]
-        with subprocess.Popen([*command, f"--ports={reserve_ports(4)}", "--s3", gateway], stdout=subprocess.PIPE, text=True) as process:
-            try:
-                assert process.stdout and "ashlar is ready\n" in process.stdout
-                yield Cluster(program, Path(root, "cluster", "client.toml"), gateway, process.pid)
-            finally:
-                process.terminate()
+def start_cluster(program: str) -> Iterator[TimedCluster]:
+    with tempfile.TemporaryDirectory() as root, TimedCluster(program, Path(root, "cluster"), 1, variables={}) as cluster:
+        cluster.start()
+        yield cluster
 
 
 class Samples:
@@ -85,38 +72,38 @@ class Samples:
         self.values.clear()
 
 
-def tree(cluster: Cluster, files: int, with_mirror: bool) -> None:
+def tree(cluster: TimedCluster, files: int, with_mirror: bool) -> None:
     """Takes snapshots of a tree of empty files, and compares and mirrors a few changes."""
     cluster.run("bench", "meta", "--populate", str(files))
     cluster.run("fs", "snapshot", "allow", "/populated")
     samples, column = Samples(), f"{files:,} files"
-    mirror = ("mirror", "/populated", "--to", f"{cluster.config}:/copy")
+    mirror = ("mirror", "/populated", "--to", f"{cluster.client_config}:/copy")
     if with_mirror:
-        samples.add("first mirror round", column, cluster.run(*mirror))
+        samples.add("first mirror round", column, cluster.timed(*mirror))
     for run in map(str, range(3 * RUNS)):
-        samples.add("no operation", column, cluster.run("fs", "stat", "/"))
-        samples.add("take a snapshot", column, cluster.run("fs", "snapshot", "create", "/populated", run))
+        samples.add("no operation", column, cluster.timed("fs", "stat", "/"))
+        samples.add("take a snapshot", column, cluster.timed("fs", "snapshot", "create", "/populated", run))
         cluster.run("fs", "touch", *(f"/populated/changed-{run}-{number}" for number in range(CHANGES)))
-        samples.add(f"difference of {CHANGES} changes", column, cluster.run("fs", "snapshot", "diff", "/populated", run))
+        samples.add(f"difference of {CHANGES} changes", column, cluster.timed("fs", "snapshot", "diff", "/populated", run))
         if with_mirror:
-            samples.add(f"mirror round of {CHANGES} changes", column, cluster.run(*mirror))
+            samples.add(f"mirror round of {CHANGES} changes", column, cluster.timed(*mirror))
     samples.print()
 
 
-def large_difference(cluster: Cluster, files: int) -> None:
+def large_difference(cluster: TimedCluster, files: int) -> None:
     """Compares and mirrors a change of every file of a tree."""
     samples, column = Samples(), f"{files:,} files"
-    mirror = ("mirror", "/populated", "--to", f"{cluster.config}:/copy")
+    mirror = ("mirror", "/populated", "--to", f"{cluster.client_config}:/copy")
     cluster.run("bench", "meta", "--populate", str(files))
-    samples.add("first mirror round", column, cluster.run(*mirror))
+    samples.add("first mirror round", column, cluster.timed(*mirror))
     cluster.run("fs", "snapshot", "create", "/populated", "before")
     cluster.run("fs", "chmod", "-R", "700", "/populated")
-    samples.add("difference of all files", column, cluster.run("fs", "snapshot", "diff", "/populated", "before"))
-    samples.add("mirror round of all files", column, cluster.run(*mirror))
+    samples.add("difference of all files", column, cluster.timed("fs", "snapshot", "diff", "/populated", "before"))
+    samples.add("mirror round of all files", column, cluster.timed(*mirror))
     samples.print()
 
 
-def changes(columns: dict[str, tuple[Cluster, bool]]) -> None:
+def changes(columns: dict[str, tuple[TimedCluster, bool]]) -> None:
     """Creates, overwrites and deletes small files in each cluster in turn. In a cluster with snapshots, each step follows a new one."""
     samples = Samples()
     for cluster, has_snapshots in columns.values():
@@ -136,11 +123,11 @@ def changes(columns: dict[str, tuple[Cluster, bool]]) -> None:
                 for column, (cluster, has_snapshots) in columns.items():
                     if has_snapshots:
                         cluster.run("fs", "snapshot", "create", "/data")
-                    samples.add(f"{work} {SMALL_FILES:,} files", column, cluster.run(*command))
+                    samples.add(f"{work} {SMALL_FILES:,} files", column, cluster.timed(*command))
     samples.print()
 
 
-def rates(source: Cluster, target: Cluster) -> None:
+def rates(source: TimedCluster, target: TimedCluster) -> None:
     """Compares mirror rounds with `fs put` of as many bytes or files into the target's cluster."""
     samples = Samples()
     with tempfile.TemporaryDirectory() as local:
@@ -151,20 +138,20 @@ def rates(source: Cluster, target: Cluster) -> None:
             Path(local, "tree", str(number % 100), str(number)).write_bytes(os.urandom(1000))
         source.run("fs", "mkdir", "/disks")
         source.run("fs", "put", f"{local}/disk", "/disks/disk")
-        source.run("mirror", "/disks", "--to", f"{target.config}:/disks")
+        source.run("mirror", "/disks", "--to", f"{target.client_config}:/disks")
         Path(local, "mount").mkdir()
         for run in range(RUNS):
             change_pages(source, Path(local, "mount"))
-            samples.add(f"{PAGES:,} scattered pages", "mirror", source.run("mirror", "/disks", "--to", f"{target.config}:/disks"))
-            samples.add(f"{PAGES:,} scattered pages", "fs put", target.run("fs", "put", f"{local}/pages", f"/pages-{run}"))
+            samples.add(f"{PAGES:,} scattered pages", "mirror", source.timed("mirror", "/disks", "--to", f"{target.client_config}:/disks"))
+            samples.add(f"{PAGES:,} scattered pages", "fs put", target.timed("fs", "put", f"{local}/pages", f"/pages-{run}"))
             source.run("fs", "put", "-r", f"{local}/tree", f"/tree-{run}")
-            samples.add(f"{SMALL_FILES:,} small files", "mirror", source.run("mirror", f"/tree-{run}", "--to", f"{target.config}:/tree-{run}"))
-            samples.add(f"{SMALL_FILES:,} small files", "fs put", target.run("fs", "put", "-r", f"{local}/tree", f"/put-{run}"))
+            samples.add(f"{SMALL_FILES:,} small files", "mirror", source.timed("mirror", f"/tree-{run}", "--to", f"{target.client_config}:/tree-{run}"))
+            samples.add(f"{SMALL_FILES:,} small files", "fs put", target.timed("fs", "put", "-r", f"{local}/tree", f"/put-{run}"))
     samples.print()
 
 
-def change_pages(cluster: Cluster, point: Path) -> None:
-    subprocess.run([cluster.program, "mount", "--config", cluster.config, point], check=True, stdout=subprocess.DEVNULL)
+def change_pages(cluster: TimedCluster, point: Path) -> None:
+    subprocess.run([cluster.ashlar, "mount", "--config", cluster.client_config, point], check=True, stdout=subprocess.DEVNULL)
     try:
         with open(point / "disks" / "disk", "r+b", buffering=0) as disk:
             for page in range(PAGES):
@@ -174,14 +161,16 @@ def change_pages(cluster: Cluster, point: Path) -> None:
         subprocess.run(["umount", point], check=True)
 
 
-def listings(cluster: Cluster) -> None:
+def listings(cluster: TimedCluster) -> None:
     """Lists one page of 1,000 objects, and one of 1,000 versions, half of which are noncurrent."""
+    url, credentials = cluster.start_s3(), ":".join(cluster.access_key(os.getuid()))
+
     def request(path: str, *options: str) -> dict[str, float]:
-        script = '. "$0"; exec curl -sSf --aws-sigv4 aws:amz:us-east-1:s3 -u "$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY" "$@"'
-        command = ["sh", "-c", script, str(cluster.config.with_name("s3.env")), "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options]
-        servers = cluster.cpu_seconds()
-        output = subprocess.run([*command, "-w", "\\n%{time_total}", f"http://{cluster.gateway}/{path}"], check=True, stdout=subprocess.PIPE).stdout
-        return {"ms": float(output.split()[-1]) * 1000, "CPU ms": (cluster.cpu_seconds() - servers) * 1000}
+        command = ["curl", "-sSf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-u", credentials]
+        command += ["-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", *options]
+        servers = cluster.exact_cpu_seconds()
+        output = subprocess.run([*command, "-w", "\\n%{time_total}", f"{url}/{path}"], check=True, stdout=subprocess.PIPE).stdout
+        return {"ms": float(output.split()[-1]) * 1000, "CPU ms": (cluster.exact_cpu_seconds() - servers) * 1000}
 
     request("listed", "-X", "PUT")
     request("listed?versioning=", "-X", "PUT", "-d", "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")

@@ -5,6 +5,7 @@ import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
+from harness.cluster import Cluster
 from harness.commands import TOOLS
 from harness.wait import wait_until
 
@@ -39,18 +40,14 @@ class Stores(ExitStack):
         self.callback(lambda: subprocess.run(["umount", point], check=True))
         return point
 
-    def start_ashlar(self, name: str, nodes: int, *options: str) -> Path:
-        """Starts a cluster with `nodes` namenodes and as many datanodes, and returns its directory."""
-        cluster = self.root / f"{name}-cluster"
-        log = self.start(cluster.name, self.ashlar, "quickstart", f"--dir={cluster}", f"--namenodes={nodes}", f"--datanodes={nodes}", *options)
-        wait_until(f"the cluster {name} is ready", lambda: "ashlar is ready" in log.read_text())
+    def start_ashlar(self, name: str, nodes: int, durability: str = "fsync") -> Cluster:
+        """Starts a cluster with `nodes` namenodes, as many datanodes, and default settings."""
+        cluster = self.enter_context(Cluster(self.ashlar, self.root / name, nodes, durability, variables={}))
+        cluster.start()
         return cluster
 
     def mount_ashlar(self, name: str, nodes: int, durability: str) -> Path:
-        """Starts a cluster, and mounts it."""
-        cluster, point = self.start_ashlar(name, nodes), self.directory(name)
-        self.start(name, self.ashlar, "mount", "--foreground", f"--config={cluster}/client.toml", "-o", f"allow_other,durability={durability}", point)
-        return self.mounted(point)
+        return self.start_ashlar(name, nodes, durability).mount()
 
     def mount_moosefs(self) -> Path:
         """Starts a master and a chunk server with default settings, and mounts them."""
