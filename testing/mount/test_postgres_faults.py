@@ -1,24 +1,21 @@
-#!/usr/bin/env python3
 """Checks that PostgreSQL on a mount keeps every acknowledged transaction when the mount, a datanode or the leader is killed under pgbench.
 
 Needs root. ASHLAR names the binary, and ASHLAR_MOUNT_DURABILITY the mode of the mount."""
 
-import argparse
 import os
 import random
 import shutil
 import subprocess
-import sys
 import tempfile
 import time
 from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
 
-sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "bench"))
-
+import pytest
 from harness import postgres
 from harness.cluster import MOUNT, Cluster
+from harness.seeds import SEED
 from harness.wait import wait_until
 
 CLIENTS = 4
@@ -83,7 +80,7 @@ class FaultTest:
         if victim == "datanode":
             return [self.random.choice([name for name in self.cluster.servers if name.startswith("dn")])]
         if victim == "leader":
-            return [f"nn{wait_until('there is a leader', lambda: self.cluster.status().get('leader'))}"]
+            return [self.cluster.leader()]
         return self.cluster.servers if victim == "all" else []
 
     def await_transactions(self, pgbench: subprocess.Popen[str], number: int) -> None:
@@ -152,34 +149,26 @@ class FaultTest:
         print("ok      tables, indexes and checksums")
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--faults", nargs="+", choices=list(FAULTS), default=list(FAULTS), help="the faults of one cycle")
-    parser.add_argument("--seconds", type=int, default=0, help="repeat the cycle until this time has passed")
-    parser.add_argument("--seed", type=int, default=random.randrange(1 << 32), help="selects the datanodes and the lengths of the rounds")
-    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting of PostgreSQL; the test fails with fsync=off")
-    arguments = parser.parse_args()
+def test_postgres_keeps_acknowledged_transactions(pytestconfig):
     if os.geteuid() != 0 or not Path("/dev/fuse").exists() or not postgres.programs():
-        print("SKIPPED: PostgreSQL under faults: it needs root, /dev/fuse and scripts/tools.sh mount", file=sys.stderr)
-        return
+        pytest.skip("it needs root, /dev/fuse and scripts/tools.sh mount")
+    arguments = pytestconfig.option
+    faults = arguments.faults or list(FAULTS)
+    assert set(faults) <= FAULTS.keys(), f"--faults accepts {list(FAULTS)}"
 
     os.umask(0o022)
-    root = Path(tempfile.mkdtemp(prefix="ashlar-test-postgres-"))
+    root = Path(tempfile.mkdtemp(prefix="ashlar-test-postgres-", dir=arguments.data_parent))
     root.chmod(0o755)
-    print(f"seed {arguments.seed}; after a failure, the logs and the data stay in {root}", flush=True)
+    print(f"after a failure, the logs and the data stay in {root}", flush=True)
     with Cluster(os.environ["ASHLAR"], root / "cluster", 3, os.environ.get("ASHLAR_MOUNT_DURABILITY", "close")) as cluster:
         cluster.start()
         database = postgres.Postgres(cluster.mount() / "data", root / "postgres", SETTINGS + arguments.set)
         cluster.callback(database.abort)
-        test = FaultTest(cluster, database, arguments.seed)
+        test = FaultTest(cluster, database, SEED)
         test.create_database()
         deadline, number = time.monotonic() + arguments.seconds, 0
-        while number < len(arguments.faults) or time.monotonic() < deadline:
-            test.run_round(number, arguments.faults[number % len(arguments.faults)])
+        while number < len(faults) or time.monotonic() < deadline:
+            test.run_round(number, faults[number % len(faults)])
             number += 1
         test.verify_files()
     shutil.rmtree(root)
-
-
-if __name__ == "__main__":
-    main()
