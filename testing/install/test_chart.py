@@ -13,7 +13,7 @@ import pytest
 import yaml
 from harness.commands import CHECKOUT, blocks, run, run_as
 from harness.csi_client import CsiClient
-from harness.releases import LAST_RELEASE, RELEASED
+from harness.releases import LAST_RELEASE, RELEASE_0_3, RELEASED
 from harness.wait import wait_until
 from kubernetes import NAMESPACE, Pod, create, get, kubectl, start_api_server
 from sandbox import Sandbox
@@ -229,10 +229,7 @@ class Release:
         self.until(f"{name} is complete", job.supervise)
 
     def until(self, what, condition):
-        try:
-            wait_until(what, condition, timeout=240)
-        except TimeoutError as error:
-            raise TimeoutError(f"{error}\n{run('sh', '-c', 'tail -n 3 ashlar-*.log', cwd=self.sandbox.directory)}") from None
+        wait_until(what, condition, 240, describe=lambda: run("sh", "-c", "tail -n 3 ashlar-*.log", cwd=self.sandbox.directory))
 
     def ashlar(self, command):
         return self.pods["namenode-0"].exec("ashlar", *command.split())
@@ -495,22 +492,25 @@ def test_service_accounts_come_and_go_with_their_values():
 
 
 @pytest.mark.usefixtures("release")
-def test_upgrade_from_the_last_release_keeps_all_resources(tmp_path):
+# The chart of 0.3.0 has no checksum of the mounts, and is upgraded by a rule of its own.
+@pytest.mark.parametrize("commit", [RELEASE_0_3, LAST_RELEASE])
+def test_upgrade_from_a_release_keeps_all_resources(tmp_path, commit):
     """The API server refuses changes of selectors and volume claims, and `--reuse-values` leaves out the defaults of new values."""
-    run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE}:packaging/helm | tar -x", cwd=tmp_path)
-    namespace = "--namespace=upgraded"
-    names = "--set=image.repository=ashlar,csi.driverName=csi.upgraded,csi.storageClassName=upgraded"
+    run("sh", "-c", f"git -C {CHECKOUT} archive {commit}:packaging/helm | tar -x", cwd=tmp_path)
+    name = f"from-{commit}"
+    namespace = f"--namespace={name}"
+    names = f"--set=image.repository=ashlar,csi.driverName=csi.{name},csi.storageClassName={name}"
 
     def resources():
         kinds = "statefulsets,deployments,daemonsets,services,serviceaccounts,csidrivers,storageclasses"
         items = json.loads(kubectl("get", kinds, namespace, "--output=json"))["items"]
         return {(item["kind"], item["metadata"]["name"], item["metadata"]["uid"]) for item in items}
 
-    run("helm", "install", "upgraded", tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
+    run("helm", "install", name, tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
     before, mount = resources(), mount_template(namespace)
-    run("helm", "upgrade", "--no-hooks", "upgraded", CHART, namespace, "--reuse-values")
+    run("helm", "upgrade", "--no-hooks", name, CHART, namespace, "--reuse-values")
     assert mount_template(namespace) == mount
-    run("helm", "upgrade", "--no-hooks", "upgraded", CHART, namespace, "--reuse-values", "--set=csi.mount.revision=1")
+    run("helm", "upgrade", "--no-hooks", name, CHART, namespace, "--reuse-values", "--set=csi.mount.revision=1")
     assert mount_template(namespace)["hostPID"]
     assert {"StatefulSet", "CSIDriver"} <= {kind for kind, _, _ in before}
     assert not before - resources()

@@ -1,6 +1,7 @@
 """The chart and the image of the last release under a real kubelet, upgraded while a pod uses a volume."""
 
 import json
+import os
 from pathlib import Path
 
 import pytest
@@ -28,9 +29,10 @@ def node(tmp_path_factory):
 @pytest.fixture(scope="module")
 def user(node):
     """A pod without root, on a volume that the release has created and filled."""
-    run("objcopy", "--strip-unneeded", Path.home() / ".cache/ashlar/released" / LAST_RELEASE / "ashlar", node.directory / "released")
+    commit = os.environ.get("ASHLAR_TEST_RELEASE") or LAST_RELEASE
+    run("objcopy", "--strip-unneeded", Path.home() / ".cache/ashlar/released" / commit / "ashlar", node.directory / "released")
     node.add_image(f"{IMAGE}:released", {"usr/local/bin/ashlar": node.directory / "released"})
-    run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE}:packaging/helm | tar -x", cwd=node.directory)
+    run("sh", "-c", f"git -C {CHECKOUT} archive {commit}:packaging/helm | tar -x", cwd=node.directory)
     values = node.write("values.json", json.dumps(chart_values(nodes=1, gateways=1) | {"image": {"repository": IMAGE, "tag": "released"}}))
     run("helm", "install", "ashlar", node.directory / "ashlar", "--create-namespace", f"--values={values}")
     node.register_driver()

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from harness.commands import ASHLAR, CHECKOUT, TOOLS, blocks, run
 from harness.nspawn import boot, mount_copy
-from harness.releases import LAST_RELEASE
+from harness.releases import LAST_RELEASE, released_program
 
 PAGE = "docs/operations/install.md"
 # Packing is not what is tested, and takes long.
@@ -84,7 +84,7 @@ def test_package_stores_a_file_and_keeps_it_through_reboot_and_purge(machine):
 def test_upgrade_from_the_last_release_keeps_data_and_running_servers(machine, tmp_path):
     (source := tmp_path / "release").mkdir()
     run("sh", "-c", f"git -C {CHECKOUT} archive {LAST_RELEASE} | tar -x", cwd=source)
-    run(source / "packaging/deb.sh", run(CHECKOUT / "scripts/released.sh", LAST_RELEASE).strip(), machine.root / "old")
+    run(source / "packaging/deb.sh", released_program(), machine.root / "old")
     with machine.booted():
         machine.shell("sudo apt-get install --yes /old/ashlar_*.deb")
         machine.shell(blocks(source / PAGE, "A cluster on one host")[0])
