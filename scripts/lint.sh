@@ -10,6 +10,7 @@ mapfile -t python < <(files '*.py')
 mapfile -t typed < <(files '*.py' ':!*/test_*.py' ':!*/conftest.py' ':!bindings/python')
 mapfile -t javascript < <(files '*.js')
 
+python3 testing/harness/check_imports.py
 shellcheck "${shell[@]}"
 
 tools=$HOME/.cache/ashlar/tools
@@ -19,7 +20,8 @@ if [ ! -x "$tools/lint/bin/mypy" ]; then
 fi
 "$tools/lint/bin/ruff" check --quiet "${python[@]}"
 # Packages of S3 clients and browsers have no types, or are not installed here. Many a call is made for its effect alone.
-MYPYPATH=integration-tests/tests/mount/probes "$tools/lint/bin/mypy" --cache-dir "$tools/lint/cache" --no-error-summary \
+# As a namespace package, testing/nbd would hide the bindings of libnbd.
+MYPYPATH=integration-tests/tests/mount/probes "$tools/lint/bin/mypy" --cache-dir "$tools/lint/cache" --no-error-summary --no-namespace-packages \
     --ignore-missing-imports --check-untyped-defs --no-strict-optional --disable-error-code func-returns-value "${typed[@]}"
 
 tsc=$tools/typescript/node_modules/.bin/tsc
